@@ -6,14 +6,19 @@
 //! entry m   the prepared ladders answer
 //! ```
 //! `seam` compares an import with the topic. `start` finds where a partition is read from, `stretch` what a node reads
-//! next, and `progress` when all can switch.
+//! next, `progress` how far it is, and `switch` when all can switch.
 
 mod progress;
 mod seam;
 mod start;
 mod stretch;
+mod switch;
 
-pub use self::progress::{BackfillProgress, may_switch};
+pub use self::progress::BackfillProgress;
 pub use self::seam::{ImportProposal, ImportSeam, SeamPass};
 pub use self::start::{PartitionPast, RetainedLog, needed_from, views_before};
 pub use self::stretch::{BackfillDecoder, BackfillStretch, StretchOrigin};
+pub use self::switch::{BackfillEnvironment, BackfillTick, BackfillTracker, is_coordinator, may_switch};
+
+#[cfg(test)]
+mod tests;

@@ -204,3 +204,6 @@ impl EntityReplay {
         (explanation, self.listing)
     }
 }
+
+#[cfg(test)]
+mod tests;

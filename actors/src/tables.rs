@@ -150,7 +150,8 @@ impl TableLoader {
     /// Runs `load`, unless it has refused the source in the same `state`.
     fn unless_refused(
         &mut self,
-        (state, mode): (u64, LoadMode),
+        state: u64,
+        mode: LoadMode,
         load: impl FnOnce(&mut Self) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {
         if let Some((_, why)) = self.refusal.as_ref().filter(|(known, _)| *known == state && mode == LoadMode::Periodic)

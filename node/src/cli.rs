@@ -18,6 +18,7 @@ mod definitions;
 mod demo;
 mod dlq;
 mod doctor;
+mod errors;
 mod eval;
 mod event_files;
 mod explain;
@@ -57,7 +58,7 @@ use anyhow::{Context, bail, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
 use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::time::Span;
-use featuregrid_server::config::{ADDRESS, RANGES};
+use featuregrid_server::config::ADDRESS;
 use featuregrid_server::telemetry::logs::LogFormat;
 
 use self::huge_pages::HugePages;
@@ -267,11 +268,17 @@ pub fn main() -> ExitCode {
     // Log lines would disturb the demo's screen.
     let quiet = matches!(&arguments.command, CliCommand::Demo(demo) if demo.draws());
     featuregrid_server::telemetry::logs::start(arguments.log_format, quiet);
+    let is_detailed = match &arguments.command {
+        CliCommand::Apply(apply) => apply.has_detailed_exit_code(),
+        CliCommand::Import(import) => import.detailed_exit_code,
+        CliCommand::Tables(tables) => tables.has_detailed_exit_code(),
+        _ => false,
+    };
     match run(arguments.command) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("{}", featuregrid_base::terminal::escaped(&format!("{error:#}")));
-            ExitCode::FAILURE
+            errors::exit_code(&error, is_detailed)
         }
     }
 }

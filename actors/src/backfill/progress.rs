@@ -1,14 +1,14 @@
-//! How far a node is with a backfill, and when the cluster may switch (PROTOCOLS G R4).
+//! How far a node is with a backfill.
 
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::limits::BACKFILL_TAIL_OFFSETS_MAX;
-use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::BackfillPlan;
-use featuregrid_protocol::position::{OffsetVector, PartitionPositions, RangePositions};
+use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeSet;
 use serde::{Deserialize, Serialize};
+
+use super::BackfillEnvironment;
 
 /// The reply to `Peer.Backfill`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,18 +35,13 @@ impl StoredRecord for BackfillProgress {
 }
 
 impl BackfillProgress {
-    /// `replicas` are all ranges that the node has or is restoring, and `positions` those in its shards. `log_ends`
-    /// has the partitions that it reads.
-    pub fn measure<'m>(
-        backfill: &BackfillPlan,
-        (replicas, positions): (&RangeSet, &RangePositions),
-        owned: impl Iterator<Item = &'m Manifest>,
-        log_ends: &OffsetVector,
-    ) -> Self {
+    /// What the positions and snapshots alone say.
+    pub(super) fn measure(backfill: &BackfillPlan, node: &BackfillEnvironment<'_>) -> Self {
+        let BackfillEnvironment { replicas, positions, owned, log_ends, .. } = node;
         let mut progress = Self {
             index: backfill.index,
             is_complete: replicas.iter().all(|range| positions.get(&range).is_some_and(|at| backfill.is_complete(at))),
-            durable: owned.filter(|it| backfill.is_complete(&it.positions)).map(|it| it.range).collect(),
+            durable: owned.iter().filter(|it| backfill.is_complete(&it.positions)).map(|it| it.range).collect(),
             ..Self::default()
         };
         let live = |partition: &PartitionId, at: &PartitionPositions| at.get(partition).map_or(0, |it| it.next);
@@ -70,14 +65,4 @@ impl BackfillProgress {
         }
         progress
     }
-}
-
-/// Whether the backfill of entry `index` may end with its switch. `members` has the progress of every live node.
-///
-/// Only the snapshots are needed for safety. A replica that is not complete would have to be restored.
-#[must_use]
-pub fn may_switch(index: ControlIndex, members: &[BackfillProgress], ranges: usize) -> bool {
-    let durable: RangeSet = members.iter().flat_map(|member| member.durable.iter()).collect();
-    members.iter().all(|member| member.index == index && member.is_complete)
-        && (durable.len() == ranges || enabled(Mutation::G7SwitchBeforeDurable))
 }

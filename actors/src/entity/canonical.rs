@@ -217,7 +217,7 @@ fn take_levels(
             page.insert_tile(level, index, Timestamp(start));
             let count = take_cells(input, page, total, Some(index))?;
             if shape.exact {
-                let rows = take_tile_rows(shape, input, (Timestamp(start), count), total)?;
+                let rows = take_tile_rows(shape, input, Timestamp(start), count, total)?;
                 page.memory.heap_mut().set_rows(index, rows);
             }
         }
@@ -291,7 +291,8 @@ fn take_collections(
 fn take_tile_rows(
     shape: &LadderShape,
     input: &mut ByteReader<'_>,
-    (start, count): (Timestamp, u64),
+    start: Timestamp,
+    count: u64,
     total: &mut PageWeight,
 ) -> Result<TileRows, CorruptState> {
     if count > EXACT_ROWS_MAX as u64 {

@@ -67,7 +67,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
                     self.merge_into_lifetime(source + 1);
                 }
                 if has_heap {
-                    self.fold_heap(heap_at, (from, start), place.map(|it| (it.1, written, last == place)));
+                    self.fold_heap(heap_at, from, start, place.map(|it| (it.1, written, last == place)));
                 }
                 read += 1;
                 heap_at += 1;
@@ -107,12 +107,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
     /// Does with the heap data at `index` what the fold does with the cells of a tile that leaves its level. `target` has
     /// its new start, the number of tiles written so far, and whether it joins the last of them.
-    fn fold_heap(
-        &mut self,
-        index: usize,
-        (level, start): (usize, Timestamp),
-        target: Option<(Timestamp, usize, bool)>,
-    ) {
+    fn fold_heap(&mut self, index: usize, level: usize, start: Timestamp, target: Option<(Timestamp, usize, bool)>) {
         let heap = self.memory.heap_mut();
         heap.cache.invalidate(start);
         if self.shape.lifetime && level == 0 {

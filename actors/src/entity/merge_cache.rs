@@ -57,7 +57,8 @@ impl MergeCache {
         &mut self,
         running: &mut [ValueCollection],
         id: SegmentId,
-        (tiles, collections): (TileSlice<'_>, &[TileCollections]),
+        tiles: TileSlice<'_>,
+        collections: &[TileCollections],
         range: Range<usize>,
     ) -> usize {
         let at = self.segments.iter().position(|segment| segment.id == id).unwrap_or_else(|| {

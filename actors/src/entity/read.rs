@@ -48,7 +48,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 let cut =
                     (shape.exact && pass.cuts(tiles.start(end - 1))).then(|| gathered.rows(end - 1).stored(shape));
                 if let Some(rows) = cut.flatten() {
-                    rows.rev().for_each(|row| feed(shape, form, row, &mut pass));
+                    rows.rev().for_each(|(row, texts)| feed(shape, form, row, texts, &mut pass));
                     end -= 1;
                     continue;
                 }
@@ -87,7 +87,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     ) {
         let collections = self.memory.heap().tiles();
         let merged = match cache.filter(|_| range.len() >= CACHED_TILES_MIN) {
-            Some(cache) => cache.merge_into(pass.collected(), id, (self.tiles(), collections), range),
+            Some(cache) => cache.merge_into(pass.collected(), id, self.tiles(), collections, range),
             None => {
                 collections[range.clone()].iter().rev().for_each(|tile| merge(pass.collected(), tile));
                 range.len()
@@ -172,12 +172,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
 }
 
 /// Feeds one row if it lies in a remaining window.
-fn feed(
-    shape: &LadderShape,
-    form: CellForm,
-    (row, texts): (RawRow<'_>, &[Option<Box<str>>]),
-    pass: &mut WindowPass<'_>,
-) {
+fn feed(shape: &LadderShape, form: CellForm, row: RawRow<'_>, texts: &[Option<Box<str>>], pass: &mut WindowPass<'_>) {
     if pass.advance_to(row.ts()).is_within {
         RawRows::new(shape, row.words(), 1).add_to(form, pass.running());
         if !shape.collection_specs.is_empty() {

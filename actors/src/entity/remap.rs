@@ -73,7 +73,7 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
                 page.memory.heap_mut().set_tile(index, collections(before));
             }
             if new.exact {
-                page.memory.heap_mut().set_rows(index, move_rows((old.shape, new), map, gathered.rows(index)));
+                page.memory.heap_mut().set_rows(index, move_rows(old.shape, new, map, gathered.rows(index)));
             }
             index += 1;
         }
@@ -81,7 +81,7 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
     let mut words = vec![0; new.row_words()];
     for index in 0..old.raw_len() {
         let row = old.raw(index);
-        let texts = move_row((old.shape, new), map, (row, gathered.texts(index)), &mut words);
+        let texts = move_row(old.shape, new, map, row, gathered.texts(index), &mut words);
         let (place, at) = page.insert_raw(row.order());
         place.copy_from_slice(&words);
         if new.text_columns > 0 {
@@ -92,12 +92,12 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
 }
 
 /// Converts the stored rows of a tile, if any.
-fn move_rows((old, new): (&LadderShape, &LadderShape), map: &ColumnRemap, rows: &TileRows) -> TileRows {
+fn move_rows(old: &LadderShape, new: &LadderShape, map: &ColumnRemap, rows: &TileRows) -> TileRows {
     let Some(stored) = rows.stored(old) else { return TileRows::TooMany };
     let mut moved = TileRows::default();
     let mut words = vec![0; new.row_words()];
-    for row in stored {
-        let texts = move_row((old, new), map, row, &mut words);
+    for (row, texts) in stored {
+        let texts = move_row(old, new, map, row, texts, &mut words);
         moved.add(new, RawRow::new(new, &words), &texts);
     }
     moved
@@ -105,9 +105,11 @@ fn move_rows((old, new): (&LadderShape, &LadderShape), map: &ColumnRemap, rows: 
 
 /// Writes a row in the new layout and returns its texts.
 fn move_row(
-    (old, new): (&LadderShape, &LadderShape),
+    old: &LadderShape,
+    new: &LadderShape,
     map: &ColumnRemap,
-    (row, texts): (RawRow<'_>, &[Option<Box<str>>]),
+    row: RawRow<'_>,
+    texts: &[Option<Box<str>>],
     words: &mut [u64],
 ) -> RowTexts {
     let bits = |bits: u64| {

@@ -22,7 +22,8 @@ use super::message::{
     ShardReadReply, ShardStatus,
 };
 use crate::shard::{
-    ActorFacts, AnswerTable, BoundedShard, FrameBatch, MemoryBound, ResultSelection, ScanProgress, ScannedRange, Shard,
+    ActorFacts, AnswerTable, BoundedShard, FrameBatch, HashedKey, MemoryBound, ResultSelection, ScanProgress,
+    ScannedRange, Shard,
 };
 
 /// Instrumentation hook that wraps the application of each frame. It must call the closure once, be fast and not block.
@@ -39,6 +40,12 @@ pub struct ShardArguments {
     pub bound: Option<MemoryBound>,
     pub apply_hook: ApplyHook,
     pub slice_hook: SliceHook,
+}
+
+pub struct ShardStart {
+    arguments: ShardArguments,
+    /// The memory of the shard, which its handle reads.
+    bytes: Arc<AtomicUsize>,
 }
 
 type PositionsRequest = (Vec<RangeId>, Arc<OffsetVector>, oneshot::Sender<RangePositions>);
@@ -61,7 +68,8 @@ impl ShardActor {
     /// When the runtime ends.
     pub async fn start(arguments: ShardArguments, supervisor: ActorCell) -> Result<ShardHandle, SpawnErr> {
         let bytes = Arc::new(AtomicUsize::new(0));
-        let (actor, _) = Self::spawn_linked(None, Self, (arguments, Arc::clone(&bytes)), supervisor).await?;
+        let (actor, _) =
+            Self::spawn_linked(None, Self, ShardStart { arguments, bytes: Arc::clone(&bytes) }, supervisor).await?;
         Ok(ShardHandle::new(actor, bytes))
     }
 }
@@ -77,12 +85,12 @@ impl ShardHandle {
 impl Actor for ShardActor {
     type Msg = ShardMessage;
     type State = ShardState;
-    type Arguments = (ShardArguments, Arc<AtomicUsize>);
+    type Arguments = ShardStart;
 
     async fn pre_start(
         &self,
         _: ActorRef<ShardMessage>,
-        (arguments, bytes): Self::Arguments,
+        ShardStart { arguments, bytes }: ShardStart,
     ) -> Result<ShardState, ActorProcessingErr> {
         let ShardArguments { plan, bound, apply_hook, slice_hook } = arguments;
         let shard = BoundedShard::new(Shard::new(plan), bound);
@@ -281,7 +289,9 @@ impl ShardState {
             let EntityLookup { key, as_of } = &read.entities[item.entity];
             let sent = read.sent.get(item.selection).map(|sent| sent.row(item.entity)).unwrap_or_default();
             let first = answers.next_reading();
-            let Some(context) = shard.read_into(*view, results, (item.hash, key), *as_of, sent, &mut answers) else {
+            let Some(context) =
+                shard.read_into(*view, results, HashedKey { hash: item.hash, key }, *as_of, sent, &mut answers)
+            else {
                 return outcomes.push(ShardReadOutcome::NotLocal);
             };
             let frontier = shard.frontier_of(context.range);

@@ -1,76 +1,59 @@
-//! A supervisor that restarts stopped actors a bounded number of times.
+//! A supervisor that restarts stopped actors for as long as their policy allows.
 
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 
-use featuregrid_protocol::limits::CHILD_RESTARTS_MAX;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
-use tokio::sync::oneshot;
 
 /// Starts an instance of a child under the given supervisor.
 pub type ChildStarter =
     Box<dyn Fn(ActorCell) -> Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Send>> + Send + Sync>;
 
 pub struct SupervisedChild {
-    /// Used in log and error messages.
-    pub name: String,
     /// Called for the first start and each restart.
     pub start: ChildStarter,
+    /// Called with the reason each time that the child has stopped.
+    pub should_restart: Box<dyn FnMut(&str) -> bool + Send + Sync>,
 }
 
 pub struct ActorSupervisor;
-
-/// The running children and their restart counts.
-pub struct SupervisorState {
-    children: Vec<(SupervisedChild, u32)>,
-    running: BTreeMap<ActorId, usize>,
-    /// Receives the reason when a child exceeds the restart limit.
-    gave_up: Option<oneshot::Sender<String>>,
-}
 
 /// Never sent: the supervisor handles only supervision events.
 pub struct SupervisorMessage;
 
 impl ActorSupervisor {
-    /// Starts all children in order. If one exceeds [`CHILD_RESTARTS_MAX`], the receiver gets the reason and the node
-    /// should stop.
+    /// Starts all children in order. They stop with the supervisor.
     ///
     /// # Errors
     /// When a child does not start.
-    pub async fn start(
-        children: Vec<SupervisedChild>,
-    ) -> Result<(ActorRef<SupervisorMessage>, oneshot::Receiver<String>), SpawnErr> {
-        let (gave_up, failure) = oneshot::channel();
-        let (actor, _) = Self::spawn(None, Self, (children, gave_up)).await?;
-        Ok((actor, failure))
+    pub async fn start(children: Vec<SupervisedChild>) -> Result<ActorRef<SupervisorMessage>, SpawnErr> {
+        Ok(Self::spawn(None, Self, children).await?.0)
     }
 }
 
 impl Actor for ActorSupervisor {
     type Msg = SupervisorMessage;
-    type State = SupervisorState;
-    type Arguments = (Vec<SupervisedChild>, oneshot::Sender<String>);
+    type State = BTreeMap<ActorId, SupervisedChild>;
+    type Arguments = Vec<SupervisedChild>;
 
     async fn pre_start(
         &self,
         myself: ActorRef<SupervisorMessage>,
-        (children, gave_up): Self::Arguments,
-    ) -> Result<SupervisorState, ActorProcessingErr> {
-        let mut state = SupervisorState { children: Vec::new(), running: BTreeMap::new(), gave_up: Some(gave_up) };
+        children: Vec<SupervisedChild>,
+    ) -> Result<Self::State, ActorProcessingErr> {
+        let mut running = BTreeMap::new();
         for child in children {
-            let cell = (child.start)(myself.get_cell()).await?;
-            state.running.insert(cell.get_id(), state.children.len());
-            state.children.push((child, 0));
+            running.insert((child.start)(myself.get_cell()).await?.get_id(), child);
         }
-        Ok(state)
+        Ok(running)
     }
 
     async fn handle_supervisor_evt(
         &self,
         myself: ActorRef<SupervisorMessage>,
         event: SupervisionEvent,
-        state: &mut SupervisorState,
+        running: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         let (stopped, why) = match event {
             SupervisionEvent::ActorFailed(stopped, error) => (stopped, error.to_string()),
@@ -79,20 +62,11 @@ impl Actor for ActorSupervisor {
             }
             _ => return Ok(()),
         };
-        let Some(at) = state.running.remove(&stopped.get_id()) else { return Ok(()) };
-        let (child, restarts) = &mut state.children[at];
-        *restarts += 1;
-        if *restarts > CHILD_RESTARTS_MAX {
-            let why = format!("{} failed {restarts} times; last error: {why}", child.name);
-            tracing::error!(child = child.name, "an actor failed too often: the node stops");
-            if let Some(gave_up) = state.gave_up.take() {
-                let _ = gave_up.send(why); // the receiver is gone if the node is shutting down
-            }
-            return Ok(());
+        if let Some(mut child) = running.remove(&stopped.get_id())
+            && (child.should_restart)(&why)
+        {
+            running.insert((child.start)(myself.get_cell()).await?.get_id(), child);
         }
-        tracing::warn!(child = child.name, restarts = *restarts, error = why, "restarting");
-        let cell = (child.start)(myself.get_cell()).await?;
-        state.running.insert(cell.get_id(), at);
         Ok(())
     }
 }

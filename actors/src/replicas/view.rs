@@ -115,6 +115,12 @@ impl ReplicaView {
         self.ranges_where(|state| state == ReplicaState::Serving)
     }
 
+    /// The ranges that the node has or is restoring, and will keep.
+    #[must_use]
+    pub fn wanted(&self) -> RangeSet {
+        self.ranges_where(|state| !matches!(state, ReplicaState::Absent | ReplicaState::Draining))
+    }
+
     /// The ranges that log readers must feed.
     #[must_use]
     pub fn fed(&self) -> RangeSet {

@@ -90,7 +90,7 @@ impl Shard {
         for (index, row) in frame.chunk.rows.iter().enumerate() {
             let location = match &mut lookahead {
                 Some(lookahead) => lookahead.locate(self, index, key_of),
-                None => self.locate(key_of(index)),
+                None => self.locate(usize::from(row.head.view), row.head.hash),
             };
             let Some(PageLocation { range, hint, .. }) = location.filter(|it| self.scratch.moving[it.range]) else {
                 continue;
@@ -186,7 +186,7 @@ pub(super) fn apply_row(
     for ladder in layout.ladders.clone() {
         let bounds = &scratch.bounds[ladder];
         let arrival = IncomingRow { partition, row, columns: u64::MAX };
-        state.apply_row(ladder, slab, (bounds, &mut scratch.leaving), arrival, hint.take());
+        state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, hint.take());
     }
     state.rows[view].applied += u64::from(is_served);
     true
@@ -237,7 +237,7 @@ fn apply_older(
         let row = Row { head: &head, key: row.key, numbers, texts: texts.texts(), id: row.id };
         let bounds = &scratch.bounds[ladder];
         let arrival = IncomingRow { partition: frame.partition, row: &row, columns: translation.columns };
-        state.apply_row(ladder, slab, (bounds, &mut scratch.leaving), arrival, None);
+        state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, None);
     }
     state.rows[*view].applied += u64::from(is_served);
     true

@@ -204,7 +204,7 @@ impl Shard {
                 }
                 let slab = &mut self.slab;
                 let leaving = &mut self.scratch.leaving;
-                if let Some(page) = canonical((&layout, ladder), &bounds[ladder], &mut entry.slot, slab, leaving) {
+                if let Some(page) = canonical(&layout, ladder, &bounds[ladder], &mut entry.slot, slab, leaving) {
                     let newest = EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).newest();
                     evicted.expires_at = evicted.expires_at.max(shape.expires_at(newest));
                     evicted.mark = evicted.mark.later(entry.mark);

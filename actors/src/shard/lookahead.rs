@@ -84,7 +84,8 @@ impl PageLookahead {
             None => 0..0,
         });
         for at in new {
-            self.ring[at % RING] = shard.locate(key_of(at));
+            let (view, hash) = key_of(at);
+            self.ring[at % RING] = shard.locate(view, hash);
         }
         let page = |at: usize| shard.page_at(self.ring[at % RING]?);
         for (shape, words) in known.filter_map(page) {
@@ -107,7 +108,7 @@ fn prefetch(words: &[u64], lines: usize) {
 
 impl Shard {
     #[inline(always)]
-    pub(super) fn locate(&self, (view, hash): (usize, KeyHash)) -> Option<PageLocation> {
+    pub(super) fn locate(&self, view: usize, hash: KeyHash) -> Option<PageLocation> {
         let range = self.find(hash)?;
         let state = &self.ranges[range];
         let Some(view) = state.layout.views.get(view) else {

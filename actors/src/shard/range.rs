@@ -177,7 +177,8 @@ impl RangeState {
         &mut self,
         ladder: usize,
         slab: &mut PageSlab,
-        (bounds, leaving): (&LadderBounds, &mut Vec<u64>),
+        bounds: &LadderBounds,
+        leaving: &mut Vec<u64>,
         arrival: IncomingRow<'_>,
         hint: Option<usize>,
     ) {
@@ -185,7 +186,7 @@ impl RangeState {
         let shape = &self.layout.shapes[ladder];
         let row = arrival.row;
         let now = PageMark::changed(self.generation);
-        let bucket = find_or_create(table, shape, slab, (row.head.hash, row.key), (hint, now));
+        let bucket = find_or_create(table, shape, slab, row.head.hash, row.key, hint, now);
         if let Some(entry) = table.get_bucket_mut(bucket) {
             if let Some(scan) = &mut self.scan {
                 scan.before_change(ladder, &self.layout, entry, slab);
@@ -272,8 +273,10 @@ fn find_or_create(
     table: &mut PageTable,
     shape: &LadderShape,
     slab: &mut PageSlab,
-    (hash, key): (KeyHash, &[u8]),
-    (hint, now): (Option<usize>, PageMark),
+    hash: KeyHash,
+    key: &[u8],
+    hint: Option<usize>,
+    now: PageMark,
 ) -> usize {
     let is_it = |entry: &PageEntry| entry.hash == hash.0 && has_key(shape, slab.words(entry.slot), key);
     if let Some(bucket) = hint.filter(|bucket| table.get_bucket(*bucket).is_some_and(is_it)) {

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
 use super::lookahead::{PageAccess, PageLookahead};
 use super::range::find;
+use super::table::VersionRead;
 use super::{ScratchBuffers, Shard};
 use crate::aggregate::{
     CellForm, MeasureAccumulator, ValueCollection, answer, basic_answer, compare_with_baseline, last_n,
@@ -108,6 +109,13 @@ impl ReadingList for Vec<FeatureReading> {
     }
 }
 
+/// A key whose hash is known.
+#[derive(Clone, Copy)]
+pub(crate) struct HashedKey<'k> {
+    pub(crate) hash: KeyHash,
+    pub(crate) key: &'k [u8],
+}
+
 impl Shard {
     /// Reads all results of `view`, an index into the plan of the key's range, without request values. `key` is
     /// canonical. `None` if the range or view is absent.
@@ -138,7 +146,8 @@ impl Shard {
         sent: TypedRequestRow<'_>,
     ) -> Option<ViewReading> {
         let mut readings = Vec::with_capacity(results.len());
-        let context = self.read_into(view, results, (KeyHash::of(key), key), as_of, sent, &mut readings)?;
+        let context =
+            self.read_into(view, results, HashedKey { hash: KeyHash::of(key), key }, as_of, sent, &mut readings)?;
         Some(context.with_readings(readings))
     }
 
@@ -148,7 +157,7 @@ impl Shard {
         &mut self,
         view: usize,
         results: &[usize],
-        (hash, key): (KeyHash, &[u8]),
+        HashedKey { hash, key }: HashedKey<'_>,
         as_of: AsOf,
         sent: TypedRequestRow<'_>,
         readings: &mut impl ReadingList,
@@ -165,7 +174,8 @@ impl Shard {
         }
         let seen = self.fold_entity(at, &layout, plan, t_max, hash, key);
         if let Some(table) = &layout.shapes[plan.ladders.start].table {
-            return Some(self.read_version((at, plan.ladders.start, table), results, (as_of, t_max), readings));
+            let read = VersionRead { range: at, ladder: plan.ladders.start, table, as_of, t_max };
+            return Some(self.read_version(read, results, readings));
         }
         let source = layout.plan.source_of(&layout.plan.views[view]);
         let requested = requested_time(as_of, seen, source.max_skew);

@@ -306,7 +306,7 @@ impl SnapshotScan {
             return false;
         }
         let bounds = &self.bounds[ladder];
-        let Some(page) = canonical((layout, ladder), bounds, &mut entry.slot, slab, &mut self.leaving) else {
+        let Some(page) = canonical(layout, ladder, bounds, &mut entry.slot, slab, &mut self.leaving) else {
             return true;
         };
         self.bytes += page.key.len() + page.bytes.len();

@@ -47,7 +47,8 @@ impl RangeSnapshot {
 
 /// Folds a page to `bounds` and encodes it; `None` if it is then empty.
 pub(super) fn canonical(
-    (layout, ladder): (&PlanLayout, usize),
+    layout: &PlanLayout,
+    ladder: usize,
     bounds: &LadderBounds,
     slot: &mut SlabSlot,
     slab: &mut PageSlab,

@@ -130,7 +130,7 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     let mut tables: Vec<_> = new.shapes.iter().map(|_| PageTable::new()).collect();
     for LadderMove { from, to, columns } in ladder_moves(&old, &new) {
         let pages = std::mem::take(&mut state.tables[from]);
-        let pages = move_pages(pages, slab, (&old, from), (&new, to), &columns);
+        let pages = move_pages(pages, slab, &old.shapes[from], &new.shapes[to], &columns);
         match tables[to].is_empty() {
             true => tables[to] = pages,
             false => add_pages(&mut tables[to], pages, slab, &new.shapes[to], &bounds[to]),
@@ -191,12 +191,10 @@ fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, Colu
 fn move_pages(
     mut pages: PageTable,
     slab: &mut PageSlab,
-    (old, from): (&PlanLayout, usize),
-    (new, to): (&PlanLayout, usize),
+    before: &LadderShape,
+    after: &LadderShape,
     map: &ColumnRemap,
 ) -> PageTable {
-    let before = &old.shapes[from];
-    let after = &new.shapes[to];
     if map.is_identity(before, after) {
         return pages;
     }

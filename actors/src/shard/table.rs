@@ -52,16 +52,25 @@ struct TablePlace {
     source: SourceId,
 }
 
+/// Where and when a row of a table is read.
+pub(super) struct VersionRead<'a> {
+    /// Index into the shard's ranges.
+    pub(super) range: usize,
+    pub(super) ladder: usize,
+    pub(super) table: &'a TableShape,
+    pub(super) as_of: AsOf,
+    pub(super) t_max: Timestamp,
+}
+
 impl Shard {
-    /// Reads the entity that was folded last, whose page is in this ladder of the range at `at` (PROTOCOLS T R7, R8).
+    /// Reads the entity that was folded last (PROTOCOLS T R7, R8).
     pub(super) fn read_version(
         &mut self,
-        (at, ladder, table): (usize, usize, &TableShape),
+        VersionRead { range, ladder, table, as_of, t_max }: VersionRead<'_>,
         results: &[usize],
-        (as_of, t_max): (AsOf, Timestamp),
         readings: &mut impl ReadingList,
     ) -> ReadingContext {
-        let state = &mut self.ranges[at];
+        let state = &mut self.ranges[range];
         let shape = &state.layout.shapes[ladder];
         let entry = self.scratch.buckets[0].and_then(|bucket| state.tables[ladder].get_bucket_mut(bucket));
         let mut memory = entry.map(|entry| self.slab.lend(&mut entry.slot));

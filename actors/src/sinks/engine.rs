@@ -173,11 +173,6 @@ impl SinkEngine {
         }
     }
 
-    /// Lets the next tick evaluate at once, instead of collecting more events.
-    pub fn hurry(&mut self) {
-        self.runners.values_mut().for_each(SinkRunner::hurry);
-    }
-
     /// Adds logged reads or replayed dead letters, which were made for `sink`. Returns whether there was room.
     pub fn submit(&mut self, now: MonotonicTime, sink: &SinkPlan, outcomes: Vec<TriggerOutcome>) -> bool {
         let runner = self.runners.get_mut(&sink.name);

@@ -115,10 +115,6 @@ impl SinkRunner {
         self.evaluator = evaluator;
     }
 
-    pub(super) fn hurry(&mut self) {
-        self.next_evaluation = MonotonicTime::MIN;
-    }
-
     pub(super) fn resend(&mut self) {
         self.cursors.values_mut().for_each(|cursor| cursor.wants_resend = true);
     }
@@ -144,7 +140,9 @@ impl SinkRunner {
         if context.view.rights.is_leased(context.now) && self.start_ranges(context) {
             self.outbox.send(&self.evaluator.sink, context);
             let has_room = self.outbox.bytes() < context.buffer_bytes && !context.is_stopping;
-            if has_room && self.evaluation.is_none() && self.next_evaluation <= context.now {
+            // The frames of a backlog wait for the evaluation, so a pause would collect no more events.
+            let is_due = self.next_evaluation <= context.now || context.feed.is_holding();
+            if has_room && self.evaluation.is_none() && is_due {
                 self.evaluate(context);
             }
         }

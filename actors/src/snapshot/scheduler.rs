@@ -94,6 +94,12 @@ impl SnapshotScheduler {
         }
     }
 
+    /// Forgets the running attempts, whose results will not come. Their ranges stay due.
+    pub fn abandon_attempts(&mut self) {
+        self.schedules.values_mut().for_each(|schedule| schedule.begun = None);
+        self.recording = None;
+    }
+
     /// Makes all ranges and the node record due now.
     pub fn make_all_due(&mut self, now: MonotonicTime) {
         self.schedules.values_mut().for_each(|schedule| schedule.due = schedule.due.min(now));

@@ -50,7 +50,7 @@ impl TableLoader {
             SegmentWriter::new(ports, self).finish_unless_empty()?;
         } else {
             let state = listed.iter().fold(0, |all, version| all ^ version);
-            self.unless_refused((state, mode), |this| match dated {
+            self.unless_refused(state, mode, |this| match dated {
                 Some(dated) => this.load_dated(ports, &files, dated, mode),
                 None => this.load_undated(ports, &files, mode),
             })?;

@@ -121,10 +121,11 @@ pub trait LoaderPorts {
     fn earliest_offsets(&self) -> Result<TopicOffsets, LoadError>;
 
     /// Passes on the records between the offsets, each with the number of its partition. It fails with
-    /// [`LoadError::RecordsLost`] if another record has replaced the last one before `from`.
+    /// [`LoadError::RecordsLost`] if another record has replaced the `last` one before `from`.
     fn read_topic(
         &self,
-        from: (&TopicOffsets, &TopicFingerprints),
+        from: &TopicOffsets,
+        last: &TopicFingerprints,
         until: &TopicOffsets,
         take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError>;

@@ -67,3 +67,49 @@ pub(super) fn enter(ledger: &mut TableLedger, plan: &Plan, staging: Option<Table
         ledger.served_files = ledger.files.clone();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::definition::compile;
+    use featuregrid_protocol::table_log::{LoadReport, LoadedFile, PathHash};
+
+    use super::*;
+
+    const STAGING: TableStaging =
+        TableStaging { index: ControlIndex(1), rows: ViewId(0), is_served: true, has_new_source: false };
+
+    /// The plan after the backfill of [`STAGING`] has ended.
+    fn plan(has_switched: bool) -> Plan {
+        let text = "project: p\nentities: { e: { join_keys: [k] } }
+tables: { t: { entity: e, files: { connection: c, path: t }, fields: { k: k, v: { path: v, type: int } } } }";
+        let mut plan = compile(text, "test", None, ControlIndex(0)).unwrap();
+        plan.backfills.switched.extend(has_switched.then_some(STAGING.index));
+        plan
+    }
+
+    #[test]
+    fn only_a_stage_that_has_switched_replaces_the_served_files() {
+        for (has_switched, expected) in [(true, "staged"), (false, "served")] {
+            let files = |name| [(PathHash::of(name), LoadedFile::default())].into();
+            let mut ledger = TableLedger { files: files("served"), ..TableLedger::default() };
+            enter(&mut ledger, &plan(false), Some(STAGING));
+            ledger.files = files("staged");
+            // A loader that restarts within its stage enters it again.
+            enter(&mut ledger, &plan(false), Some(STAGING));
+            enter(&mut ledger, &plan(has_switched), None);
+            assert_eq!((ledger.files, ledger.stage), (files(expected), None));
+        }
+    }
+
+    #[test]
+    fn a_position_holds_within_its_stage_and_after_a_switch_without_rejected_rows() {
+        let mut ledger = TableLedger::default();
+        assert!(continues(&ledger, &plan(false), None) && !continues(&ledger, &plan(false), Some(STAGING)));
+        enter(&mut ledger, &plan(false), Some(STAGING));
+        assert!(continues(&ledger, &plan(false), Some(STAGING)));
+        assert!(!continues(&ledger, &plan(false), Some(TableStaging { index: ControlIndex(3), ..STAGING })));
+        assert!(continues(&ledger, &plan(true), None) && !continues(&ledger, &plan(false), None));
+        ledger.report = Some(LoadReport { rejected: 1, ..LoadReport::default() });
+        assert!(!continues(&ledger, &plan(true), None));
+    }
+}

@@ -53,7 +53,7 @@ impl TableLoader {
             self.followed = SourcePosition::Unknown;
         }
         let state = now.floor(RETRY_AFTER).0 as u64;
-        self.unless_refused((state, mode), |this| this.compare_topic(ports, mode, followed.as_ref()))?;
+        self.unless_refused(state, mode, |this| this.compare_topic(ports, mode, followed.as_ref()))?;
         match std::mem::take(&mut self.followed) {
             SourcePosition::Topic { .. } => self.load_topic(ports, LoadMode::Requested),
             _ => Ok(()),
@@ -99,7 +99,7 @@ impl TableLoader {
         // A new partition is read from its beginning.
         let next: TopicOffsets = ends.keys().map(|number| (*number, from.get(number).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
-        ports.read_topic((&next, &last.clone()), ends, &mut |number, record| {
+        ports.read_topic(&next, &last.clone(), ends, &mut |number, record| {
             let mut copy = copy_record(record);
             if is_undated {
                 copy.add_header(RecordHeaders::FIRST_TIMESTAMP, clock.time(number, record.log_timestamp).to_string());
@@ -153,7 +153,7 @@ impl TableLoader {
             if ends == next {
                 break;
             }
-            ports.read_topic((&next, &last.clone()), &ends, &mut |number, record| {
+            ports.read_topic(&next, &last.clone(), &ends, &mut |number, record| {
                 last.extend(record.fingerprint().map(|read| (number, read)));
                 let mut row = decoder.decode_of_topic(ports, copy_record(record))?;
                 let is_later =

@@ -154,3 +154,51 @@ pub(super) fn outcome(files: &[SurveyedFile]) -> Result<(), LoadError> {
         (first, _) => first.or(obstacles.next()).cloned().map_or(Ok(()), Err),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::definition::compile;
+    use featuregrid_protocol::ids::ControlIndex;
+
+    use super::FileAcceptance::{Given, Possible};
+    use super::*;
+
+    /// Whether each file is refused. All have ten rows, of which a quarter may be rejected.
+    fn refused(settings: &str, acceptance: FileAcceptance, rejected: [u64; 2]) -> [bool; 2] {
+        let table = "entity: e, files: { connection: c, path: t }, fields: { k: k, v: { path: v, type: int } }";
+        let text = format!(
+            "project: p\nentities: {{ e: {{ join_keys: [k] }} }}\ntables: {{ t: {{ {table}, {settings}max_rejected: 25% }} }}"
+        );
+        let plan = compile(&text, "test", None, ControlIndex(0)).unwrap();
+        let facts = rejected.map(|rejected| FileFacts { rows: 10, rejected, ..FileFacts::default() });
+        let mut files = facts.map(|facts| SurveyedFile { facts, ..SurveyedFile::default() });
+        FileJudge { source: &plan.sources[0], origin: "", acceptance }.judge(&mut files);
+        files.map(|file| file.obstacle.is_some())
+    }
+
+    #[test]
+    fn rejected_rows_count_by_file_only_in_a_dated_table() {
+        assert_eq!(refused("", Possible, [0, 5]), [false, false]);
+        assert_eq!(refused("", Possible, [0, 6]), [false, true]);
+        assert_eq!(refused("timestamp: ts, ", Possible, [2, 3]), [false, true]);
+    }
+
+    #[test]
+    fn acceptance_needs_one_usable_row() {
+        assert_eq!(refused("", Given, [10, 9]), [false, false]);
+        assert_eq!(refused("", Given, [10, 10]), [true, false]);
+    }
+
+    #[test]
+    fn a_refusal_is_reported_before_a_reason_to_wait() {
+        let outcome_of = |obstacles: &[&LoadError]| {
+            let file =
+                |obstacle: &&LoadError| SurveyedFile { obstacle: Some((*obstacle).clone()), ..Default::default() };
+            outcome(&obstacles.iter().map(file).collect::<Vec<_>>())
+        };
+        let (waiting, refused) = (LoadError::Waiting("a grows".into()), LoadError::Refused("b is cut".into()));
+        assert_eq!(outcome_of(&[&waiting]), Err(waiting.clone()));
+        assert_eq!(outcome_of(&[&waiting, &refused]), Err(refused.clone()));
+        assert_eq!(outcome_of(&[&refused, &refused]), Err(LoadError::Refused("b is cut; 2 files are refused".into())));
+    }
+}

@@ -77,20 +77,22 @@ impl RecordDrafter {
         // Whether a replayed record counts depends on the records before it.
         if record.headers.rejected_offset().is_none() {
             let record = RawRecord { admit: self.order.admits(record.admit), ..*record };
-            self.draft(origin, (record.offset, record.log_timestamp, record.admit), |decoder| decoder.record(&record));
+            self.draft(origin, record.offset, record.log_timestamp, record.admit, |decoder| decoder.record(&record));
         }
     }
 
     pub fn event(&mut self, origin: RecordOrigin, event: &ParsedRecord<'_>) {
         let event = ParsedRecord { admit: self.order.admits(event.admit), ..*event };
-        self.draft(origin, (event.offset, event.log_timestamp, event.admit), |decoder| decoder.event(&event));
+        self.draft(origin, event.offset, event.log_timestamp, event.admit, |decoder| decoder.event(&event));
     }
 
     #[inline]
     fn draft(
         &mut self,
         origin: RecordOrigin,
-        (offset, log_timestamp, admit): (Offset, Timestamp, bool),
+        offset: Offset,
+        log_timestamp: Timestamp,
+        admit: bool,
         decode: impl FnOnce(&mut RecordDecoder) -> Option<RecordOutcome>,
     ) {
         let decoder = self.decoders.of(origin.partition);

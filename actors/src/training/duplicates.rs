@@ -35,7 +35,8 @@ impl DuplicateRows {
     /// `chunks` returns the rows of `list`.
     pub(super) fn find<C: Deref<Target = RowChunk<RowOrigin>>, I: Iterator<Item = io::Result<C>>>(
         queries: &TrainingQueries,
-        (list, memory): (&RowList<RowOrigin>, usize),
+        list: &RowList<RowOrigin>,
+        memory: usize,
         chunks: impl Fn() -> I,
     ) -> io::Result<Self> {
         let mut found = Self(vec![0; if list.ids == 0 { 0 } else { list.rows.div_ceil(64) }]);

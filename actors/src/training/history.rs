@@ -196,7 +196,8 @@ impl RowRetention {
     #[inline]
     fn add(
         &mut self,
-        (partition, source): (PartitionId, &SourcePlan),
+        partition: PartitionId,
+        source: &SourcePlan,
         row: &Row<'_>,
         applied_at: Timestamp,
         is_repeated: bool,
@@ -336,7 +337,7 @@ impl TrainingHistory {
         let is_repeated =
             record.headers.rejected_offset().is_some_and(|original| first().is_some_and(|it| it <= original));
         let record = RawRecord { admit: self.retention.order.admits(record.admit), ..*record };
-        self.read(partition, (record.offset, applied_at, is_repeated), |decoder, inspect| {
+        self.read(partition, record.offset, applied_at, is_repeated, |decoder, inspect| {
             decoder.record_and_inspect(&record, inspect)
         })
     }
@@ -352,7 +353,7 @@ impl TrainingHistory {
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         let event = ParsedRecord { admit: self.retention.order.admits(event.admit), ..*event };
-        self.read(partition, (event.offset, applied_at, false), |decoder, inspect| {
+        self.read(partition, event.offset, applied_at, false, |decoder, inspect| {
             let outcome = decoder.event(&event)?;
             if outcome.is_accepted() {
                 inspect(&event);
@@ -370,7 +371,9 @@ impl TrainingHistory {
     fn read(
         &mut self,
         id: PartitionId,
-        (offset, applied_at, is_repeated): (Offset, Option<Timestamp>, bool),
+        offset: Offset,
+        applied_at: Option<Timestamp>,
+        is_repeated: bool,
         read: impl FnOnce(&mut RecordDecoder, &mut dyn FnMut(&ParsedRecord<'_>)) -> Option<RecordOutcome>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         self.register_partition(id)?;
@@ -409,7 +412,7 @@ impl TrainingHistory {
             while records.next_if(|(offset, ..)| *offset < row.head.place.offset()).is_some() {}
             let Some(&&(_, applied_at, is_repeated)) = records.peek() else { unreachable!("each row has a record") };
             let visible_from = partition.visible_from(&row, applied_at);
-            self.retention.add((id, partition.decoder.source_plan()), &row, visible_from, is_repeated);
+            self.retention.add(id, partition.decoder.source_plan(), &row, visible_from, is_repeated);
         }
         partition.open.clear();
     }

@@ -133,7 +133,7 @@ impl TrainingPart<'_> {
         let mut is_done = false;
         if list.bytes + list.rows * SORT_BYTES <= memory {
             let chunks = list.chunks(&**file).collect::<io::Result<Vec<_>>>()?;
-            let duplicates = DuplicateRows::find(queries, (list, memory), || chunks.iter().map(|it| Ok(&**it)))?;
+            let duplicates = DuplicateRows::find(queries, list, memory, || chunks.iter().map(|it| Ok(&**it)))?;
             let mut placer = RowPlacer::new(&schedule, &duplicates);
             let mut placed = Vec::with_capacity(list.rows);
             // A row is placed for each chain of its entity.
@@ -147,7 +147,7 @@ impl TrainingPart<'_> {
             }
         }
         if !is_done {
-            let duplicates = DuplicateRows::find(queries, (list, memory), || list.chunks(&**file))?;
+            let duplicates = DuplicateRows::find(queries, list, memory, || list.chunks(&**file))?;
             let window_bytes = (memory / 2).max(1);
             let bytes = |row: &Row<'_>| row_bytes::<RowStep>(row) + SORT_BYTES;
             let mut positions = vec![0; schedule.steps.len()];

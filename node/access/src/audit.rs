@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
 use featuregrid_base::{clock, entropy, terminal};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -62,16 +63,19 @@ pub(crate) struct AuditLog {
     target: AuditTarget,
     queue: mpsc::Sender<QueuedLine>,
     refusals: Mutex<HashMap<Option<IpAddr>, AddressRefusals>>,
+    /// It ends with the queue.
+    _writer: Option<ThreadHandle>,
 }
 
 impl AuditLog {
     pub(crate) fn start(target: AuditTarget) -> anyhow::Result<Self> {
-        let (queue, lines) = mpsc::channel(QUEUED_LINES_MAX);
+        let (queue, mut lines) = mpsc::channel(QUEUED_LINES_MAX);
+        let mut writer = None;
         if let AuditTarget::File(path) = target.clone() {
             open(&path).with_context(|| format!("access.audit: {}", path.display()))?;
-            std::thread::Builder::new().name("audit".to_owned()).spawn(move || write_lines(&path, lines))?;
+            writer = Some(tasks::spawn_thread(TaskKind::Audit, move |_| write_lines(&path, &mut lines))?);
         }
-        Ok(Self { target, queue, refusals: Mutex::default() })
+        Ok(Self { target, queue, refusals: Mutex::default(), _writer: writer })
     }
 
     /// Writes the line before a call, and returns it for [`Self::write`] after the call.
@@ -147,7 +151,7 @@ fn log(line: &AuditLine) {
     tracing::info!(identity, address, call, object, outcome, id, suppressed, "audit");
 }
 
-fn write_lines(path: &Path, mut lines: mpsc::Receiver<QueuedLine>) {
+fn write_lines(path: &Path, lines: &mut mpsc::Receiver<QueuedLine>) {
     while let Some((line, waiter)) = lines.blocking_recv() {
         let written = line.as_ref().map_or(Ok(()), |line| append(path, line, waiter.is_some()));
         if let Err(error) = &written {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use featuregrid_base::reload::{ReloadMessages, ReloadedValue};
+use featuregrid_base::tasks::{self, TaskKind};
 
 use crate::audit::{AuditLog, AuditTarget};
 use crate::authenticator::CallerAuthenticator;
@@ -102,12 +103,12 @@ impl AccessControl {
             counts: AccessCounts::default(),
             tls_ports,
         });
-        let weak = Arc::downgrade(&control);
-        tokio::spawn(async move {
+        let upkeep = tasks::spawn(TaskKind::Access, Arc::downgrade(&control), async |weak| {
             while weak.upgrade().inspect(|control| control.maintain()).is_some() {
                 tokio::time::sleep(UPKEEP_INTERVAL).await;
             }
         });
+        upkeep.detach();
         Ok(control)
     }
 

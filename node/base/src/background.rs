@@ -1,7 +1,8 @@
 //! Low-priority threads for background work, so that it does not compete with reads and ingest.
 
 use std::io;
-use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use rustix::process::nice;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -12,14 +13,23 @@ const NICENESS: i32 = 10;
 
 /// One per process, never shut down: it drives connections that other runtimes use too.
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
-    // On Linux, niceness is per thread and inherited, so a thread that this pool starts has it already. If a call fails,
-    // the work runs at normal priority.
-    let wanted = nice(0).map(|own| own + NICENESS);
-    let lower_priority = move || {
-        let _ = wanted.and_then(|wanted| nice(wanted - nice(0)?));
-    };
+    LazyLock::force(&LOW_NICENESS);
     Builder::new_multi_thread().thread_name("background").enable_all().on_thread_start(lower_priority).build()
 });
+
+/// On Linux, niceness is per thread and inherited, so it is computed once, before any thread has it.
+static LOW_NICENESS: LazyLock<rustix::io::Result<i32>> = LazyLock::new(|| nice(0).map(|own| own + NICENESS));
+
+/// If a call fails, the work runs at normal priority.
+fn lower_priority() {
+    let _ = LOW_NICENESS.and_then(|wanted| nice(wanted - nice(0)?));
+}
+
+/// Gives the calling thread the low priority, and returns the runtime for its requests.
+pub(crate) fn adopt_thread() -> Handle {
+    lower_priority();
+    handle()
+}
 
 /// The background runtime. Must be called within a tokio runtime, which is the fallback if no threads can be spawned.
 pub fn handle() -> Handle {
@@ -31,7 +41,35 @@ pub fn handle() -> Handle {
 /// # Errors
 /// When the work panicked.
 pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    #[expect(clippy::disallowed_methods, reason = "the caller awaits the result")]
     handle().spawn_blocking(work).await.map_err(io::Error::other)
+}
+
+/// Like [`run`], for long work. Dropping the future sets the argument, at which the work must look from time to time.
+///
+/// # Errors
+/// When the work panicked.
+pub async fn run_cancellable<T: Send + 'static>(work: impl FnOnce(&AtomicBool) -> T + Send + 'static) -> io::Result<T> {
+    let guard = CancelOnDrop::default();
+    let is_cancelled = guard.flag();
+    run(move || work(&is_cancelled)).await
+}
+
+/// Sets a flag on drop, and so carries the cancellation of a future to blocking work.
+#[derive(Debug, Default)]
+pub struct CancelOnDrop(Arc<AtomicBool>);
+
+impl CancelOnDrop {
+    #[must_use]
+    pub fn flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.0)
+    }
+}
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
 /// Like [`run`], but the work and the threads that it starts give way to any other thread at once, and hardly progress
@@ -45,6 +83,7 @@ pub async fn run_on_idle_cores<T: Send + 'static>(
 ) -> io::Result<T> {
     let (sender, result) = oneshot::channel();
     // Not a thread of the pool, because it needs privileges to get its priority back.
+    #[expect(clippy::disallowed_methods, reason = "the caller awaits the result")]
     std::thread::Builder::new().name(name.to_owned()).spawn(move || {
         set_idle_policy();
         let _ = sender.send(work());
@@ -77,7 +116,8 @@ mod tests {
             stat.rsplit_once(") ").unwrap().1.split(' ').nth(38).unwrap().parse().unwrap()
         }
         let own = policy();
-        let both = run_on_idle_cores("idle", || [policy(), std::thread::spawn(policy).join().unwrap()]);
+        let both =
+            run_on_idle_cores("idle", || [policy(), std::thread::scope(|scope| scope.spawn(policy).join().unwrap())]);
         assert_eq!(both.await.unwrap(), [libc::SCHED_IDLE; 2]);
         assert_eq!([policy(), run(policy).await.unwrap()], [own; 2]);
         assert!(run_on_idle_cores("idle", || panic!("on purpose")).await.is_err());

@@ -125,6 +125,7 @@ mod tests {
             .route("/five", get(async || "12345"))
             .route("/moved", get(async || Redirect::to("/five")))
             .route("/never", get(std::future::pending::<()>));
+        #[expect(clippy::disallowed_methods, reason = "a mock")]
         tokio::spawn(axum::serve(listener, routes).into_future());
         let client = HttpClient::new(None, None).unwrap();
         let call = |path: &str, millis, max_bytes| {

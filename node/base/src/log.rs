@@ -4,7 +4,7 @@
 //! are never reset: an offset that the log no longer holds is an error and halts the partition. Every other `error` is
 //! retried ([`backoff`]).
 
-pub mod backoff;
+pub mod outage;
 mod error;
 
 use std::collections::BTreeMap;

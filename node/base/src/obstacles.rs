@@ -6,13 +6,20 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::clock;
 
 static ACTIVE: Mutex<BTreeMap<u64, ActiveObstacle>> = Mutex::new(BTreeMap::new());
+
+fn listed() -> MutexGuard<'static, BTreeMap<u64, ActiveObstacle>> {
+    let mut all = ACTIVE.lock();
+    all.retain(|_, obstacle| obstacle.expires.is_none_or(|at| clock::monotonic() < at));
+    all
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ObstacleCause {
@@ -35,11 +42,13 @@ pub enum ObstacleCause {
     Disk,
     /// The clock differs from that of the object store.
     Clock,
+    /// Work in the background keeps failing.
+    Task,
 }
 
 impl ObstacleCause {
     /// The values of the label `cause`, in the order of the variants.
-    pub const NAMES: [&str; 13] = [
+    pub const NAMES: [&str; 14] = [
         "log",
         "append",
         "dead_letters",
@@ -53,6 +62,7 @@ impl ObstacleCause {
         "cluster",
         "disk",
         "clock",
+        "task",
     ];
 
     #[must_use]
@@ -69,10 +79,11 @@ pub struct ActiveObstacle {
     pub waiting_for: String,
     /// What an operator can do.
     pub help: String,
+    expires: Option<MonotonicTime>,
 }
 
 impl From<ActiveObstacle> for v1::Obstacle {
-    fn from(ActiveObstacle { cause, since, waiting_for, help }: ActiveObstacle) -> Self {
+    fn from(ActiveObstacle { cause, since, waiting_for, help, .. }: ActiveObstacle) -> Self {
         Self { cause: cause.name().to_owned(), since_micros: since.0, waiting_for, help }
     }
 }
@@ -87,7 +98,7 @@ pub fn describe(obstacle: &v1::Obstacle) -> String {
 /// All obstacles, oldest first.
 #[must_use]
 pub fn active() -> Vec<ActiveObstacle> {
-    let mut all: Vec<_> = ACTIVE.lock().values().cloned().collect();
+    let mut all: Vec<_> = listed().values().cloned().collect();
     all.sort_by_key(|obstacle| obstacle.since);
     all
 }
@@ -120,17 +131,22 @@ impl ObstacleReporter {
     pub fn report(&self, waiting_for: impl Into<String>, help: impl Into<String>) {
         let waiting_for = waiting_for.into();
         let help = help.into();
-        let earlier = ACTIVE.lock().get(&self.id).map(|obstacle| obstacle.since);
+        let earlier = listed().get(&self.id).map(|obstacle| obstacle.since);
         if earlier.is_none() {
             tracing::warn!(cause = self.cause.name(), help, "waiting for {waiting_for}");
         }
         let since = earlier.unwrap_or_else(clock::wall);
-        ACTIVE.lock().insert(self.id, ActiveObstacle { cause: self.cause, since, waiting_for, help });
+        listed().insert(self.id, ActiveObstacle { cause: self.cause, since, waiting_for, help, expires: None });
+    }
+
+    /// Ends the outage after this time without another report. For one whose end no attempt would show.
+    pub fn expire_after(&self, lifetime: Span) {
+        listed().entry(self.id).and_modify(|obstacle| obstacle.expires = Some(clock::monotonic() + lifetime));
     }
 
     /// Ends the outage, if there is one. Takes a lock: call it per attempt, not per record.
     pub fn clear(&self) {
-        let ended = ACTIVE.lock().remove(&self.id);
+        let ended = listed().remove(&self.id);
         if let Some(obstacle) = ended {
             tracing::info!(cause = self.cause.name(), "no longer waiting for {}", obstacle.waiting_for);
         }
@@ -139,7 +155,7 @@ impl ObstacleReporter {
 
 impl Drop for ObstacleReporter {
     fn drop(&mut self) {
-        ACTIVE.lock().remove(&self.id);
+        listed().remove(&self.id);
     }
 }
 
@@ -148,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_keeps_its_start_and_ends_with_clear_or_drop() {
+    fn an_outage_keeps_its_start_and_ends_with_clear_expiry_or_drop() {
         let listed = || active().into_iter().find(|obstacle| obstacle.help == "a test");
         let reporter = ObstacleReporter::new(ObstacleCause::TraceCollector);
         reporter.report("first", "a test");
@@ -158,6 +174,11 @@ mod tests {
         reporter.clear();
         assert_eq!(listed(), None);
         reporter.report("third", "a test");
+        reporter.expire_after(Span::seconds(3600));
+        assert!(listed().is_some());
+        reporter.expire_after(Span(0));
+        assert_eq!(listed(), None);
+        reporter.report("fourth", "a test");
         drop(reporter);
         assert_eq!(listed(), None);
     }

@@ -10,6 +10,7 @@ use anyhow::{Context as _, ensure};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
+use crate::tasks::{self, Cancellation, TaskKind, ThreadHandle};
 use crate::text_file;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,12 +29,11 @@ type FileCheck = Box<dyn FnMut() -> bool + Send>;
 static CHECKS: Mutex<Vec<FileCheck>> = Mutex::new(Vec::new());
 
 /// One per process; it starts with the first file and never ends.
-static THREAD: LazyLock<std::io::Result<()>> =
-    LazyLock::new(|| std::thread::Builder::new().name("reload".to_owned()).spawn(run).map(drop));
+static THREAD: LazyLock<std::io::Result<ThreadHandle>> =
+    LazyLock::new(|| tasks::spawn_thread_once(TaskKind::Reload, run));
 
-fn run() {
-    loop {
-        std::thread::park_timeout(INTERVAL);
+fn run(cancellation: &Cancellation) {
+    while cancellation.pause(INTERVAL) {
         // Not under the lock: a file may name further files.
         let mut checks = std::mem::take(&mut *CHECKS.lock());
         checks.retain_mut(|check| check());

@@ -30,6 +30,7 @@ pub fn open_browser(url: &str) {
         let mut command = Command::new("xdg-open");
         command.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // The address is printed too, so a failure does not matter.
+        #[expect(clippy::disallowed_methods, reason = "it only waits for the browser")]
         std::thread::spawn(move || command.status());
     }
 }

@@ -39,6 +39,7 @@ impl From<Status> for PageError {
             Code::PermissionDenied => Self::new(StatusCode::FORBIDDEN, message),
             Code::NotFound => Self::new(StatusCode::NOT_FOUND, message),
             Code::ResourceExhausted => Self::new(StatusCode::TOO_MANY_REQUESTS, message),
+            Code::DataLoss => Self::new(StatusCode::INTERNAL_SERVER_ERROR, message),
             Code::Unimplemented => {
                 Self::new(StatusCode::NOT_IMPLEMENTED, "the node runs an earlier release; restart it with this one")
             }

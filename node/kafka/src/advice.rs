@@ -12,7 +12,7 @@ const RETENTION_MIN: Span = Span::seconds(86_400);
 
 /// Logs a warning for each such setting; `described` is in the order of the plan's event sources.
 pub(super) fn warn_of_settings(plan: &Plan, described: &[TopicConfigResult]) {
-    let mut unknown: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut unknown: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (source, described) in plan.event_sources().zip(described) {
         let topic = source.topic.as_str();
         match described {
@@ -21,7 +21,7 @@ pub(super) fn warn_of_settings(plan: &Plan, described: &[TopicConfigResult]) {
                     tracing::warn!(topic, setting, source = source.name, "{advice}");
                 }
             }
-            Err(why) => unknown.entry(why).or_default().push(topic),
+            Err(why) => unknown.entry(why.to_string()).or_default().push(topic),
         }
     }
     for (error, topics) in unknown {

@@ -2,41 +2,15 @@
 //!
 //! Otherwise a producer with a wrong clock would determine which records are late.
 
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::plan::{LatenessClock, Plan, SourcePlan};
-use thiserror::Error;
 
 use super::topic_config::{TIMESTAMP_TYPE, TopicConfigResult};
 
 const NEEDED: &str = "LogAppendTime";
 
-/// Why a source cannot judge lateness by append time. Nothing was started.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum AppendTimeError {
-    /// Producers set the topic's timestamps.
-    #[error(
-        "source `{name}` has `lateness_clock: append_time`, but producers set the timestamps of topic `{topic}` ({TIMESTAMP_TYPE}={found}); set {TIMESTAMP_TYPE}={NEEDED} on the topic, or remove `lateness_clock`"
-    )]
-    ProducerTimestamps {
-        /// The source.
-        name: String,
-        topic: String,
-        /// The topic's timestamp type.
-        found: String,
-    },
-    /// The topic's timestamp type could not be read.
-    #[error(
-        "source `{name}` has `lateness_clock: append_time`, which needs {TIMESTAMP_TYPE}={NEEDED} on topic `{topic}`, but its configuration cannot be read: {why}; allow this user to describe it, or remove `lateness_clock`"
-    )]
-    Unknown {
-        /// The source.
-        name: String,
-        topic: String,
-        why: String,
-    },
-}
-
 /// Checks the topics of sources that judge lateness by append time; `described` is in their order in the plan.
-pub(super) fn check_append_time(plan: &Plan, described: &[TopicConfigResult]) -> Result<(), AppendTimeError> {
+pub(super) fn check_append_time(plan: &Plan, described: &[TopicConfigResult]) -> Result<(), ClassifiedError> {
     let mut sources = plan.event_sources().zip(described);
     sources.try_for_each(|(source, described)| match source.lateness_clock {
         LatenessClock::AppendTime => check_source(source, described),
@@ -44,25 +18,31 @@ pub(super) fn check_append_time(plan: &Plan, described: &[TopicConfigResult]) ->
     })
 }
 
-fn check_source(source: &SourcePlan, described: &TopicConfigResult) -> Result<(), AppendTimeError> {
-    let settings = described.as_ref().map_err(|why| unknown(source, why.clone()))?;
-    match settings.get(TIMESTAMP_TYPE).map(String::as_str) {
-        Some(NEEDED) => Ok(()),
-        Some(found) => Err(AppendTimeError::ProducerTimestamps {
-            name: source.name.clone(),
-            topic: source.topic.clone(),
-            found: found.to_owned(),
-        }),
-        None => Err(unknown(source, format!("the brokers did not return {TIMESTAMP_TYPE}"))),
-    }
-}
-
-fn unknown(source: &SourcePlan, why: String) -> AppendTimeError {
-    AppendTimeError::Unknown { name: source.name.clone(), topic: source.topic.clone(), why }
+fn check_source(source: &SourcePlan, described: &TopicConfigResult) -> Result<(), ClassifiedError> {
+    let SourcePlan { name, topic, .. } = source;
+    let error = match described.as_ref().map(|settings| settings.get(TIMESTAMP_TYPE)) {
+        Ok(Some(found)) if found == NEEDED => return Ok(()),
+        Ok(Some(found)) => {
+            return Err(ClassifiedError::refused(format!(
+                "source `{name}` has `lateness_clock: append_time`, but producers set the timestamps of topic `{topic}` ({TIMESTAMP_TYPE}={found}); set {TIMESTAMP_TYPE}={NEEDED} on the topic, or remove `lateness_clock`"
+            )));
+        }
+        Ok(None) => ClassifiedError::refused(format!("the brokers did not return {TIMESTAMP_TYPE}")),
+        Err(error) => error.clone(),
+    };
+    let help = match error.is_permanent() {
+        true => "allow this user to describe it, or remove `lateness_clock`",
+        false => "check the brokers, then try again",
+    };
+    Err(error.map_message(|why| format!(
+        "source `{name}` has `lateness_clock: append_time`, which needs {TIMESTAMP_TYPE}={NEEDED} on topic `{topic}`, but its configuration cannot be read: {why}; {help}"
+    )))
 }
 
 #[cfg(test)]
 mod tests {
+    use featuregrid_base::error::ErrorKind;
+
     use super::*;
     use crate::topic_config::TopicConfig;
 
@@ -73,18 +53,20 @@ mod tests {
         let dated = |by: &str| Ok([(TIMESTAMP_TYPE.to_owned(), by.to_owned())].into());
         assert_eq!(check_source(source, &dated("LogAppendTime")), Ok(()));
         let by_producers = check_source(source, &dated("CreateTime")).unwrap_err();
-        assert!(matches!(by_producers, AppendTimeError::ProducerTimestamps { .. }));
+        assert_eq!(by_producers.kind(), ErrorKind::Refused);
         let advice = "set message.timestamp.type=LogAppendTime on the topic";
         assert!(by_producers.to_string().contains(advice), "{by_producers}");
-        for silent in [Ok(TopicConfig::default()), Err("no right to".to_owned())] {
-            assert!(matches!(check_source(source, &silent), Err(AppendTimeError::Unknown { .. })));
+        for silent in [Ok(TopicConfig::default()), Err(ClassifiedError::refused("no right to"))] {
+            assert_eq!(check_source(source, &silent).unwrap_err().kind(), ErrorKind::Refused);
         }
+        let outage = check_source(source, &Err(ClassifiedError::unavailable("timed out")));
+        assert_eq!(outage.unwrap_err().kind(), ErrorKind::Unavailable);
     }
 
     #[test]
     fn unreadable_settings_are_accepted_for_event_time() {
         let mut plan = featuregrid_fixtures::plan();
-        let silent = [Err("no right to".to_owned())];
+        let silent = [Err(ClassifiedError::refused("no right to"))];
         assert_eq!(check_append_time(&plan, &silent), Ok(()));
         plan.sources[0].lateness_clock = LatenessClock::AppendTime;
         assert!(check_append_time(&plan, &silent).is_err());

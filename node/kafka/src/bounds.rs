@@ -1,8 +1,9 @@
 //! Fetches the earliest and end offsets of partitions.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use featuregrid_base::log::{LogError, PartitionBounds};
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use rdkafka::consumer::Consumer;
@@ -11,9 +12,6 @@ use rdkafka::topic_partition_list::TopicPartitionList;
 
 use super::client::ConsumerClient;
 use super::{REQUEST_TIMEOUT, SourceTopics};
-
-/// Retry delay during a leader election.
-const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Fetches a partition's bounds from its leader; blocks. After topic creation or a broker failure the client's metadata
 /// is stale, so this refreshes it and retries until the request timeout.
@@ -26,6 +24,7 @@ pub(super) fn bounds(
     partition: PartitionId,
 ) -> Result<PartitionBounds, LogError> {
     let until = Instant::now() + REQUEST_TIMEOUT;
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let error = match client.fetch_watermarks(topic, partition.number() as i32, REQUEST_TIMEOUT) {
             Ok((low, high)) => {
@@ -40,7 +39,7 @@ pub(super) fn bounds(
         if !is_moving || Instant::now() >= until {
             return Err(client.unavailable(format!("the offsets of {partition} of `{topic}`"), &error));
         }
-        std::thread::park_timeout(RETRY_DELAY);
+        backoff.pause_thread();
         client
             .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
             .map_err(|error| client.unavailable(format!("the leaders of `{topic}`"), &error))?;

@@ -123,6 +123,7 @@ impl KafkaConsumer {
             fetch.resume(|| {
                 let client = Arc::clone(&self.client);
                 let topic = self.topics.name(partition).to_owned();
+                #[expect(clippy::disallowed_methods, reason = "one request, which the fetch joins")]
                 std::thread::Builder::new()
                     .name("log-bounds".to_owned())
                     .spawn(move || bounds(&client, &topic, partition))

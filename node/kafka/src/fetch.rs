@@ -4,8 +4,8 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use featuregrid_actors::feed::{LogChange, PartitionCursor};
-use featuregrid_base::log::backoff::RetryBackoff;
 use featuregrid_base::log::{LogError, PartitionBounds};
+use featuregrid_base::retry::{RetryBackoff, RetryPolicy};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use rdkafka::error::RDKafkaErrorCode as Code;
 
@@ -124,7 +124,8 @@ impl PartitionFetch {
     }
 
     fn delay(&mut self) {
-        self.phase = Phase::Delayed(Instant::now() + self.backoff.get_or_insert_default().next_delay());
+        self.phase =
+            Phase::Delayed(Instant::now() + self.backoff.get_or_insert(RetryPolicy::OUTAGE.backoff()).next_delay());
     }
 
     fn unavailable(&self, code: Code, reason: &str) -> LogError {

@@ -41,7 +41,6 @@ use parking_lot::Mutex;
 use rdkafka::consumer::Consumer;
 
 pub use self::append::DeadLetterRecord;
-pub use self::append_time::AppendTimeError;
 use self::client::{ConsumerClient, not_created};
 pub use self::cluster::KafkaCluster;
 use self::consumer::KafkaConsumer;
@@ -52,7 +51,10 @@ use self::producer::KafkaProducer;
 pub use self::settings::HIDDEN;
 pub use self::settings::{KafkaSettings, KafkaSettingsError};
 pub use self::topic::create_if_missing;
-pub use self::topic::{create_topic, delete_topics, ensure_topic, missing_topics, probe_brokers, wait_for_topics};
+pub use self::topic::{
+    create_topic, delete_topics, ensure_topic, missing_topics, probe_brokers, require_topic, unknown_topics,
+    wait_for_topics,
+};
 pub use self::topic_config::{TopicCleanup, batch_limit, check_topics, topic_cleanup};
 pub use self::whole_topic::{read_newest, read_topic};
 

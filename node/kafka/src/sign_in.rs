@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use featuregrid_base::log::backoff::RetryBackoff;
+use featuregrid_base::clock;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
-use featuregrid_base::{background, clock};
-use tokio::task::JoinHandle;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 
 pub(super) use self::method::SIGN_IN_SETTINGS;
 use self::method::SignInMethod;
@@ -33,7 +33,7 @@ pub(super) struct TokenSource {
     current: Arc<ArcSwapOption<BearerToken>>,
     /// SASL extensions: names and values in turn.
     pub(super) extensions: Vec<String>,
-    renewal: JoinHandle<()>,
+    _renewal: TaskHandle,
 }
 
 impl TokenSource {
@@ -43,8 +43,10 @@ impl TokenSource {
         let Some(method) = SignInMethod::of(brokers, settings).map_err(refused)? else { return Ok(None) };
         let extensions = method::extensions(settings).map_err(refused)?;
         let current = Arc::default();
-        let renewal = background::handle().spawn(renew(method, Arc::clone(&current)));
-        Ok(Some(Self { current, extensions, renewal }))
+        let method = Arc::new(method);
+        let renewal =
+            tasks::spawn(TaskKind::SignIn, Arc::clone(&current), move |current| renew(Arc::clone(&method), current));
+        Ok(Some(Self { current, extensions, _renewal: renewal }))
     }
 
     pub(super) fn current(&self) -> Option<Arc<BearerToken>> {
@@ -52,16 +54,10 @@ impl TokenSource {
     }
 }
 
-impl Drop for TokenSource {
-    fn drop(&mut self) {
-        self.renewal.abort();
-    }
-}
-
 /// While a renewal fails, clients keep the previous token.
-async fn renew(method: SignInMethod, current: Arc<ArcSwapOption<BearerToken>>) {
+async fn renew(method: Arc<SignInMethod>, current: Arc<ArcSwapOption<BearerToken>>) {
     let obstacle = ObstacleReporter::new(ObstacleCause::SignIn);
-    let mut backoff = RetryBackoff::default();
+    let mut backoff = RetryPolicy::OUTAGE.backoff();
     loop {
         let delay = match method.fetch().await {
             Ok(token) => {
@@ -71,7 +67,7 @@ async fn renew(method: SignInMethod, current: Arc<ArcSwapOption<BearerToken>>) {
                 if current.load().as_deref() != Some(&token) {
                     current.store(Some(Arc::new(token)));
                 }
-                match method {
+                match *method {
                     SignInMethod::File(_) => RENEWAL_DELAY_MIN,
                     _ => (remaining * 4 / 5).max(RENEWAL_DELAY_MIN),
                 }

@@ -2,9 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::LogError;
-use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::retry::RetryPolicy;
 use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
@@ -12,6 +14,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use super::client::{ConsumerClient, not_created};
 use super::{KafkaCluster, REQUEST_TIMEOUT};
 
+/// It does not grow: whoever creates the missing topic is waiting for the node.
 const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -67,11 +70,12 @@ pub fn create_if_missing(
     // Metadata takes a moment to propagate from the controller.
     let deadline = Instant::now() + APPEAR_MAX;
     let is_ready = |found: TopicLayout| found.has_leaders && found.partitions >= partitions;
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     while !describe_topic(&client, cluster, topic).is_ok_and(|found| found.is_some_and(is_ready)) {
         if Instant::now() >= deadline {
             return Err(client.unavailable(what, &KafkaError::MetadataFetch(Code::LeaderNotAvailable)));
         }
-        std::thread::park_timeout(Duration::from_millis(20));
+        backoff.pause_thread();
     }
     Ok(true)
 }
@@ -127,14 +131,41 @@ pub fn probe_brokers(cluster: &KafkaCluster, topic: &str) -> Result<(), LogError
 /// # Errors
 /// The brokers are unreachable, or do not allow this user to describe a topic.
 pub fn missing_topics(cluster: &KafkaCluster, topics: &[String]) -> Result<Vec<String>, LogError> {
+    topics_where(cluster, topics, |found| !found.is_some_and(|found| found.has_leaders))
+}
+
+/// Like [`missing_topics`], without those that only lack a leader, as all do for a moment after an outage.
+pub fn unknown_topics(cluster: &KafkaCluster, topics: &[String]) -> Result<Vec<String>, LogError> {
+    topics_where(cluster, topics, |found| found.is_none())
+}
+
+fn topics_where(
+    cluster: &KafkaCluster,
+    topics: &[String],
+    condition: fn(Option<TopicLayout>) -> bool,
+) -> Result<Vec<String>, LogError> {
     let client = cluster.metadata_client().map_err(not_created)?;
-    let mut missing = Vec::new();
+    let mut matching = Vec::new();
     for topic in topics {
-        if !describe_topic(&client, cluster, topic)?.is_some_and(|found| found.has_leaders) {
-            missing.push(topic.clone());
+        if condition(describe_topic(&client, cluster, topic)?) {
+            matching.push(topic.clone());
         }
     }
-    Ok(missing)
+    Ok(matching)
+}
+
+/// Blocks.
+///
+/// # Errors
+/// Refused if the topic does not exist. Unavailable if a partition has no leader, or like [`missing_topics`].
+pub fn require_topic(cluster: &KafkaCluster, topic: &str) -> Result<(), ClassifiedError> {
+    let client = cluster.metadata_client().map_err(not_created)?;
+    let error = match describe_topic(&client, cluster, topic)? {
+        Some(found) if found.has_leaders => return Ok(()),
+        Some(_) => ClassifiedError::unavailable("a partition has no leader; check the brokers, then try again"),
+        None => ClassifiedError::refused("the topic does not exist; create it, or correct its name"),
+    };
+    Err(error.context(format!("topic `{topic}` at {}", cluster.brokers())))
 }
 
 /// Waits until the brokers answer and have all topics: producers may create them after the node starts.

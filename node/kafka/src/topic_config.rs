@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Context as _;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
 use rdkafka::admin::{AdminOptions, ConfigResource, ResourceSpecifier};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
-use super::append_time::{AppendTimeError, check_append_time};
+use super::append_time::check_append_time;
 use super::{KafkaCluster, REQUEST_TIMEOUT, advice};
 
 /// Selects whether producers or brokers set record timestamps.
@@ -18,18 +18,15 @@ pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub(super) type TopicConfig = BTreeMap<String, String>;
 
 /// The settings of a topic, or why they could not be read.
-pub(super) type TopicConfigResult = Result<TopicConfig, String>;
+pub(super) type TopicConfigResult = Result<TopicConfig, ClassifiedError>;
 
 /// Rejects topics that do not meet their source's requirements, and warns about risky settings.
-pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), AppendTimeError> {
+pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), ClassifiedError> {
     let topics: Vec<&str> = plan.event_sources().map(|source| source.topic.as_str()).collect();
     if topics.is_empty() {
         return Ok(());
     }
-    let described = match describe(cluster, topics).await {
-        Ok(described) => described,
-        Err(error) => vec![Err(error.to_string()); plan.sources.len()],
-    };
+    let described = describe(cluster, topics).await.unwrap_or_else(|error| vec![Err(error); plan.sources.len()]);
     check_append_time(plan, &described)?;
     advice::warn_of_settings(plan, &described);
     Ok(())
@@ -37,7 +34,7 @@ pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), App
 
 /// `max.message.bytes`, which bounds a whole batch of records. `None` if this user may not read it. Blocks.
 pub fn batch_limit(cluster: &KafkaCluster, topic: &str) -> Option<usize> {
-    describe_one(cluster, topic)?.get("max.message.bytes")?.parse().ok()
+    describe_one(cluster, topic).ok()?.get("max.message.bytes")?.parse().ok()
 }
 
 /// How a topic loses records.
@@ -52,12 +49,15 @@ pub struct TopicCleanup {
 ///
 /// # Errors
 /// The request has failed for another reason, and should be repeated.
-pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> anyhow::Result<TopicCleanup> {
+pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> Result<TopicCleanup, ClassifiedError> {
     if cluster.is_mock {
         return Ok(TopicCleanup::of(&TopicConfig::new()));
     }
-    let described = tokio::runtime::Handle::current().block_on(describe(cluster, vec![topic]));
-    let settings = settings_or_refusal(described).with_context(|| format!("the settings of topic `{topic}`"))?;
+    let settings = match describe_one(cluster, topic) {
+        Err(error) if !error.is_permanent() => return Err(error.context(format!("the settings of topic `{topic}`"))),
+        // The client library reports the refusal of a single topic as no settings too.
+        described => described.unwrap_or_default(),
+    };
     if settings.is_empty() {
         tracing::warn!(
             topic,
@@ -66,20 +66,6 @@ pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> anyhow::Result<Topi
         );
     }
     Ok(TopicCleanup::of(&settings))
-}
-
-/// A refusal gives no settings. The client library reports that of a single topic in that way too.
-fn settings_or_refusal(described: anyhow::Result<Vec<TopicConfigResult>>) -> anyhow::Result<TopicConfig> {
-    use RDKafkaErrorCode::*;
-    match described {
-        Ok(mut all) => Ok(all.pop().and_then(Result::ok).unwrap_or_default()),
-        Err(error) => match error.downcast_ref() {
-            Some(KafkaError::AdminOp(
-                TopicAuthorizationFailed | ClusterAuthorizationFailed | UnsupportedVersion | UnsupportedFeature,
-            )) => Ok(TopicConfig::new()),
-            _ => Err(error),
-        },
-    }
 }
 
 impl TopicCleanup {
@@ -93,19 +79,32 @@ impl TopicCleanup {
     }
 }
 
-fn describe_one(cluster: &KafkaCluster, topic: &str) -> Option<TopicConfig> {
-    tokio::runtime::Handle::current().block_on(describe(cluster, vec![topic])).ok()?.pop()?.ok()
+fn describe_one(cluster: &KafkaCluster, topic: &str) -> TopicConfigResult {
+    let described = tokio::runtime::Handle::current().block_on(describe(cluster, vec![topic]))?;
+    described.into_iter().next().unwrap_or_else(|| Ok(TopicConfig::new()))
 }
 
 /// Fetches the settings of the topics, in their order.
-async fn describe(cluster: &KafkaCluster, topics: Vec<&str>) -> anyhow::Result<Vec<TopicConfigResult>> {
-    anyhow::ensure!(!cluster.is_mock, "the mock cluster has no settings");
-    let admin = cluster.admin_client()?;
+async fn describe(cluster: &KafkaCluster, topics: Vec<&str>) -> Result<Vec<TopicConfigResult>, ClassifiedError> {
+    if cluster.is_mock {
+        return Err(ClassifiedError::refused("the mock cluster has no settings"));
+    }
+    let admin = cluster.admin_client().map_err(classify)?;
     let topics: Vec<ResourceSpecifier<'_>> = topics.into_iter().map(ResourceSpecifier::Topic).collect();
     let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
     // librdkafka returns results in request order.
-    let answers = admin.describe_configs(&topics, &options).await?;
-    Ok(answers.into_iter().map(|answer| answer.map(settings).map_err(|code| code.to_string())).collect())
+    let answers = admin.describe_configs(&topics, &options).await.map_err(classify)?;
+    Ok(answers.into_iter().map(|answer| answer.map(settings).map_err(ClassifiedError::refused)).collect())
+}
+
+fn classify(error: KafkaError) -> ClassifiedError {
+    use RDKafkaErrorCode::*;
+    match error {
+        KafkaError::AdminOp(
+            TopicAuthorizationFailed | ClusterAuthorizationFailed | UnsupportedVersion | UnsupportedFeature,
+        ) => ClassifiedError::refused(error),
+        _ => ClassifiedError::unavailable(error),
+    }
 }
 
 fn settings(of: ConfigResource) -> TopicConfig {
@@ -118,9 +117,9 @@ mod tests {
 
     #[test]
     fn only_a_refusal_takes_the_default_settings() {
-        let failed = |code| settings_or_refusal(Err(KafkaError::AdminOp(code).into())).ok();
-        assert_eq!(failed(RDKafkaErrorCode::OperationTimedOut), None);
-        assert_eq!(failed(RDKafkaErrorCode::BrokerTransportFailure), None);
-        assert_eq!(failed(RDKafkaErrorCode::TopicAuthorizationFailed), Some(TopicConfig::new()));
+        let is_refusal = |code| classify(KafkaError::AdminOp(code)).is_permanent();
+        assert!(!is_refusal(RDKafkaErrorCode::OperationTimedOut));
+        assert!(!is_refusal(RDKafkaErrorCode::BrokerTransportFailure));
+        assert!(is_refusal(RDKafkaErrorCode::TopicAuthorizationFailed));
     }
 }

@@ -1,8 +1,8 @@
 //! Benchmarks. Each result comes with a baseline (its "limit") that is measured in the same run.
 //!
-//! - In-process: `decode`, `fold`, `windows`, `operators`, `memory`, `ids`, `history`, `training`, `sinks`; their `reports`.
+//! - In-process: `decode`, `fold`, `windows`, `operators`, `memory`, `ids`, `history`, `training`, `sinks`.
 //! - With a running node: `ingest` (in `stages`, and in each of the `formats`), `read`, `durable`, `scale`, `cluster`.
-//! - Support: `rows` (synthetic frames), `six_windows` (definitions), `topic`, `traffic` (clients and load).
+//! - Support: `rows` (synthetic frames), `six_windows` (definitions), `topic`, `traffic` (events and reads).
 
 pub mod cluster;
 pub mod decode;
@@ -15,14 +15,13 @@ pub mod ingest;
 pub mod memory;
 pub mod operators;
 pub mod read;
-pub mod reports;
 mod rows;
 pub mod scale;
 pub mod sinks;
 pub mod six_windows;
 pub mod stages;
 pub(crate) mod topic;
-pub mod traffic;
+mod traffic;
 pub mod training;
 pub mod windows;
 
@@ -31,13 +30,6 @@ use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_simulations::workload::w1::DEFINITIONS;
-
-/// Rounds to `digits` decimal places.
-#[must_use]
-pub fn round(value: f64, digits: i32) -> f64 {
-    let power = 10_f64.powi(digits);
-    (value * power).round() / power
-}
 
 /// The plan of workload W1: one view by user with thirty features.
 pub fn plan() -> Result<Plan, DefinitionErrors> {

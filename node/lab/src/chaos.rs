@@ -4,7 +4,8 @@
 //! `definitions` for its own `servers`, and starts a cluster in which the [`injector`] causes the faults, some of them
 //! through [`node_faults`]. Meanwhile `load` appends and reads, and at the end `replay` checks the replies.
 //!
-//! [`kills`] ends a single node at crash points.
+//! The injector also runs the plans of `featuregrid demo`: a part of those faults for `--chaos`, and the [`kills`] of a
+//! single node at crash points. Benchmarks and self-tests use it to start their clusters and to wait for them.
 
 mod definitions;
 pub mod injector;

@@ -11,6 +11,13 @@ pub fn used() -> Duration {
     of(std::process::id())
 }
 
+/// The result of `work`, and the CPU time that this process has used meanwhile.
+pub(crate) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let before = used();
+    let result = work();
+    (result, used() - before)
+}
+
 /// User and system time of a process; zero if it does not exist.
 #[must_use]
 pub fn of(process: u32) -> Duration {

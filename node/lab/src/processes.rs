@@ -3,6 +3,7 @@
 
 pub mod local_cluster;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::io::{self, PipeReader, PipeWriter};
@@ -74,7 +75,7 @@ impl NodeLauncher {
     pub fn start(
         &self,
         flags: &[(&str, OsString)],
-        environment: &[(&str, String)],
+        environment: &BTreeMap<String, String>,
         log_file: &Path,
     ) -> anyhow::Result<Child> {
         let log_file = OpenOptions::new()
@@ -86,7 +87,7 @@ impl NodeLauncher {
         self.hidden_variables.iter().for_each(|name| _ = command.env_remove(name));
         command.args(&self.command).args(flags.iter().flat_map(|(name, value)| [OsString::from(name), value.clone()]));
         command.stdin(self.input.try_clone()?).stdout(Stdio::null()).stderr(log_file);
-        command.env(ENDS_WITH_INPUT, "1").envs(environment.iter().map(|(name, value)| (name, value)));
+        command.env(ENDS_WITH_INPUT, "1").envs(environment);
         // A separate process group keeps Ctrl-C from reaching the node, so that this process controls how it ends.
         command.process_group(0).kill_on_drop(true);
         command.spawn().with_context(|| format!("starting {}", self.program.display()))

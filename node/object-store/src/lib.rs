@@ -1,24 +1,25 @@
 //! The object store, which holds the control log, leases, manifests and snapshots.
 //!
-//! [`object`] defines the interface; [`s3`], [`local`] and [`memory`] implement it, and [`open`] selects one. [`meter`]
-//! counts requests, [`snapshot_cache`] caches snapshots on disk, and [`selftest`] checks conditional writes.
+//! [`object`] defines the interface; [`s3`], [`local`] and [`memory`] implement it, and [`open`] selects one. [`read`],
+//! [`write`](mod@write) and [`record`] make the requests of code that is no state machine. [`meter`] counts requests,
+//! [`snapshot_cache`] caches snapshots on disk, and [`selftest`] checks conditional writes.
 
-pub mod drive_write;
 pub mod snapshot_cache;
 pub mod crashing;
 pub mod local;
 pub mod memory;
 pub mod meter;
 pub mod object;
-pub mod write_once;
 pub mod open;
 mod outage;
 pub mod prices;
 pub mod read;
+pub mod record;
 mod s3;
 pub mod selftest;
 pub mod settings;
 #[cfg(test)]
 mod suite;
+pub mod write;
 
 pub use self::s3::{BucketFile, DownloadError, UserBucket};

@@ -6,7 +6,8 @@
 use std::fmt::Debug;
 use std::pin::Pin;
 
-use featuregrid_actors::ports::{StoreReply, StoreRequest};
+use featuregrid_actors::ports::{RequestIdAllocator, StoreReply, StoreRequest};
+use featuregrid_base::entropy;
 
 use super::meter::StoreUsage;
 use super::snapshot_cache::SnapshotCacheStats;
@@ -34,4 +35,10 @@ pub trait ObjectStore: Send + Sync + Debug {
     fn cache_stats(&self) -> SnapshotCacheStats {
         SnapshotCacheStats::default()
     }
+}
+
+/// Ids for a caller that awaits each reply, and so needs no number for its state machine.
+#[must_use]
+pub fn request_ids() -> RequestIdAllocator {
+    RequestIdAllocator::new(entropy::number(), 0)
 }

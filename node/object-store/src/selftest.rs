@@ -6,22 +6,21 @@
 //! fence.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
-use featuregrid_actors::ports::{
-    DeleteOutcome, ObjectEtag, ObjectKey, PutCondition, RequestIdAllocator, StoreReply, StoreRequest, StoredObject,
-};
+use featuregrid_actors::ports::write::WriteVerdict;
+use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition, StoredObject};
 use featuregrid_base::entropy;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use super::drive_write::drive_write;
 use super::object::ObjectStore;
 use super::read::get;
+use super::write::{create, put, try_delete};
 
 /// If a round takes longer, the store is considered down.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -112,6 +111,15 @@ pub enum SelftestError {
     Timeout { place: String },
 }
 
+impl From<SelftestError> for ClassifiedError {
+    fn from(error: SelftestError) -> Self {
+        match error {
+            SelftestError::IgnoresConditions { .. } | SelftestError::StaleReads { .. } => Self::refused(error),
+            SelftestError::Timeout { .. } => Self::unavailable(error),
+        }
+    }
+}
+
 /// Fails if the store does not enforce conditions, or has stale reads.
 pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
     let SelftestSettings { writers, .. } = SelftestSettings::AT_BOOT;
@@ -142,13 +150,7 @@ pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
 /// # Errors
 /// [`SelftestError::Timeout`].
 pub async fn run(store: &Arc<dyn ObjectStore>, trial: SelftestSettings) -> Result<SelftestReport, SelftestError> {
-    let mut selftest = SelftestRun {
-        store: Arc::clone(store),
-        trial,
-        nonce: entropy::number(),
-        left: Vec::new(),
-        requests: RequestIdAllocator::new(entropy::number(), 0),
-    };
+    let mut selftest = SelftestRun { store: Arc::clone(store), trial, nonce: entropy::number(), left: Vec::new() };
     let found = selftest.run_rounds().await;
     while let Some(key) = selftest.left.pop() {
         selftest.remove(&key).await;
@@ -173,7 +175,6 @@ struct SelftestRun {
     nonce: u64,
     /// Objects that may still need deleting.
     left: Vec<ObjectKey>,
-    requests: RequestIdAllocator,
 }
 
 /// The etag and body of an acknowledged write.
@@ -191,8 +192,7 @@ impl SelftestRun {
             self.remove(&key).await;
         }
         let key = self.key("etag");
-        let first = ConditionalWrite::new(key.clone(), b"begin"[..].into(), PutCondition::Absent);
-        drive_write(&*self.store, &mut self.requests, first, Instant::now() + ROUND_TIMEOUT).await?;
+        create(&*self.store, &key, b"begin"[..].into(), ROUND_TIMEOUT).await.ok()?;
         for round in 0..self.trial.rounds {
             // Read the current version: a faulty store may have had no winner, or several.
             let condition = match get(&*self.store, &key, None).await.ok()? {
@@ -216,21 +216,18 @@ impl SelftestRun {
     }
 
     /// Starts the writers simultaneously and returns the winners.
-    async fn race(&mut self, key: &ObjectKey, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
+    async fn race(&self, key: &ObjectKey, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
         let mut writers = JoinSet::new();
-        let deadline = Instant::now() + ROUND_TIMEOUT;
         let begin = Arc::new(Barrier::new(self.trial.writers as usize));
         for writer in 0..self.trial.writers {
             let body: Arc<[u8]> = format!("{:016x} {round} {writer}", self.nonce).into_bytes().into();
-            let write = ConditionalWrite::new(key.clone(), Arc::clone(&body), condition.clone());
+            let key = key.clone();
+            let condition = condition.clone();
             let store = Arc::clone(&self.store);
             let begin = Arc::clone(&begin);
-            let nonce = self.nonce;
             writers.spawn(async move {
                 begin.wait().await;
-                let verdict =
-                    drive_write(&*store, &mut RequestIdAllocator::new(nonce, writer + 1), write, deadline).await?;
-                Some(match verdict {
+                Some(match put(&*store, &key, Arc::clone(&body), condition, ROUND_TIMEOUT).await.ok()? {
                     WriteVerdict::Done { etag, .. } => Some((etag, body)),
                     WriteVerdict::Lost { .. } => None,
                 })
@@ -243,10 +240,9 @@ impl SelftestRun {
         Some(winners)
     }
 
-    async fn remove(&mut self, key: &ObjectKey) {
+    async fn remove(&self, key: &ObjectKey) {
         for _ in 0..REMOVE_TRIES {
-            let request = StoreRequest::Delete { id: self.requests.next_id(), key: key.clone() };
-            if let StoreReply::Delete { outcome: DeleteOutcome::Done, .. } = self.store.perform(request).await {
+            if try_delete(&*self.store, key).await {
                 return;
             }
         }

@@ -14,13 +14,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 
 use featuregrid_actors::ports::{
     GetOutcome, ObjectEtag, ObjectKey, PutOutcome, StoreReply, StoreRequest, StoredObject,
 };
 use featuregrid_base::clock;
 use featuregrid_base::memory;
+use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
 use featuregrid_protocol::snapshot::read_part;
 
 use self::file::{CachedPart, PartFile};
@@ -55,7 +55,7 @@ pub struct SnapshotCache {
     file: Arc<PartFile>,
     /// `None` only during drop.
     queue: Option<SyncSender<QueuedPart>>,
-    writer: Option<JoinHandle<()>>,
+    writer: ThreadHandle,
     waiting: Arc<AtomicU64>,
     hits: AtomicU64,
     misses: AtomicU64,
@@ -72,14 +72,13 @@ impl SnapshotCache {
         let waiting = Arc::new(AtomicU64::default());
         let writing = Arc::clone(&file);
         let written = Arc::clone(&waiting);
-        let writer = std::thread::Builder::new().name("parts".to_owned());
-        let writer = writer.spawn(move || write(&writing, &receiver, &written))?;
+        let writer = tasks::spawn_thread(TaskKind::SnapshotCache, move |_| write(&writing, &receiver, &written))?;
         let (hits, misses) = Default::default();
-        Ok(Self { inner, file, queue: Some(queue), writer: Some(writer), waiting, hits, misses })
+        Ok(Self { inner, file, queue: Some(queue), writer, waiting, hits, misses })
     }
 
     /// Queues a part for caching, unless the queue is full.
-    fn enqueue(&self, (key, body): CachedPart, is_own: bool) {
+    fn enqueue(&self, key: ObjectKey, body: Arc<[u8]>, is_own: bool) {
         let bytes = body.len() as u64;
         if self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes > memory::share(32, WAITING_BYTES_MAX) as u64
             || self.queue.as_ref().is_none_or(|queue| queue.try_send(((key, body), is_own)).is_err())
@@ -109,9 +108,7 @@ impl SnapshotCache {
 impl Drop for SnapshotCache {
     fn drop(&mut self) {
         self.queue = None;
-        if self.writer.take().is_some_and(|writer| writer.join().is_err()) {
-            tracing::warn!("copies of parts were not written to the end");
-        }
+        self.writer.join();
     }
 }
 
@@ -129,7 +126,7 @@ impl ObjectStore for SnapshotCache {
                     }
                     let reply = self.inner.perform(request).await;
                     if let (Some(key), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) = (whole, &reply) {
-                        self.enqueue((key, Arc::clone(&object.bytes)), false);
+                        self.enqueue(key, Arc::clone(&object.bytes), false);
                     }
                     reply
                 })
@@ -141,7 +138,7 @@ impl ObjectStore for SnapshotCache {
                 Box::pin(async move {
                     let reply = answer.await;
                     if let StoreReply::Put { outcome: PutOutcome::Done(_), .. } = reply {
-                        self.enqueue((key, body), true);
+                        self.enqueue(key, body, true);
                     }
                     reply
                 })

@@ -1,5 +1,7 @@
 //! The conformance suite that every object store implementation must pass.
 
+mod writes;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,6 +34,7 @@ pub(super) async fn check_conformance(subject: &StoreUnderTest<'_>) {
     listings(subject).await;
     large(&**store).await;
     winners(store).await;
+    writes::check(&**store).await;
     let left = list(&**store, ObjectPrefix::Parts).await;
     assert_eq!(left, [], "the suite cleans up");
 }

@@ -1,55 +1,81 @@
 //! Computes new features from past events (PROTOCOLS G). `featuregrid_actors::backfill` has the decisions.
 //!
-//! Before a backfill, `planner` turns a request into a control entry, with what `past` finds in the event history and
-//! the log. An `import` becomes such a request after `seam` has compared it with their `event_times`. While a backfill
-//! runs, each node has a `reader`, which passes records through a `sender` to the shards, and a `supervisor`, which
-//! reports the progress and proposes the end.
+//! While a backfill runs, each node has a `reader`, which passes records through a `sender` to the shards, and a
+//! `supervisor`, which reports the progress and proposes the end.
 
-mod context;
-mod event_times;
-mod import;
-mod past;
-mod planner;
 mod reader;
-mod seam;
 mod sender;
 mod supervisor;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use featuregrid_actors::backfill::BackfillProgress;
-use tokio::task::JoinHandle;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use featuregrid_protocol::backfill::BackfillEnd;
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::BackfillPlan;
+use parking_lot::Mutex;
 
-pub use self::context::{BackfillContext, ChangeError};
-pub use self::import::PlannedImport;
-pub use self::planner::{ChangeRequest, NewImport, PlannedChange, truncation_warning};
+use crate::cluster::peers::PeerCalls;
+use crate::services::{ACTIVATION_TIMEOUT, NodeServices, REPLY_TIMEOUT};
 
-/// How long a control entry may take to become active, unless a caller has a deadline.
-pub const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Lets ingest continue between two attempts to end a backfill, each of which may pause it.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Takes part in the cluster's backfills until it is dropped.
-pub struct BackfillTask {
-    pub context: Arc<BackfillContext>,
-    supervisor: JoinHandle<()>,
+/// The part of a node in the cluster's backfills.
+pub struct NodeBackfills {
+    services: Arc<NodeServices>,
+    /// Records per second; `None` is unlimited.
+    rate: Option<u32>,
+    /// The last backfill whose past events this node has read.
+    last_read: Mutex<Option<ControlIndex>>,
+    progress: Mutex<BackfillProgress>,
 }
 
-impl BackfillTask {
+impl NodeBackfills {
     #[must_use]
-    pub fn start(context: BackfillContext) -> Self {
-        let context = Arc::new(context);
-        Self { supervisor: tokio::spawn(supervisor::run(Arc::clone(&context))), context }
+    pub fn new(services: Arc<NodeServices>, rate: Option<u32>) -> Arc<Self> {
+        Arc::new(Self { services, rate, last_read: Mutex::default(), progress: Mutex::default() })
+    }
+
+    pub fn start(self: &Arc<Self>) -> TaskHandle {
+        tasks::spawn(TaskKind::Backfills, Arc::clone(self), supervisor::run)
     }
 
     /// That of this node, in the running or the latest backfill.
     #[must_use]
     pub fn progress(&self) -> BackfillProgress {
-        self.context.progress.lock().clone()
+        self.progress.lock().clone()
     }
-}
 
-impl Drop for BackfillTask {
-    fn drop(&mut self) {
-        self.supervisor.abort();
+    /// The name and the progress of each live node. One that does not reply has made none.
+    pub async fn progress_of_all(&self) -> Vec<(String, BackfillProgress)> {
+        let replies = self.services.ask_members(self.progress(), Instant::now() + REPLY_TIMEOUT, PeerCalls::backfill);
+        replies.await.into_iter().map(|it| (it.name, it.reply.unwrap_or_default())).collect()
+    }
+
+    /// Whether this node has read the past events of the backfill that began with this entry.
+    pub(crate) fn has_read(&self, backfill: ControlIndex) -> bool {
+        *self.last_read.lock() == Some(backfill)
+    }
+
+    /// Tries one time to end the backfill without a switch.
+    pub(crate) async fn fail(&self, backfill: &BackfillPlan, why: String) {
+        self.propose_end(backfill, BackfillEnd::Failed(why)).await;
+    }
+
+    /// Tries one time, and then pauses.
+    async fn propose_end(&self, backfill: &BackfillPlan, end: BackfillEnd) {
+        let definitions = match end {
+            BackfillEnd::Switched => backfill.request.definitions.clone(),
+            BackfillEnd::Cancelled | BackfillEnd::Failed(_) => self.services.plans.text(backfill.index).to_string(),
+        };
+        let change = ControlChange::EndBackfill { definitions, end };
+        if let Err(error) = self.services.activate(&change, backfill.index, Instant::now() + ACTIVATION_TIMEOUT).await {
+            tracing::warn!(%error, "cannot end the backfill; trying again");
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -5,6 +5,8 @@ mod channel;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::sinks_client::SinksClient;
@@ -47,10 +49,7 @@ pub async fn described_ranges(
     client: &mut AdminClient<NodeChannel>,
     request: GetRangesRequest,
 ) -> anyhow::Result<Vec<Range>> {
-    match client.get_ranges(request).await {
-        Ok(reply) => Ok(reply.into_inner().ranges),
-        Err(status) => bail!("{}", status.message()),
-    }
+    Ok(client.get_ranges(request).await.map_err(ClassifiedError::from)?.into_inner().ranges)
 }
 
 /// A connector with the TLS certificates and the token from the configuration file or the environment.
@@ -86,6 +85,7 @@ async fn channel(address: &str, timeout: Duration) -> anyhow::Result<NodeChannel
         Endpoint::from_shared(uri).with_context(|| format!("`{address}` is not an address; write HOST:PORT"))?;
     let endpoint = endpoint.connect_timeout(Duration::from_secs(2)).tcp_nodelay(true);
     let begin = Instant::now();
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let error = match dial.connect(&endpoint).await {
             Ok(channel) => match explain_wrong_endpoint(&channel, &dial, &endpoint).await {
@@ -101,6 +101,6 @@ async fn channel(address: &str, timeout: Duration) -> anyhow::Result<NodeChannel
             let hint = "start one with `featuregrid serve` or `featuregrid demo`, or set --address";
             return Err(error).with_context(|| format!("no node answers at {address}: {hint}"));
         }
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        backoff.pause().await;
     }
 }

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 
 use featuregrid_access::AccessSettings;
 use featuregrid_base::memory::parse_size;
+use featuregrid_files::schemas::RegistrySettings;
 use featuregrid_kafka::{GroupName, KafkaSettings};
 use featuregrid_object_store::prices::PriceList;
 use featuregrid_object_store::settings::{S3Encryption, S3Options, StoreLocation, StoreSettings};
@@ -37,7 +38,6 @@ use crate::cluster::peers::ClusterSettings;
 use crate::disk::OBJECTS;
 use crate::health::{HealthSettings, SampleRate};
 use crate::history::HistorySettings;
-use crate::schemas::RegistrySettings;
 use crate::serve::ConsoleOptions;
 use crate::sinks::SinkSettings;
 use crate::tls::{ClientCertificates, TlsIdentity, TlsSettings};

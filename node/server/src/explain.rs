@@ -9,13 +9,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::explain::EntityReplay;
+use featuregrid_base::error::ErrorKind;
+use featuregrid_files::past::PastError;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 
-use crate::backfill::BackfillContext;
-use crate::past::{PastError, read_in_background};
+use crate::past::read_in_background;
+use crate::services::NodeServices;
 
 /// Which records are needed.
 pub(crate) struct ScanBounds {
@@ -66,7 +68,8 @@ impl ScanReport {
         match error {
             PastError::Damaged(damaged) => self.gap = Some(format!("{} {}", damaged.object, damaged.problem)),
             PastError::Unreadable(why) => self.gap = Some(why),
-            PastError::StoreUnavailable(_) | PastError::LogUnavailable(_) | PastError::Cancelled => return Err(error),
+            PastError::Other(other) if other.kind() != ErrorKind::Unavailable => self.gap = Some(other.to_string()),
+            _ => return Err(error),
         }
         Ok(())
     }
@@ -77,15 +80,15 @@ impl ScanReport {
 /// # Errors
 /// The object store or the log does not answer.
 pub(crate) async fn scan(
-    context: &Arc<BackfillContext>,
+    services: &Arc<NodeServices>,
     bounds: ScanBounds,
     mut replay: EntityReplay,
 ) -> Result<(EntityReplay, ScanReport), PastError> {
     let mut report = ScanReport::default();
-    let stretches = stretches::select(context, &bounds, &mut report).await?;
-    let context = Arc::clone(context);
+    let stretches = stretches::select(services, &bounds, &mut report).await?;
+    let services = Arc::clone(services);
     let reading = read_in_background(move |is_cancelled| {
-        scan::read(&context, &bounds, stretches, is_cancelled, &mut replay, &mut report)?;
+        scan::read(&services, &bounds, stretches, is_cancelled, &mut replay, &mut report)?;
         Ok((replay, report))
     });
     reading.await

@@ -14,14 +14,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::health::{HealthHour, HealthSeries, HourProfiles};
-use featuregrid_base::{background, clock};
+use featuregrid_base::clock;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::definition::WrittenDefinitions;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::sampler::{ReadSampler, SampleRate};
@@ -137,52 +137,36 @@ impl HealthMonitor {
             }
         }
     }
-}
 
-/// Runs until it is dropped.
-pub struct HealthTask {
-    monitor: Arc<HealthMonitor>,
-    task: JoinHandle<()>,
-}
+    /// Profiles are stored only while the lease is valid.
+    pub fn start(self: &Arc<Self>, is_leased: impl Fn() -> bool + Clone + Send + Sync + 'static) -> TaskHandle {
+        tasks::spawn(TaskKind::Health, Arc::clone(self), move |monitor| monitor.run(is_leased.clone()))
+    }
 
-impl HealthTask {
-    /// Must be called within a tokio runtime. Profiles are stored only while the lease is valid.
-    #[must_use]
-    pub fn start(monitor: Arc<HealthMonitor>, is_leased: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        let shared = Arc::clone(&monitor);
-        let task = background::handle().spawn(async move {
-            let draining = async {
-                for round in 0u64.. {
-                    tokio::time::sleep(DRAIN_INTERVAL).await;
-                    shared.drain();
-                    if round % 5 == 4 {
-                        shared.sampler.next_second();
-                    }
+    async fn run(self: Arc<Self>, is_leased: impl Fn() -> bool) {
+        let draining = async {
+            for round in 0u64.. {
+                tokio::time::sleep(DRAIN_INTERVAL).await;
+                self.drain();
+                if round % 5 == 4 {
+                    self.sampler.next_second();
                 }
-            };
-            let exchanging = async {
-                loop {
-                    if is_leased() {
-                        shared.write().await;
-                    }
-                    shared.read(Duration::ZERO).await;
-                    tokio::time::sleep(Duration::from_micros(shared.settings.interval.0.unsigned_abs())).await;
+            }
+        };
+        let exchanging = async {
+            loop {
+                if is_leased() {
+                    self.write().await;
                 }
-            };
-            tokio::join!(draining, exchanging);
-        });
-        Self { monitor, task }
+                self.read(Duration::ZERO).await;
+                tokio::time::sleep(Duration::from_micros(self.settings.interval.0.unsigned_abs())).await;
+            }
+        };
+        tokio::join!(draining, exchanging);
     }
 
     /// Stores what has been served since the last time.
     pub async fn flush(&self) {
-        self.task.abort();
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.monitor.write()).await; // profiles are no state
-    }
-}
-
-impl Drop for HealthTask {
-    fn drop(&mut self) {
-        self.task.abort();
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.write()).await; // profiles are no state
     }
 }

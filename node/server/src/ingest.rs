@@ -3,8 +3,8 @@
 //! `reader` supervises a `worker` thread, which runs one feed per partition and each `replay` that they request.
 //! `barrier` stops the workers for a definitions change, `watch` monitors topics and their `transactions`, and
 //! `dead_letters` stores rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the
-//! object store. Sinks get rows through `sink_gate` and `reread`. The `combined` log has the topics and each
-//! `table_log`, whose records `segments` delivers.
+//! object store. Sinks get rows through `sink_gate` and `reread`. The `combined` log has the topics and the
+//! `table_logs`, whose records `segments` delivers.
 //!
 //! An error that does not halt its partition is retried (`retrying_consumer`). `waits` holds the reasons for which a
 //! partition is not fetched.
@@ -13,15 +13,14 @@ pub mod barrier;
 pub mod start_offsets;
 pub mod combined;
 mod segments;
-pub mod table_log;
+pub mod table_logs;
 pub mod dead_letters;
 pub mod embedded;
 mod rejection;
 pub mod log_ends;
 pub mod log_start;
 pub mod reader;
-mod replay;
-pub mod reread;
+pub(crate) mod replay;
 pub mod sink_gate;
 pub(crate) mod retrying_consumer;
 pub(crate) mod pause;

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tonic::transport::server::{Router, TcpIncoming};
 
 use crate::tls::{ClientCertificates, TlsContext};
@@ -67,7 +67,7 @@ impl BoundPort {
 pub struct RunningServer {
     pub address: SocketAddr,
     stop: oneshot::Sender<()>,
-    task: JoinHandle<()>,
+    task: TaskHandle,
 }
 
 impl RunningServer {
@@ -79,11 +79,11 @@ impl RunningServer {
     {
         let (stop, shutdown) = oneshot::channel();
         let serving = serve(ShutdownSignal(shutdown));
-        let task = tokio::spawn(async move {
-            if let Err(error) = serving.await {
-                tracing::error!(%error, "{name} ended");
-            }
-        });
+        let task =
+            tasks::spawn_once(
+                TaskKind::Server,
+                async move { serving.await.map_err(|error| format!("{name}: {error}")) },
+            );
         Self { address, stop, task }
     }
 
@@ -91,9 +91,7 @@ impl RunningServer {
     pub(crate) async fn stop(self, grace_period: Duration) {
         let Self { stop, mut task, .. } = self;
         drop(stop);
-        if tokio::time::timeout(grace_period, &mut task).await.is_err() {
-            task.abort();
-        }
+        let _ = tokio::time::timeout(grace_period, task.ended()).await; // dropping it ends the rest
     }
 }
 

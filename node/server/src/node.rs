@@ -3,56 +3,48 @@
 //! `start` has the steps of a start, `log_opening` finds the partitions, `actors` starts the supervised shards and
 //! readers, `observer` instruments the shards, `memory` watches the memory limit and `clock_check` the clock, `mutation`
 //! injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a running node;
-//! `offset_commit` publishes its offsets.
+//! `offset_commit` publishes its offsets, and `peer_service` answers other nodes.
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::supervisor::SupervisorMessage;
-use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::log::{EventLog, LogError, OpenLog};
+use featuregrid_base::retry::{RetryPolicy, wait_until};
+use featuregrid_base::tasks::{self, TaskHandle};
+use featuregrid_files::schemas::RegistryClient;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::StoreTimeoutError;
+use featuregrid_object_store::record::RecordError;
 use featuregrid_object_store::settings::S3Options;
-use featuregrid_object_store::write_once::WriteOnceError;
-use featuregrid_protocol::ids::{Incarnation, Offset, PartitionId};
+use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, common, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
-use parking_lot::Mutex;
 use ractor::ActorRef;
 use thiserror::Error;
-use tokio::sync::oneshot;
 
-use self::edited_file::EditedFileTask;
-use self::log_opening::LogWatch;
 pub use self::log_opening::source_topics;
-use crate::backfill::BackfillTask;
-use crate::cluster::joining::JoiningTasks;
-use crate::cluster::ownership::{OwnershipHandle, OwnershipTask, OwnershipTaskError};
-use crate::cluster::peers::ClusterMembers;
-use crate::cluster::replicas::ReplicaTask;
-use crate::cluster::snapshots::SnapshotTasks;
+use crate::backfill::NodeBackfills;
+use crate::cluster::ownership::{OwnershipTask, OwnershipTaskError};
+use crate::cluster::peers::{ClusterMembers, PeerRequests};
+use crate::cluster::snapshots::SnapshotTask;
 use crate::cluster::snapshots::inventory::InventoryError;
-use crate::cluster::snapshots::offsets::durable;
 use crate::disk::{DataDir, DataDirError};
-use crate::health::{HealthMonitor, HealthSettings, HealthTask};
+use crate::health::{HealthMonitor, HealthSettings};
 use crate::history::{HistorySettings, HistoryWriter};
 use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::ingest::dead_letters::{DeadLetterError, DeadLetterStore};
-use crate::ingest::log_ends;
-use crate::routing::ReadRouter;
-use crate::schemas::{RegistryClient, SchemaAudit, SchemaCatalog};
-use crate::sinks::{NodeSinks, SinkSettings, SinkTask};
+use crate::services::NodeServices;
+use crate::sinks::{NodeSinks, SinkSettings};
 use crate::state::outage::LogOutage;
-use crate::state::plans::PlanRegistry;
-use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
 use crate::store::RestorableError;
-use crate::tables::{NodeTables, TableTask};
-use crate::telemetry::NodeMetrics;
+use crate::tables::NodeTables;
 use crate::telemetry::freshness::FreshnessTracker;
 
 /// Default interval between two snapshots of a range.
@@ -155,7 +147,7 @@ pub enum NodeStartError {
     Data(#[from] DataDirError),
     /// Start offsets or topic ids could not be read or recorded.
     #[error(transparent)]
-    WriteOnce(#[from] WriteOnceError),
+    Record(#[from] RecordError),
     #[error(transparent)]
     Store(#[from] StoreTimeoutError),
     #[error(transparent)]
@@ -183,62 +175,48 @@ pub enum NodeStartError {
 #[error("the node did not read its log to the end: {0}")]
 pub struct CatchUpError(String);
 
-/// A running node.
+/// A running node. It dereferences to its services.
 pub struct Node {
-    pub router: Arc<ReadRouter>,
-    pub log: Arc<dyn EventLog>,
-    pub progress: Arc<IngestProgress>,
-    /// Current and earlier definitions.
-    pub plans: Arc<PlanRegistry>,
+    pub services: Arc<NodeServices>,
     /// How old events are when they become visible.
     pub freshness: Arc<FreshnessTracker>,
-    pub me: Incarnation,
-    pub metrics: Arc<NodeMetrics>,
-    /// Bytes of entity state at which reading pauses.
-    pub memory_budget: usize,
-    /// Control log, leases, manifests.
-    pub objects: Arc<dyn ObjectStore>,
     pub dead_letters: Arc<dyn DeadLetterStore>,
     /// Records which dead letters were replayed.
     pub dead_letter_file: Arc<DeadLetterFile>,
-    fatal_error: Mutex<Option<oneshot::Receiver<String>>>,
-    stop: Arc<AtomicBool>,
-    /// Number of running reader threads.
-    running_readers: Arc<AtomicUsize>,
-    supervisor: ActorRef<SupervisorMessage>,
-    _watch: LogWatch,
-    pub schemas: Arc<SchemaCatalog>,
-    _schema_audit: SchemaAudit,
     pub recovery: Arc<RecoveryTracker>,
-    pub snapshots: SnapshotTasks,
-    pub sinks: Arc<NodeSinks>,
-    sink_task: SinkTask,
-    pub backfills: BackfillTask,
-    pub health: Arc<HealthMonitor>,
-    /// `None` for a command that only rebuilds state.
-    health_task: Option<HealthTask>,
+    pub clock: clock_check::ClockCheck,
+
+    pub snapshots: SnapshotTask,
+    pub backfills: Arc<NodeBackfills>,
     pub tables: Arc<NodeTables>,
-    /// `None` for a command that only rebuilds state.
-    table_task: Option<TableTask>,
-    /// Applies a definitions file that was edited.
-    edited_file: Option<EditedFileTask>,
-    pub ownership: OwnershipHandle,
+    pub sinks: Arc<NodeSinks>,
+    pub health: Arc<HealthMonitor>,
     /// `None` if the event history is disabled.
     pub history_writer: Option<HistoryWriter>,
     /// Takes its place then, for tables alone.
     table_history: Option<HistoryWriter>,
-    /// `None` for a single node.
-    pub cluster_members: Option<Arc<ClusterMembers>>,
-    heartbeat_task: Option<tokio::task::JoinHandle<()>>,
-    _replica_task: ReplicaTask,
-    _memory_task: memory::MemoryTask,
-    pub clock: clock_check::ClockCheck,
-    _joining: JoiningTasks,
-    /// Persists the log end samples from which staleness is computed.
-    _log_end_writer: log_ends::LogEndWriter,
+    _peer_service: Arc<dyn PeerRequests>,
+
+    stop: Arc<AtomicBool>,
+    /// Number of running reader threads.
+    running_readers: Arc<AtomicUsize>,
+    supervisor: ActorRef<SupervisorMessage>,
+    /// False for a command that only rebuilds state.
+    has_effects: bool,
+    /// Those that begin new work. They stop first.
+    first_tasks: Vec<TaskHandle>,
+    _tasks: Vec<TaskHandle>,
     /// Dropped last: the lease must outlive all work that depends on it.
     ownership_task: Option<OwnershipTask>,
     _data: Arc<DataDir>,
+}
+
+impl Deref for Node {
+    type Target = NodeServices;
+
+    fn deref(&self) -> &NodeServices {
+        &self.services
+    }
 }
 
 impl Node {
@@ -260,24 +238,15 @@ impl Node {
         self.router.replicas().wait_until(|view| view.owned.len() == view.states().len()).await;
     }
 
-    /// The offsets up to which all ranges are snapshotted; `None` while some range has no owner.
-    #[must_use]
-    pub fn durable(&self) -> Option<OffsetVector> {
-        if let Some(cluster_members) = &self.cluster_members {
-            return cluster_members.durable();
-        }
-        let owned = self.ownership.owned().all();
-        (owned.len() == self.router.ranges() as usize).then(|| durable(&owned, &self.progress))
-    }
-
     /// Requests immediate snapshots on all nodes and waits until every range is snapshotted at or after `v`.
     pub async fn make_durable(&self, v: &OffsetVector) {
+        let mut backoff = RetryPolicy::TRANSITION.backoff();
         while !self.durable().is_some_and(|durable| durable.covers(v)) {
             self.ownership.request_snapshots();
             if let Some(cluster_members) = &self.cluster_members {
                 cluster_members.request_snapshots();
             }
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            backoff.pause().await;
         }
     }
 
@@ -315,6 +284,7 @@ impl Node {
             () = reached => return true,
             () = self.progress.first_halt() => {}
             _ = self.recovery.failure.wait() => {}
+            _ = tasks::fatal_failure() => return false,
             () = tokio::time::sleep_until(deadline.into()) => {}
         }
         self.recovery.failure.get().is_none() && !self.is_behind(v).await
@@ -360,23 +330,13 @@ impl Node {
         ranges.any(|positions| v.0.iter().any(|(partition, offset)| next(positions, partition) < *offset))
     }
 
-    /// Resolves with the reason when the node fails fatally. Only the first call's future ever resolves.
-    pub fn take_fatal_error(&self) -> impl Future<Output = Option<String>> + use<> {
-        let fatal_error = self.fatal_error.lock().take();
-        let recovery = Arc::clone(&self.recovery);
-        let ownership = self.ownership.clone();
-        let is_clustered = self.cluster_members.is_some();
-        let over = async move {
+    /// Resolves with the reason when the node must stop.
+    pub async fn fatal_error(&self) -> String {
+        tokio::select! {
+            why = self.recovery.failure.wait() => why.clone(),
+            why = tasks::fatal_failure() => why,
             // A single node keeps serving after losing its lease: no other node could replace it.
-            if is_clustered { ownership.ended().await } else { std::future::pending().await }
-        };
-        async move {
-            let Some(fatal_error) = fatal_error else { return std::future::pending().await };
-            tokio::select! {
-                why = recovery.failure.wait() => Some(why.clone()),
-                why = over => Some(why),
-                why = fatal_error => why.ok(),
-            }
+            why = self.ownership.ended(), if self.cluster_members.is_some() => why,
         }
     }
 
@@ -404,22 +364,18 @@ impl Node {
 
     /// Announces departure, stops the readers, then the shards, then releases the lease.
     pub async fn stop(mut self) {
-        drop(self.edited_file.take());
-        drop(self.table_task.take());
+        self.first_tasks.clear();
         // A node that others may have replaced writes nothing.
-        let health_task = self.health_task.take().filter(|_| self.cluster_members.is_none() || self.is_leased());
+        let may_write = self.has_effects && (self.cluster_members.is_none() || self.is_leased());
         // Announce first, while still serving, so that peers stop routing reads here.
-        if let Some(heartbeat_task) = self.heartbeat_task.take() {
-            heartbeat_task.abort();
-        }
-        if let Some(cluster_members) = self.cluster_members.take() {
+        if let Some(cluster_members) = &self.cluster_members {
             cluster_members.announce_departure().await;
             // Reads that still arrive are refused at once, so that their nodes ask another replica.
             self.ownership.report_shard_lost([RangeId::WHOLE].into_iter().collect()).await;
         }
-        self.sink_task.flush().await;
-        if let Some(health_task) = health_task {
-            health_task.flush().await;
+        self.sinks.flush().await;
+        if may_write {
+            self.health.flush().await;
         }
         self.stop_readers().await;
         // Stopping the supervisor stops its children.
@@ -434,9 +390,9 @@ impl Node {
         // is dropped, so the last reference has to be this one. The history writer uses the object store, so it must
         // end before the runtime does.
         let file = Arc::clone(&self.dead_letter_file);
-        let history_writer = self.history_writer.as_ref().or(self.table_history.as_ref()).map(HistoryWriter::thread);
+        let history_writer = self.history_writer.take().or(self.table_history.take()).map(HistoryWriter::stop);
         drop(self);
-        let is_writing = || history_writer.as_ref().is_some_and(|thread| thread.strong_count() > 0);
+        let is_writing = || history_writer.as_ref().is_some_and(|thread| !thread.has_ended());
         if !wait_for_stop(|| Arc::strong_count(&file) == 1 && !is_writing()).await {
             tracing::warn!("the writers of dead letters and event history did not stop in time");
         }
@@ -460,11 +416,7 @@ impl Node {
 
 /// Returns `false` after [`STOP_TIMEOUT`].
 async fn wait_for_stop(has_stopped: impl Fn() -> bool) -> bool {
-    let deadline = Instant::now() + STOP_TIMEOUT;
-    while !has_stopped() && Instant::now() < deadline {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    has_stopped()
+    tokio::time::timeout(STOP_TIMEOUT, wait_until(has_stopped)).await.is_ok()
 }
 
 /// Earliest and end offsets.
@@ -487,6 +439,7 @@ mod log_opening;
 pub mod memory;
 pub mod offset_commit;
 mod observer;
+mod peer_service;
 mod mutation;
 mod start;
 pub mod status;

@@ -1,29 +1,9 @@
-//! The one reader of past records, for backfills, the check of an import, `explain` and training sets.
+//! Reads past records inside a node, for backfills, the check of an import and `explain`.
 //!
-//! The past of a source is its import, then its event history, then its log. Whatever is read is checked: a file
-//! against its checksum and its name, and a sequence of files for gaps. A [`PastError`] tells an outage from damage.
-//!
-//! Parts: `listing` finds the files of the history, `partition` checks their sequence, and `history_file` and `import`
-//! fetch files. In a node, `reader` passes on each `record` of a file or of the log. [`HistoryReader`] serves commands
-//! that run without a node, and [`verify_past`] checks everything.
+//! `reader` passes on each `record` of the log, or of a file that [`featuregrid_files::past`] has fetched and checked.
 
-mod error;
-mod history_file;
-mod import;
-mod listing;
-mod offline;
-mod partition;
 mod reader;
 mod record;
-mod verify;
 
-pub use self::error::PastError;
-pub use self::history_file::{CheckedHistoryFile, ListedHistoryFile};
-pub(crate) use self::import::{fetch_import_file, open_import};
-pub(crate) use self::listing::HistoryListing;
-pub use self::offline::HistoryReader;
-pub(crate) use self::partition::{NewestFiles, PartitionHistory};
 pub(crate) use self::reader::{PastReader, read_in_background};
 pub(crate) use self::record::PastRecord;
-pub use self::verify::verify_past;
-pub use crate::state::damaged_object::DamagedObject;

@@ -14,8 +14,8 @@ mod remote_request;
 mod tables;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Instant;
 
 pub use featuregrid_actors::host::EntityLookup;
 use featuregrid_actors::host::{ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardReadReply, ShardStatus};
@@ -38,15 +38,12 @@ use thiserror::Error;
 pub use self::answers::ReadAnswers;
 pub use self::remote_reads::{RemoteFuture, RemoteReads};
 pub use self::remote_request::{RemoteReply, RemoteRequest};
-pub use self::tables::{LoaderStatus, TableHandler, TableReply, TableRequest};
+pub use self::tables::{LoaderStatus, TableReply, TableRequest};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
 use crate::state::replicas::PublishedReplicas;
 use crate::state::visibility::VisibleState;
-
-/// Retry interval while a shard switches definitions.
-pub const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Why a read failed. All of these can be retried.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
@@ -127,7 +124,6 @@ pub struct ReadRouter {
     progress: Arc<IngestProgress>,
     recovery: Arc<RecoveryTracker>,
     visible: Arc<VisibleState>,
-    table_handler: OnceLock<TableHandler>,
     unsent_keys: Mutex<BTreeMap<ViewId, tables::UnsentKeys>>,
 }
 
@@ -146,7 +142,6 @@ impl ReadRouter {
             progress,
             recovery,
             visible,
-            table_handler: OnceLock::new(),
             unsent_keys: Mutex::default(),
         }
     }

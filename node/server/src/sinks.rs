@@ -1,7 +1,6 @@
 //! The I/O of sinks. `task` ticks the [`SinkEngine`] and performs its commands through `evaluation` with its
-//! `table_waits`, `model` and
-//! `destination`. `reads` logs served values, `dead_letters`, `resend` and `summary` serve the commands of
-//! operators.
+//! `table_waits`, `model` and `destination`. `reread` fetches records that are no longer recent, and `reads` logs served values. `dead_letters`, `resend` and `summary` serve
+//! the commands of operators.
 
 pub mod connection;
 pub mod dead_letters;
@@ -10,6 +9,7 @@ mod evaluation;
 mod http_endpoint;
 mod model;
 mod reads;
+mod reread;
 mod resend;
 pub mod summary;
 mod table_waits;
@@ -21,21 +21,18 @@ use std::sync::Arc;
 use featuregrid_actors::sinks::{SinkBatch, SinkEngine, SinkError, SinkEvaluator, SinkStatus, SinkTicket};
 use featuregrid_base::obstacles::ObstacleReporter;
 use featuregrid_base::{clock, entropy};
-use featuregrid_kafka::KafkaCluster;
-use featuregrid_object_store::object::ObjectStore;
+use featuregrid_files::schemas::RegistryClient;
 use featuregrid_protocol::ids::Nonce;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::connection::ConnectionSettings;
 pub use self::reads::ServedViews;
-pub use self::table_waits::{TableCatchUp, TableWaits};
-pub use self::task::SinkTask;
-use crate::cluster::peers::{ClusterMembers, SinkQuery};
+pub use self::table_waits::TableWaits;
+use crate::cluster::peers::SinkQuery;
 use crate::health::HealthMonitor;
-use crate::ingest::context::IngestContext;
-use crate::routing::ReadRouter;
-use crate::schemas::RegistryClient;
+use crate::ingest::sink_gate::SinkGate;
+use crate::services::NodeServices;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SinkSettings {
@@ -52,18 +49,14 @@ impl Default for SinkSettings {
     }
 }
 
-/// The parts of the node that sinks use.
+/// What the evaluation and the destinations of all sinks share.
 pub struct SinkContext {
+    pub services: Arc<NodeServices>,
     pub settings: SinkSettings,
     /// Keeps the guards in Redis and the positions in Kafka apart from those of an earlier cluster.
     pub cluster: Nonce,
-    pub ingest: IngestContext,
-    pub router: Arc<ReadRouter>,
+    pub gate: SinkGate,
     pub health: Arc<HealthMonitor>,
-    pub members: Option<Arc<ClusterMembers>>,
-    pub objects: Arc<dyn ObjectStore>,
-    /// That of the sources; `None` with the embedded log.
-    pub kafka: Option<KafkaCluster>,
     pub registry: Option<RegistryClient>,
     pub table_waits: TableWaits,
     /// The sinks that wait for the first load of a table.
@@ -73,7 +66,7 @@ pub struct SinkContext {
 impl SinkContext {
     /// The check at the point of effect.
     fn check_rights(&self, batch: &SinkBatch) -> Result<(), SinkError> {
-        let is_allowed = batch.is_allowed(&self.router.replicas().view().rights, clock::monotonic());
+        let is_allowed = batch.is_allowed(&self.services.router.replicas().view().rights, clock::monotonic());
         is_allowed
             .then_some(())
             .ok_or_else(|| SinkError::Unavailable("the lease has lapsed, or a range has moved".to_owned()))
@@ -93,26 +86,20 @@ pub struct NodeSinks {
 impl NodeSinks {
     #[must_use]
     pub fn new(context: SinkContext) -> Arc<Self> {
-        let engine = SinkEngine::new(context.ingest.me.node, entropy::number(), context.settings.buffer_bytes);
-        let sinks = Arc::new(Self {
+        let engine = SinkEngine::new(context.services.me.node, entropy::number(), context.settings.buffer_bytes);
+        Arc::new(Self {
             context: Arc::new(context),
             engine: Mutex::new(engine),
             reads: reads::ReadLog::default(),
             resends: resend::KnownResends::default(),
             receipts: Mutex::default(),
-        });
-        if let Some(members) = &sinks.context.members {
-            let weak = Arc::downgrade(&sinks);
-            members
-                .set_sink_handler(Box::new(move |query| weak.upgrade().map(|it| it.answer(query)).unwrap_or_default()));
-        }
-        sinks
+        })
     }
 
     #[must_use]
     pub fn statuses(&self) -> Vec<SinkStatus> {
-        let IngestContext { sinks, progress, plans, .. } = &self.context.ingest;
-        let mut statuses = self.engine.lock().statuses(&sinks.feed.lock());
+        let NodeServices { progress, plans, .. } = &*self.context.services;
+        let mut statuses = self.engine.lock().statuses(&self.context.gate.feed.lock());
         let plan = plans.latest();
         self.context.loading.lock().retain(|name, _| plan.sink(name).is_some_and(|sink| sink.tokens.is_some()));
         for status in statuses.iter_mut().filter(|status| status.ranges > 0) {
@@ -123,7 +110,7 @@ impl NodeSinks {
         statuses
     }
 
-    fn answer(&self, query: &SinkQuery) -> Vec<SinkStatus> {
+    pub(crate) fn answer(&self, query: &SinkQuery) -> Vec<SinkStatus> {
         self.resends.queried.notify_one();
         query.resend.iter().for_each(|sink| self.engine.lock().resend(sink));
         self.statuses()
@@ -132,7 +119,7 @@ impl NodeSinks {
     /// `None` if the definitions in force have no such sink.
     #[must_use]
     pub fn evaluator(&self, name: &str) -> Option<SinkEvaluator> {
-        let plan = self.context.ingest.plans.latest();
+        let plan = self.context.services.plans.latest();
         Some(SinkEvaluator::new(Arc::clone(&plan), Arc::clone(plan.sink(name)?)))
     }
 }

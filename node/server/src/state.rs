@@ -1,10 +1,6 @@
 //! State that the tasks of a node share: the active [`plans`], the view of the [`replicas`], the [`progress`] in each
 //! partition, the [`visibility`] of frames, and the [`recovery`] of ranges and [`rebuild`] from the log after a start.
-//! [`control_log`] and [`manifests`] read the stored form of that state.
 
-pub mod control_log;
-pub mod damaged_object;
-pub mod manifests;
 pub mod outage;
 pub mod plans;
 pub mod progress;

@@ -14,17 +14,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::tables::{LoadError, TableStaging};
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::TableLedger;
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
 
-pub use self::commands::SyncError;
 use self::loader::RunningLoader;
-use crate::backfill::BackfillContext;
+use crate::backfill::NodeBackfills;
 use crate::routing::{LoaderStatus, TableReply, TableRequest};
+use crate::services::NodeServices;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The caller asks again, so that no request outlives a replica that has moved.
@@ -32,42 +32,26 @@ const REACH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The tables of a node.
 pub struct NodeTables {
-    context: Arc<BackfillContext>,
+    services: Arc<NodeServices>,
+    backfills: Arc<NodeBackfills>,
     loaders: Mutex<BTreeMap<SourceId, RunningLoader>>,
     /// The name of the node whose loader has last answered a sink of this node.
     loader_nodes: Mutex<BTreeMap<SourceId, String>>,
 }
 
-/// Starts and stops loaders until it is dropped.
-pub struct TableTask(Arc<NodeTables>, JoinHandle<()>);
+/// Stops the loaders on drop.
+struct LoaderGuard<'a>(&'a NodeTables);
 
-impl TableTask {
-    #[must_use]
-    pub fn start(tables: Arc<NodeTables>) -> Self {
-        Self(Arc::clone(&tables), tokio::spawn(async move { tables.supervise().await }))
-    }
-}
-
-impl Drop for TableTask {
+impl Drop for LoaderGuard<'_> {
     fn drop(&mut self) {
-        self.1.abort();
         self.0.loaders.lock().clear();
     }
 }
 
 impl NodeTables {
     #[must_use]
-    pub fn new(context: Arc<BackfillContext>) -> Arc<Self> {
-        let tables = Arc::new(Self { context, loaders: Mutex::default(), loader_nodes: Mutex::default() });
-        let weak = Arc::downgrade(&tables);
-        tables.context.router.set_table_handler(Box::new(move |request| {
-            let tables = weak.upgrade();
-            Box::pin(async move {
-                let Some(tables) = tables else { return TableReply::Unable };
-                tables.answer(request).await
-            })
-        }));
-        tables
+    pub fn new(services: Arc<NodeServices>, backfills: Arc<NodeBackfills>) -> Arc<Self> {
+        Arc::new(Self { services, backfills, loaders: Mutex::default(), loader_nodes: Mutex::default() })
     }
 
     /// Those of the loaders that this node runs.
@@ -77,15 +61,21 @@ impl NodeTables {
 
     /// Those of the tables whose loaders this node runs, by name.
     pub fn ledgers(&self) -> BTreeMap<String, TableLedger> {
-        let ledger = |source: SourceId| self.context.table_logs.of(source).last().cursor.ledger;
+        let ledger = |source: SourceId| self.services.table_logs.of(source).last().cursor.ledger;
         self.loaders.lock().iter().map(|(source, loader)| (loader.status().table, ledger(*source))).collect()
     }
 
-    async fn supervise(&self) {
+    /// Starts and stops loaders as ranges and definitions change.
+    pub fn start(self: &Arc<Self>) -> TaskHandle {
+        tasks::spawn(TaskKind::Tables, Arc::clone(self), Self::supervise)
+    }
+
+    async fn supervise(self: Arc<Self>) {
+        let _guard = LoaderGuard(&self);
         loop {
-            let plan = self.context.ingest.plans.latest();
+            let plan = self.services.plans.latest();
             if let Some((backfill, why)) = plan.backfill().zip(self.run_loaders(&plan)) {
-                self.context.fail(backfill, why).await;
+                self.backfills.fail(backfill, why).await;
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -94,7 +84,7 @@ impl NodeTables {
     /// Starts the loaders that this node should run. Returns why the source of a staged table is refused.
     fn run_loaders(&self, served: &Plan) -> Option<String> {
         let mut loaders = self.loaders.lock();
-        loaders.retain(|_, loader| loader.continues(&self.context));
+        loaders.retain(|_, loader| loader.continues(&self.services));
         let mut refusal = None;
         for (_, table) in served.loaded_tables() {
             let staging = self.staging(served, table);
@@ -102,8 +92,8 @@ impl NodeTables {
                 loaders.remove(&table.source);
                 let plan = staging.and(served.backfill()).map_or(served, |backfill| &backfill.target);
                 let table = plan.view(&table.name).unwrap_or(table);
-                let log = || self.context.table_logs.of(table.source);
-                let started = RunningLoader::start(&self.context, log, served.index, plan, table, staging);
+                let log = || self.services.table_logs.of(table.source);
+                let started = RunningLoader::start(&self.services, log, served.index, plan, table, staging);
                 loaders.extend(started.map(|loader| (table.source, loader)));
             }
             let outcome = staging.and(loaders.get(&table.source)).and_then(|loader| loader.status().outcome);
@@ -117,12 +107,12 @@ impl NodeTables {
     /// A table that is served no longer follows its source once it is staged, so that is the last step of a backfill.
     fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
         TableStaging::of(served, &table.name).filter(|staging| {
-            let has_begun = || self.context.table_logs.of(table.source).stage(staging.index).is_some();
-            !staging.is_served || *self.context.has_read.lock() == Some(staging.index) || has_begun()
+            let has_begun = || self.services.table_logs.of(table.source).stage(staging.index).is_some();
+            !staging.is_served || self.backfills.has_read(staging.index) || has_begun()
         })
     }
 
-    async fn answer(&self, request: TableRequest) -> TableReply {
+    pub(crate) async fn answer(&self, request: TableRequest) -> TableReply {
         match request {
             TableRequest::Statuses => TableReply::Statuses(self.statuses()),
             TableRequest::Load(table, mode) => {
@@ -142,11 +132,11 @@ impl NodeTables {
     }
 
     async fn reach(&self, table: SourceId, end: Offset) -> bool {
-        let log = self.context.table_logs.of(table);
+        let log = self.services.table_logs.of(table);
         if log.end() < end && !log.refresh().await.is_ok_and(|last| last.end >= end) {
             return false;
         }
-        let router = &self.context.router;
+        let router = &self.services.router;
         let view = router.replicas().view();
         router.positions(&view.fed(), &OffsetVector([(PartitionId::of_table(table), end)].into())).await;
         view.is_restored()

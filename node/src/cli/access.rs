@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::anyhow;
 use clap::Subcommand;
 use featuregrid_access::{AccessRules, api_token};
 use featuregrid_base::say;
@@ -12,8 +11,8 @@ use featuregrid_base::terminal::escaped;
 use featuregrid_protocol::wire::v1::{GetIdentityRequest, GetIdentityResponse};
 use featuregrid_server::client;
 use serde_json::json;
-use tonic::Code;
 
+use super::errors::needing;
 use super::output::{OutputFormat, table};
 
 /// `featuregrid access`
@@ -59,12 +58,7 @@ pub(super) async fn run(command: AccessCommand) -> anyhow::Result<ExitCode> {
         }
         AccessCommand::Whoami { address, output } => {
             let reply = client::connect(&address, Duration::ZERO).await?.get_identity(GetIdentityRequest {}).await;
-            let reply = reply.map_err(|status| match status.code() {
-                Code::Unimplemented => {
-                    anyhow!("the node runs a release without access control; restart it with this one")
-                }
-                _ => anyhow!("{}", status.message()),
-            })?;
+            let reply = reply.map_err(needing("access control"))?;
             let GetIdentityResponse { identity, roles } = reply.into_inner();
             match output {
                 OutputFormat::Json => say!("{}", json!({ "identity": identity, "roles": roles })),

@@ -12,6 +12,7 @@ use featuregrid_protocol::wire::v1::{ActorLadder, ActorView, GetActorRequest, Ge
 use featuregrid_server::client;
 use serde_json::json;
 
+use super::errors::at;
 use super::output::{OutputFormat, table};
 
 /// `featuregrid actor`
@@ -60,10 +61,7 @@ pub(super) async fn run(command: ActorCommand) -> anyhow::Result<ExitCode> {
     let ActorCommand::Show(arguments) = command;
     let (view, keys) = parse_view_and_keys(&arguments.what)?;
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-    let reply = match client.get_actor(GetActorRequest { keys, view }).await {
-        Ok(reply) => reply.into_inner(),
-        Err(status) => bail!("{}: {}", arguments.address, status.message()),
-    };
+    let reply = client.get_actor(GetActorRequest { keys, view }).await.map_err(at(&arguments.address))?.into_inner();
     match arguments.output {
         OutputFormat::Json => say!("{}", as_json(&reply)),
         OutputFormat::Table => show(&arguments.what, &reply),

@@ -4,25 +4,21 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::bail;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::say;
-use featuregrid_base::terminal::escaped;
+use featuregrid_files::definition_file;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{ApplyRequest, GetBackfillRequest, GetDefinitionsRequest};
-use featuregrid_server::backfill::ACTIVATION_TIMEOUT;
+use featuregrid_server::client;
 use featuregrid_server::client::NodeChannel;
-use featuregrid_server::{client, files};
+use featuregrid_server::services::ACTIVATION_TIMEOUT;
 use serde_json::json;
 
-use super::backfill::is_refusal;
-use super::backfill::{ChangeArguments, WaitArguments, message, offsets_json, show_changes};
+use super::backfill::{ChangeArguments, WaitArguments, offsets_json, show_changes};
 use super::confirm::ConfirmArguments;
 use super::output::OutputFormat;
 use super::output::print_warnings;
-
-/// The exit code of a refusal, with `--detailed-exit-code`.
-const REFUSED: u8 = 4;
 
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]
@@ -50,6 +46,12 @@ pub(super) struct ApplyArguments {
     output: OutputFormat,
 }
 
+impl ApplyArguments {
+    pub(super) fn has_detailed_exit_code(&self) -> bool {
+        self.detailed_exit_code || std::env::var("FEATUREGRID_DETAILED_EXIT_CODE").is_ok_and(|it| it == "true")
+    }
+}
+
 /// `featuregrid definitions`
 #[derive(Debug, clap::Args)]
 pub(super) struct DefinitionsArguments {
@@ -66,21 +68,16 @@ pub(super) struct DefinitionsArguments {
 
 /// The exit code is 0 only if the definitions became active, or if the command was to detach.
 pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
-    let ApplyArguments { definitions, address, change, waiting, confirm, cancel, detailed_exit_code, output } =
-        arguments;
-    let is_detailed =
-        detailed_exit_code || std::env::var("FEATUREGRID_DETAILED_EXIT_CODE").is_ok_and(|it| it == "true");
-    let failed = |status: tonic::Status| {
-        if !is_detailed || !is_refusal(&status) {
-            return Err(message(status));
-        }
-        eprintln!("{}", escaped(status.message()));
-        Ok(ExitCode::from(REFUSED))
-    };
+    let ApplyArguments { definitions, address, change, waiting, confirm, cancel, output, .. } = arguments;
     let file =
-        definitions.map(|path| anyhow::Ok((files::definitions(&path)?, path.display().to_string()))).transpose()?;
+        definitions.map(|path| anyhow::Ok((definition_file::text(&path)?, path.display().to_string()))).transpose()?;
     let mut client = client::admin(&address, Duration::ZERO).await?;
-    let level = client.get_definitions(GetDefinitionsRequest {}).await.map_err(message)?.into_inner().format_level;
+    let level = client
+        .get_definitions(GetDefinitionsRequest {})
+        .await
+        .map_err(ClassifiedError::from)?
+        .into_inner()
+        .format_level;
     let level = FormatLevel(level).max(FormatLevel::ONE);
     let request = match file {
         Some((text, file)) => change.request(text, file, level)?,
@@ -93,10 +90,11 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     let is_planned = request.backfill || !cancel && confirm.would_ask() && is_importing(&mut client).await;
     let mut shown = Vec::new();
     if is_planned {
-        let planned = match client.apply(ApplyRequest { dry_run: true, ..request.clone() }).await {
-            Ok(reply) => reply.into_inner(),
-            Err(status) => return failed(status),
-        };
+        let planned = client
+            .apply(ApplyRequest { dry_run: true, ..request.clone() })
+            .await
+            .map_err(ClassifiedError::from)?
+            .into_inner();
         if output == OutputFormat::Table && (planned.backfills || !planned.changes.is_empty()) {
             show_changes(&planned);
         } else if planned.needs_confirmation {
@@ -113,10 +111,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     if !backfills {
         request.set_timeout(waiting.wait.unwrap_or(ACTIVATION_TIMEOUT));
     }
-    let begun = match client.apply(request).await {
-        Ok(reply) => reply.into_inner(),
-        Err(status) => return failed(status),
-    };
+    let begun = client.apply(request).await.map_err(ClassifiedError::from)?.into_inner();
     if output == OutputFormat::Table || begun.needs_confirmation {
         print_warnings(&begun.warnings.iter().filter(|it| !shown.contains(it)).cloned().collect::<Vec<_>>());
     }
@@ -133,10 +128,8 @@ async fn is_importing(client: &mut AdminClient<NodeChannel>) -> bool {
 
 pub(super) async fn definitions(arguments: DefinitionsArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-    let versions = match client.get_definitions(GetDefinitionsRequest {}).await {
-        Ok(reply) => reply.into_inner().versions,
-        Err(status) => bail!("{}", status.message()),
-    };
+    let versions =
+        client.get_definitions(GetDefinitionsRequest {}).await.map_err(ClassifiedError::from)?.into_inner().versions;
     match arguments.output {
         OutputFormat::Json => versions.iter().for_each(|it| {
             let at = offsets_json(&it.at);

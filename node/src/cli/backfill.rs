@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use featuregrid_base::say;
 use featuregrid_base::terminal::{escaped, thousands};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -22,6 +22,7 @@ use super::output::{OutputFormat, table};
 
 /// The exit code if `--wait` ends before the backfill does.
 const STILL_RUNNING: u8 = 3;
+/// The progress line is drawn at this pace. Each poll asks all nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause between two lines of progress, unless they go to a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
@@ -74,15 +75,6 @@ pub(super) struct WaitArguments {
     /// Exit as soon as the backfill has begun [env: FEATUREGRID_DETACH=true].
     #[arg(long)]
     detach: bool,
-}
-
-pub(super) fn message(status: tonic::Status) -> anyhow::Error {
-    anyhow!("{}", status.message())
-}
-
-/// Whether the same request would fail again.
-pub(super) fn is_refusal(status: &tonic::Status) -> bool {
-    matches!(status.code(), tonic::Code::InvalidArgument | tonic::Code::FailedPrecondition)
 }
 
 impl WaitArguments {
@@ -152,6 +144,7 @@ async fn follow(
             }
             Err(_) if answered.elapsed() < SILENCE_MAX => {}
             Err(status) => {
+                // Not with the kind of the status: the change itself was not refused.
                 bail!("{}; the backfill continues, and the same command waits for it again", status.message())
             }
         }

@@ -14,11 +14,11 @@ use clap::Subcommand;
 use featuregrid_base::say;
 use featuregrid_lab::bench::formats::BenchFormat;
 use featuregrid_lab::bench::ingest::IngestBenchStage;
-use featuregrid_lab::bench::reports;
 use featuregrid_lab::bench::stages::{self, IngestBenchSettings};
+use featuregrid_lab::bench::{decode, fold, history, sinks, training, windows};
 use serde_json::Value;
 
-use super::{ReportFormat, warn_if_unoptimized};
+use super::{INTERRUPTED, ReportFormat, shutdown_signal, warn_if_unoptimized};
 
 /// `featuregrid bench`
 #[derive(Debug, Subcommand)]
@@ -159,12 +159,12 @@ pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
         BenchCommand::Memory(arguments) => memory::run(arguments)?,
         BenchCommand::Operators(arguments) => return operators::run(arguments),
         BenchCommand::Scale(arguments) => return scale::run(arguments).await,
-        BenchCommand::Windows { report } => print(report, &reports::windows()?),
-        BenchCommand::Sinks { events, report } => print(report, &reports::sinks(events)?),
-        BenchCommand::Fold { keys, events, report } => print(report, &reports::fold(keys, events)?),
-        BenchCommand::Decode { report } => print(report, &reports::decode()?),
-        BenchCommand::Training { events, rows, report } => print(report, &reports::training(events, rows)?),
-        BenchCommand::History { events, report } => print(report, &reports::history(events)?),
+        BenchCommand::Windows { report } => print(report, &windows::run()?),
+        BenchCommand::Sinks { events, report } => print(report, &sinks::run(events)?),
+        BenchCommand::Fold { keys, events, report } => print(report, &fold::run(keys, events)?),
+        BenchCommand::Decode { report } => print(report, &decode::run()?),
+        BenchCommand::Training { events, rows, report } => print(report, &training::run(events, rows)?),
+        BenchCommand::History { events, report } => print(report, &history::run(events)?),
         BenchCommand::Ingest(arguments) => return ingest(arguments).await,
         BenchCommand::Read(arguments) => return read::run(arguments).await,
         BenchCommand::Durable(arguments) => return durable::run(arguments).await,
@@ -181,6 +181,18 @@ async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
             say!("{}", serde_json::to_string(&stages::run_stage(&settings, topic, stage).await?)?)
         }
         _ => print(report, &stages::run(&settings).await?),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// A signal drops the benchmark, which stops its processes and removes its folders.
+async fn print_or_stop(
+    how: ReportFormat,
+    result: impl Future<Output = anyhow::Result<Value>>,
+) -> anyhow::Result<ExitCode> {
+    tokio::select! {
+        result = result => print(how, &result?),
+        () = shutdown_signal() => return Ok(INTERRUPTED.into()),
     }
     Ok(ExitCode::SUCCESS)
 }

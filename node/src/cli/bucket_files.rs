@@ -9,10 +9,10 @@ use featuregrid_actors::listing::FileTree as _;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::background;
 use featuregrid_base::terminal::thousands;
+use featuregrid_files::input::BucketTree;
 use featuregrid_object_store::UserBucket;
 use featuregrid_object_store::settings::{S3Options, strip_s3_scheme};
-use featuregrid_server::input::BucketTree;
-use featuregrid_server::training::events::EventInput;
+use featuregrid_training::events::EventInput;
 use tempfile::TempDir;
 
 use super::backfill::ProgressLine;

@@ -9,12 +9,14 @@ use anyhow::{Context, ensure};
 use clap::ValueEnum as _;
 use featuregrid_base::say;
 use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_files::definition_file;
+use featuregrid_files::schemas::RegistryClient;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_lab::chaos::node_faults::{FaultFiles, NodeFaults};
 use featuregrid_lab::chaos::plan::{ChaosFault, ChaosPlan, ChaosSchedule};
 use featuregrid_lab::chaos::run::{self, ChaosResult, ChaosSettings};
 use featuregrid_lab::chaos::sample::ChaosSample;
-use featuregrid_lab::demo::workload::SimulatedWorkload;
+use featuregrid_lab::load::workload::SimulatedWorkload;
 use featuregrid_lab::processes::local_cluster::{RANGES, REPLICAS};
 use featuregrid_lab::processes::{exit_with_parent, is_launched};
 use featuregrid_object_store::settings::StoreSettings;
@@ -22,8 +24,6 @@ use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_server::config::{EffectiveSettings, FlagValue, NodeConfig, SettingOrigin, effective};
 use featuregrid_server::disk::WorkFolder;
-use featuregrid_server::files;
-use featuregrid_server::schemas::RegistryClient;
 use featuregrid_simulations::cli::parse_ranges;
 use featuregrid_simulations::timeline::{FaultSpan, RunVerdict, seconds};
 
@@ -176,7 +176,7 @@ impl ChaosArguments {
         let config = NodeConfig::of(&EffectiveSettings::resolve(None, variables, &self.server_flags())?)?;
         let plan = self.plan(&effective)?;
         let (text, file) = match &plan.definitions {
-            Some(path) => (files::definitions(path)?, path.display().to_string()),
+            Some(path) => (definition_file::text(path)?, path.display().to_string()),
             None => (SimulatedWorkload::Payments.definitions().to_owned(), "the fraud demo".to_owned()),
         };
         let compiled = Arc::new(definition::compile(&text, &file, None, ControlIndex(0))?);

@@ -38,7 +38,7 @@ pub(super) async fn run(
     let dial = client::dial()?;
     let node = ConsoleServer::channel_to(&dial, &address)?;
     let console =
-        ConsoleServer::start(&listen, ConsoleOptions { roles, hosts }, (node, dial), &PortSecurity::default()).await?;
+        ConsoleServer::start(&listen, ConsoleOptions { roles, hosts }, node, dial, &PortSecurity::default()).await?;
     let url = format!("http://{}", console.address());
     say!("{url}");
     if !no_open {

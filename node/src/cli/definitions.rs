@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::say;
+use featuregrid_files::definition_file;
 use featuregrid_protocol::backfill::BackfillRequest;
 use featuregrid_protocol::definition::{self, ChangeRefusal};
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
@@ -18,10 +20,11 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::wire::v1::{ApplyRequest, ApplyResponse};
 use featuregrid_protocol::wire::v1::{Description, GetDefinitionsRequest};
-use featuregrid_server::{client, files};
+use featuregrid_server::client;
 use serde_json::json;
 
-use super::backfill::{ChangeArguments, changes_json, message, partial_as_json, show_changes};
+use super::backfill::{ChangeArguments, changes_json, partial_as_json, show_changes};
+use super::errors::at;
 use super::output::{OutputFormat, table};
 
 /// `featuregrid validate`
@@ -83,7 +86,7 @@ pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode
 /// Exit code 0 only if the change is possible.
 pub(super) async fn plan(arguments: PlanArguments) -> anyhow::Result<ExitCode> {
     let path = arguments.new.as_ref().unwrap_or(&arguments.first);
-    let text = files::definitions(path)?;
+    let text = definition_file::text(path)?;
     let (old, level) = match arguments.new {
         None => running(&arguments.address).await?,
         Some(_) => match compile(&arguments.first)? {
@@ -116,13 +119,13 @@ pub(super) async fn plan(arguments: PlanArguments) -> anyhow::Result<ExitCode> {
     };
     let planned = if asks_cluster {
         let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-        match client.apply(ApplyRequest { dry_run: true, ..request }).await {
+        match client.apply(ApplyRequest { dry_run: true, ..request }).await.map_err(ClassifiedError::from) {
             Ok(reply) => reply.into_inner(),
-            Err(status) if arguments.output == OutputFormat::Json => {
-                say!("{}", json!({"possible": false, "mistakes": [], "refusal": status.message()}));
+            Err(error) if arguments.output == OutputFormat::Json && error.is_permanent() => {
+                say!("{}", json!({"possible": false, "mistakes": [], "refusal": error.to_string()}));
                 return Ok(ExitCode::FAILURE);
             }
-            Err(status) => return Err(message(status)),
+            Err(error) => return Err(error.into()),
         }
     } else {
         ApplyResponse {
@@ -171,17 +174,14 @@ pub(super) fn schema() -> ExitCode {
 }
 
 fn compile(path: &Path) -> anyhow::Result<Result<Plan, DefinitionErrors>> {
-    let text = files::definitions(path)?;
+    let text = definition_file::text(path)?;
     Ok(definition::compile(&text, &path.display().to_string(), None, ControlIndex(0)))
 }
 
 /// The plan and format level of a cluster. The plan depends on all earlier versions, not only on the last text.
 pub(super) async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)> {
     let mut client = client::admin(address, Duration::ZERO).await?;
-    let reply = match client.get_definitions(GetDefinitionsRequest {}).await {
-        Ok(reply) => reply.into_inner(),
-        Err(status) => anyhow::bail!("{address}: {}", status.message()),
-    };
+    let reply = client.get_definitions(GetDefinitionsRequest {}).await.map_err(at(address))?.into_inner();
     let history = featuregrid_lab::load::definitions::history(&reply.versions)?;
     Ok((Plan::clone(&history.latest().plan), FormatLevel(reply.format_level).max(FormatLevel::ONE)))
 }
@@ -266,7 +266,7 @@ fn show(plan: &Plan) {
 mod tests {
     use super::*;
 
-    const FRAUD: &str = include_str!("../../../tests/accept/fraud.yaml");
+    const FRAUD: &str = include_str!("../../../docs/examples/fraud.yaml");
 
     fn compiled(text: &str, previous: Option<&Plan>) -> Plan {
         let index = ControlIndex(u64::from(previous.is_some()));

@@ -1,4 +1,4 @@
-//! `featuregrid demo`: the flags of [`demo_modes`], which runs a node on generated records.
+//! `featuregrid demo`: the flags of [`demo`], which runs a node on generated records.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use featuregrid_base::terminal::TerminalStyle;
-use featuregrid_lab::demo::workload::SimulatedWorkload;
-use featuregrid_lab::demo_modes::{self, DemoEnd, DemoSettings};
+use featuregrid_lab::demo::{self, DemoEnd, DemoSettings};
+use featuregrid_lab::load::workload::SimulatedWorkload;
 
 use super::output::{self, OutputFormat};
 use super::store::StoreArguments;
@@ -127,7 +127,7 @@ pub(super) async fn run(arguments: DemoArguments) -> anyhow::Result<ExitCode> {
         opens_browser: !arguments.no_open,
         drift_after: arguments.shift_after,
     };
-    Ok(match demo_modes::run(&settings, shutdown_signal()).await? {
+    Ok(match demo::run(&settings, shutdown_signal()).await? {
         DemoEnd::Stopped => ExitCode::SUCCESS,
         DemoEnd::Interrupted => INTERRUPTED.into(),
         DemoEnd::Checked(outcome) => {

@@ -14,6 +14,7 @@ use featuregrid_server::client;
 use featuregrid_server::ingest::dead_letters::topic::explain;
 use serde_json::json;
 
+use super::errors::at;
 use super::output::{OutputFormat, print_warnings, table};
 use super::sinks;
 
@@ -186,10 +187,7 @@ async fn replay(arguments: &DlqArguments, dry_run: bool) -> anyhow::Result<ExitC
     } else {
         let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
         let request = ReplayDeadLettersRequest { filter: Some(arguments.filter()), dry_run };
-        let reply = match client.replay_dead_letters(request).await {
-            Ok(reply) => reply.into_inner(),
-            Err(status) => bail!("{}: {}", arguments.address, status.message()),
-        };
+        let reply = client.replay_dead_letters(request).await.map_err(at(&arguments.address))?.into_inner();
         print_warnings(&reply.warnings);
         (reply.matched, reply.replayed)
     };
@@ -209,10 +207,7 @@ async fn for_each_dead_letter(
 ) -> anyhow::Result<()> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let request = ListDeadLettersRequest { filter: Some(arguments.filter()), limit, newest_first: false };
-    let mut dead_letters = match client.list_dead_letters(request).await {
-        Ok(dead_letters) => dead_letters.into_inner(),
-        Err(status) => bail!("{}: {}", arguments.address, status.message()),
-    };
+    let mut dead_letters = client.list_dead_letters(request).await.map_err(at(&arguments.address))?.into_inner();
     while let Some(dead_letter) = dead_letters.message().await.with_context(|| arguments.address.clone())? {
         take(dead_letter);
     }

@@ -4,8 +4,9 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::say;
+use featuregrid_files::definition_file;
 use featuregrid_kafka::{KafkaCluster, check_topics, missing_topics};
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::selftest;
@@ -14,7 +15,6 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::cluster::peers::ClusterSettings;
 use featuregrid_server::config::NodeConfig;
-use featuregrid_server::files;
 use featuregrid_server::tls::TlsContext;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
@@ -100,7 +100,7 @@ fn definitions(config: &NodeConfig) -> (Finding, Option<Plan>) {
     let Some(path) = &config.definitions else {
         return (finding(WHAT, Verdict::Bad, "missing; set --definitions FILE"), None);
     };
-    match files::text_and_plan(path) {
+    match definition_file::text_and_plan(path) {
         Ok((_, plan)) => {
             let found = format!("{} views, sources: {}", plan.views.len(), plan.source_names());
             (finding(WHAT, Verdict::Good, found), Some(plan))

@@ -6,10 +6,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use featuregrid_actors::training::TrainingMode;
+use featuregrid_files::definition_file;
 use featuregrid_protocol::position::PartitionCounters;
-use featuregrid_server::files;
-use featuregrid_server::training::spine::Spine;
-use featuregrid_server::training::{evaluate, table};
+use featuregrid_training::spine::Spine;
+use featuregrid_training::{evaluate, output};
 
 use super::bucket_files::BucketFiles;
 use super::event_files::EventFileArguments;
@@ -33,7 +33,7 @@ pub(super) struct EvalArguments {
 }
 
 pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
-    let plan = Arc::new(files::plan(&arguments.definitions)?);
+    let plan = Arc::new(definition_file::plan(&arguments.definitions)?);
     let options = arguments.files.options(&plan, TrainingMode::AsHappened)?;
     let set = BucketFiles::with(|files| {
         let spine = files.download(&arguments.spine, "--spine")?;
@@ -44,7 +44,7 @@ pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
         files.restore_urls(&mut set.report.warnings);
         Ok(set)
     })?;
-    table::print(&plan, &set, std::io::stdout().lock())?;
+    output::print(&plan, &set, std::io::stdout().lock())?;
     print_warnings(&set.report.warnings);
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, views } = set.report.counters;
     eprintln!(

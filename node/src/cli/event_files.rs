@@ -3,13 +3,13 @@
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
-
+use featuregrid_files::input::{DateOrder, DecimalMark, TableNotation};
+use featuregrid_files::schemas::RegistryClient;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::zone;
 use featuregrid_server::config::{FlagValue, effective, registry_settings};
 use featuregrid_server::machine::{cores, memory_budget};
-use featuregrid_server::schemas::RegistryClient;
-use featuregrid_server::training::{DateOrder, DecimalMark, TableNotation, TrainingOptions};
+use featuregrid_training::TrainingOptions;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EventFileArguments {

@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, ensure};
+use featuregrid_base::convert::json::is_same_json;
 use featuregrid_base::text_file;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use featuregrid_server::client;
-use featuregrid_server::convert::json::is_same_json;
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
-use tonic::Code;
 
+use super::errors::needing;
 use super::exit_code;
 use super::get::request_values;
 use super::output::OutputFormat;
@@ -94,11 +94,7 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
     });
     request.set_timeout(TIMEOUT);
     let reply = client::admin(&arguments.address, Duration::ZERO).await?.explain(request).await;
-    let reply = reply.map_err(|status| match status.code() {
-        Code::Unimplemented => anyhow!("the node runs a release without `explain`; restart it with this one"),
-        _ => anyhow!("{}", status.message()),
-    })?;
-    let mut reply = reply.into_inner();
+    let mut reply = reply.map_err(needing("`explain`"))?.into_inner();
     // An incomplete replay may yield a value that was never served. Its check still names that one.
     let is_incomplete = reply.check.as_ref().is_some_and(|check| check.verdict == "incomplete");
     if let Some(SavedReply { value: served, .. }) = served.filter(|_| is_incomplete)

@@ -16,6 +16,7 @@ use featuregrid_server::client;
 use featuregrid_server::telemetry::traceparent::HEADER;
 use serde_json::json;
 
+use super::errors::at;
 use super::output::{DisplayedFeature, OutputFormat, first_entity, table, with_values};
 use super::{duration, millis};
 
@@ -92,10 +93,7 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     if let Some(caller) = &arguments.traceparent {
         request.metadata_mut().insert(HEADER, caller.parse().context("--traceparent")?);
     }
-    let response = match client.get_features(request).await {
-        Ok(response) => response.into_inner(),
-        Err(status) => bail!("{}: {}", arguments.address, status.message()),
-    };
+    let response = client.get_features(request).await.map_err(at(&arguments.address))?.into_inner();
     let view = response.views.iter().find(|view| view.view == arguments.view).context("the reply is empty")?;
     let evaluation_time =
         Timestamp(*view.effective_instants_micros.first().context("the reply has no evaluation time")?);

@@ -4,20 +4,19 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::anyhow;
 use clap::Subcommand;
 use featuregrid_base::say;
 use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_files::input::{DecimalMark, TableNotation};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use featuregrid_server::client;
 use featuregrid_server::health::reference;
-use featuregrid_server::training::{DecimalMark, TableNotation};
 use serde_json::{Value as Json, json};
-use tonic::{Code, Status};
 
 use super::bucket_files::BucketFiles;
+use super::errors::needing;
 use super::exit_code;
 use super::output::{OutputFormat, print_warnings, table};
 
@@ -65,7 +64,7 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
     let mut admin = client::admin(&address, Duration::ZERO).await?;
     let Some(HealthCommand::Reference { file, views, decimal_mark, clear }) = command else {
         let request = v1::GetFeatureHealthRequest { view: view.unwrap_or_default(), feature: String::new() };
-        let report = admin.get_feature_health(request).await.map_err(message)?.into_inner();
+        let report = admin.get_feature_health(request).await.map_err(needing("feature health"))?.into_inner();
         match output {
             OutputFormat::Table => print(&report),
             OutputFormat::Json => say!("{}", as_json(&report)),
@@ -73,14 +72,17 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
         return Ok(exit_code(!check || !report.features.iter().any(|feature| feature.has_drifted)));
     };
     let described = client::connect(&address, Duration::ZERO).await?.describe(v1::DescribeRequest {}).await;
-    let description = described.map_err(message)?.into_inner().description.unwrap_or_default();
+    let description = described.map_err(needing("feature health"))?.into_inner().description.unwrap_or_default();
     let notation = TableNotation { decimal_mark, ..TableNotation::default() };
     let profile = |file: PathBuf| {
         BucketFiles::with(|files| reference::profile(&description, &files.download(file, "FILE")?, &views, &notation))
     };
     let profiled = tokio::task::block_in_place(|| file.map(profile)).transpose()?;
     let profiles = profiled.as_ref().map(codec::encode).transpose()?.unwrap_or_default();
-    admin.set_health_reference(v1::SetHealthReferenceRequest { profiles, clear }).await.map_err(message)?;
+    admin
+        .set_health_reference(v1::SetHealthReferenceRequest { profiles, clear })
+        .await
+        .map_err(needing("feature health"))?;
     let (rows, features): (_, Vec<_>) = profiled
         .map(|it| (it.rows, it.features.into_keys().map(|(view, name)| format!("{view}:{name}")).collect()))
         .unwrap_or_default();
@@ -92,13 +94,6 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn message(status: Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => anyhow!("the node runs a release without feature health; restart it with this one"),
-        _ => anyhow!("{}", status.message()),
-    }
 }
 
 /// Buckets are not finer than three digits.

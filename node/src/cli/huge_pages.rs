@@ -12,6 +12,7 @@ use featuregrid_base::memory;
 const LARGE_STATE_BYTES: usize = 256 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+#[derive(Clone, Copy)]
 pub(super) struct HugePages {
     /// `false` if the operator had disabled them, or the system has no such setting.
     is_deferred: bool,
@@ -45,6 +46,7 @@ impl HugePages {
             set_disabled(false)
         };
         // Without the thread, the command is only slower.
+        #[expect(clippy::disallowed_methods, reason = "a helper of one command, which runs no node")]
         let _ = self.is_deferred.then(|| std::thread::Builder::new().name("huge-pages".to_owned()).spawn(watch));
     }
 }

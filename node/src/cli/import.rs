@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
+use featuregrid_files::import::{ImportCounts, ImportOptions, PreparedImport};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::import::{ImportId, ImportedPast};
@@ -15,11 +17,10 @@ use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{ImportRequest, ImportResponse, PutImportFileRequest};
 use featuregrid_server::client;
 use featuregrid_server::client::NodeChannel;
-use featuregrid_server::import::{ImportCounts, ImportOptions, PreparedImport};
 use featuregrid_server::machine::memory_budget;
 use serde_json::{Value, json};
 
-use super::backfill::{ProgressLine, WaitArguments, changes_json, message, show_changes};
+use super::backfill::{ProgressLine, WaitArguments, changes_json, show_changes};
 use super::bucket_files::BucketFiles;
 use super::confirm::ConfirmArguments;
 use super::event_files::FileFormatArguments;
@@ -72,6 +73,9 @@ pub(super) struct ImportArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
+    /// Exit with 4 if the cluster refuses the import.
+    #[arg(long)]
+    pub(super) detailed_exit_code: bool,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -95,7 +99,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
         append: arguments.append,
     };
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-    let checked = client.import(request.clone()).await.map_err(message)?.into_inner();
+    let checked = client.import(request.clone()).await.map_err(ClassifiedError::from)?.into_inner();
     let has_until = arguments.until.is_some();
     let warnings = checked.change.as_ref().filter(|_| has_until).map_or(&[][..], |change| &change.warnings);
     let mut report = report(&prepared.counts, &checked);
@@ -115,7 +119,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
             say!("{report}");
         }
     }
-    ensure!(checked.refusal.is_empty() || !has_until, checked.refusal);
+    ensure!(checked.refusal.is_empty() || !has_until, ClassifiedError::refused(checked.refusal));
     if *dry_run {
         return Ok(ExitCode::SUCCESS);
     }
@@ -123,7 +127,8 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
         arguments.confirm.ask()?;
     }
     upload(&mut client, &request, &prepared, &checked.stored_files).await?;
-    let begun = client.import(ImportRequest { dry_run: false, ..request }).await.map_err(message)?.into_inner();
+    let begun =
+        client.import(ImportRequest { dry_run: false, ..request }).await.map_err(ClassifiedError::from)?.into_inner();
     if begun.is_in_force && *output == OutputFormat::Table {
         say!("this import is in force already");
         return Ok(ExitCode::SUCCESS);
@@ -219,7 +224,7 @@ async fn upload(
         client
             .put_import_file(request)
             .await
-            .map_err(message)
+            .map_err(ClassifiedError::from)
             .context("the import is not complete; the same command continues it")?;
     }
     Ok(())

@@ -7,12 +7,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use featuregrid_base::say;
-
 use featuregrid_base::terminal::escaped;
+use featuregrid_files::definition_file;
+use featuregrid_init::{InferenceOptions, InferredDefinitions, InferredView};
 use featuregrid_kafka::{KafkaCluster, KafkaSettings};
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlScalar, YamlStyle, YamlValue};
-use featuregrid_server::files;
-use featuregrid_server::inference::{self, InferenceOptions, InferredDefinitions, InferredView};
 use serde_json::Value;
 
 use super::ReportFormat;
@@ -81,18 +80,18 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         records: arguments.sample as usize,
         notation: arguments.format.notation(),
         registry: arguments.format.any_registry()?,
-        schema: arguments.schema.as_deref().map(files::definitions).transpose()?,
+        schema: arguments.schema.as_deref().map(definition_file::text).transpose()?,
         message: arguments.message.clone(),
         columns: arguments.columns.clone(),
     };
     let inferred = if let Some(brokers) = &arguments.brokers {
         let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
-        inference::from_topic(&KafkaCluster::new(brokers, settings)?, input, &options)?
+        featuregrid_init::from_topic(&KafkaCluster::new(brokers, settings)?, input, &options)?
     } else {
         BucketFiles::with(|files| {
             let path = files.download(input, "FILE")?;
             ensure!(path.exists(), "{input}: there is no such file; if it is a topic, add `--brokers HOST:PORT`");
-            let mut inferred = inference::from_file(&path, &options)?;
+            let mut inferred = featuregrid_init::from_file(&path, &options)?;
             files.restore_urls(&mut inferred.warnings);
             Ok(inferred)
         })?

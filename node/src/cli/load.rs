@@ -2,30 +2,30 @@
 
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::bail;
-use featuregrid_base::say;
 use featuregrid_kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics};
-use featuregrid_lab::demo::session::ENTITIES;
-use featuregrid_lab::load;
-use featuregrid_lab::load::{LoadSettings, definitions};
+use featuregrid_lab::load::definitions;
+use featuregrid_lab::load::run::{LoadSettings, LoadTest};
+use featuregrid_lab::load::session::ENTITIES;
+use featuregrid_lab::load::workload::SimulatedWorkload;
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::client;
+use tokio::sync::SetOnce;
 
 use super::output::{self, OutputFormat};
-use super::produce::{ProduceWorkload, rate};
-use super::{ADDRESS, INTERRUPTED, duration, millis, shutdown_signal};
+use super::produce::rate;
+use super::{ADDRESS, INTERRUPTED, duration, exit_code, millis, shutdown_signal};
 
 /// `featuregrid load`
 #[derive(Debug, clap::Args)]
 pub(super) struct LoadArguments {
     /// Simulated workload.
     #[arg(value_enum, default_value = "payments")]
-    what: ProduceWorkload,
+    what: SimulatedWorkload,
     /// Addresses of some nodes; the client finds the others.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = ADDRESS)]
     addresses: Vec<String>,
@@ -73,7 +73,7 @@ pub(super) struct LoadArguments {
 }
 
 pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
-    let workload = arguments.what.workload();
+    let workload = arguments.what;
     let dial = client::dial()?;
     let plan = Arc::clone(&definitions::fetch(&dial, &arguments.addresses).await?.latest().plan);
     if plan.view(workload.display().view).is_none() {
@@ -84,7 +84,6 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
     }
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
     let log = KafkaLog::new(&KafkaCluster::new(&arguments.brokers, settings)?, SourceTopics::of(&plan))?;
-    let is_interrupted = Arc::new(AtomicBool::new(false));
     let settings = LoadSettings {
         drift_from: Timestamp::MAX,
         workload,
@@ -94,28 +93,22 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
         entities: arguments.entities as usize,
         duration: arguments.lasts,
         monotonic: arguments.monotonic,
+        verify: arguments.verify,
         dial,
         timeouts: ClientTimeouts { deadline: arguments.deadline, hedge_after: arguments.hedge_after },
         seed: arguments.seed,
-        counts: Arc::default(),
-        is_interrupted: Arc::clone(&is_interrupted),
     };
+    let test = LoadTest::new(settings, Arc::new(log))?;
+    let interrupted = SetOnce::new();
     let second_signal = async {
         shutdown_signal().await;
-        is_interrupted.store(true, Ordering::Relaxed);
+        let _ = interrupted.set(()); // nothing else sets it
         shutdown_signal().await;
     };
-    let (report, comparison) = tokio::select! {
-        ended = load::run(settings, Arc::new(log), arguments.verify) => ended?,
+    let outcome = tokio::select! {
+        outcome = test.run(async { *interrupted.wait().await }) => outcome?,
         () = second_signal => return Ok(INTERRUPTED.into()),
     };
-    for it in &comparison.mismatches {
-        say!("{it}");
-    }
-    let passed = report.reads.failed == 0 && comparison.differing == 0;
-    output::report(arguments.output, &serde_json::to_value(report)?);
-    if is_interrupted.load(Ordering::Relaxed) {
-        return Ok(INTERRUPTED.into());
-    }
-    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    output::report(arguments.output, &outcome.report);
+    Ok(if interrupted.initialized() { INTERRUPTED.into() } else { exit_code(outcome.has_passed) })
 }

@@ -3,7 +3,9 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{bail, ensure};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
@@ -18,7 +20,6 @@ use tonic::{Code, Status};
 use super::duration;
 use super::output::{OutputFormat, table};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A move request is repeated after this time if the range has not moved.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -113,16 +114,14 @@ pub(super) struct DrainArguments {
 }
 
 async fn all_members(client: &mut AdminClient<NodeChannel>) -> anyhow::Result<Vec<Member>> {
-    match client.get_members(GetMembersRequest {}).await {
-        Ok(reply) => Ok(reply.into_inner().members),
-        Err(status) => bail!("{}", status.message()),
-    }
+    Ok(client.get_members(GetMembersRequest {}).await.map_err(ClassifiedError::from)?.into_inner().members)
 }
 
 pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitCode> {
     let deadline = Instant::now() + arguments.wait;
     let connect_timeout = if arguments.wait_for.is_some() { arguments.wait } else { Duration::ZERO };
     let mut client = client::admin(&arguments.query.address, connect_timeout).await?;
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     let members = loop {
         let members = all_members(&mut client).await?;
         let Some(wanted) = arguments.wait_for else { break members };
@@ -131,8 +130,7 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
                 wanted <= 1,
                 "this is a single node, so {wanted} never answer; start it and the others with --gossip"
             );
-            let status =
-                client.get_status(GetStatusRequest::default()).await.map_err(|it| anyhow!("{}", it.message()))?;
+            let status = client.get_status(GetStatusRequest::default()).await.map_err(ClassifiedError::from)?;
             usize::from(status.into_inner().recovery.is_some_and(|recovery| recovery.done))
         } else {
             members.iter().filter(|it| it.state == "alive" && !it.address.is_empty()).count()
@@ -150,7 +148,7 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
                 if is_owned { "every range has an owner" } else { "some ranges have no owner" }
             );
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        backoff.pause().await;
     };
     if arguments.query.output == OutputFormat::Json {
         for it in &members {
@@ -236,7 +234,7 @@ async fn split(SplitArguments { to, wait, query }: SplitArguments) -> anyhow::Re
         Err(status) if status.code() == Code::Cancelled => {
             bail!("the ranges were not split in time; check `featuregrid members`, then split again")
         }
-        Err(status) => bail!("{}", status.message()),
+        Err(status) => bail!(ClassifiedError::from(status)),
     };
     let paused_ms = paused_micros / 1000;
     match query.output {
@@ -261,16 +259,17 @@ pub(super) async fn move_range(arguments: MoveArguments) -> anyhow::Result<ExitC
     let deadline = Instant::now() + wait.unwrap_or_default();
     loop {
         let reply = client.move_range(MoveRangeRequest { range: range.clone(), node: node.clone() }).await;
-        // The owner refuses while it is already transferring the range; retry in that case.
+        // The owner refuses a range that has arrived. Earlier releases also refuse one that is on its way.
         let is_transient = |status: &Status| matches!(status.code(), Code::FailedPrecondition | Code::Unavailable);
         match &reply {
-            Err(status) if wait.is_none() || !is_transient(status) => bail!("{}", status.message()),
+            Err(status) if wait.is_none() || !is_transient(status) => bail!(ClassifiedError::from(status.clone())),
             Ok(_) if wait.is_none() => return Ok(ExitCode::SUCCESS),
             _ => {}
         }
         let retry_at = deadline.min(Instant::now() + RETRY_INTERVAL);
+        let mut backoff = RetryPolicy::TRANSITION.backoff();
         while Instant::now() < retry_at {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            backoff.pause().await;
             if all_ranges(&mut client, false).await?.iter().any(|it| it.range == range && it.owner == node) {
                 say!("{range} is owned by {node}");
                 return Ok(ExitCode::SUCCESS);
@@ -287,11 +286,10 @@ pub(super) async fn drain(arguments: DrainArguments) -> anyhow::Result<ExitCode>
     let DrainArguments { node, address, wait, undo } = arguments;
     let mut client = client::admin(&address, Duration::ZERO).await?;
     let request = DrainRequest { node: node.clone().unwrap_or_default(), undo };
-    if let Err(status) = client.drain(request).await {
-        bail!("{}", status.message());
-    }
+    client.drain(request).await.map_err(ClassifiedError::from)?;
     let (Some(wait), false) = (wait, undo) else { return Ok(ExitCode::SUCCESS) };
     let deadline = Instant::now() + wait;
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let members = all_members(&mut client).await?;
         let found = members.into_iter().find(|it| node.as_ref().map_or(it.is_self, |node| it.name == *node));
@@ -303,6 +301,6 @@ pub(super) async fn drain(arguments: DrainArguments) -> anyhow::Result<ExitCode>
         if Instant::now() >= deadline {
             bail!("{} still owns {} ranges; `featuregrid ranges` lists them", member.name, member.ranges);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        backoff.pause().await;
     }
 }

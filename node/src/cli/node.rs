@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use featuregrid_base::log::OpenLog;
-use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::memory;
-use featuregrid_kafka::{KafkaCluster, KafkaLog, check_topics, missing_topics, probe_brokers, wait_for_topics};
+use featuregrid_files::definition_file;
+use featuregrid_files::schemas::RegistryClient;
+use featuregrid_kafka::{KafkaCluster, KafkaLog, check_topics, probe_brokers, unknown_topics, wait_for_topics};
 use featuregrid_lab::chaos::node_faults::NodeFaults;
 use featuregrid_object_store::crashing::CrashingStore;
 use featuregrid_object_store::open::open;
@@ -23,11 +25,9 @@ use featuregrid_server::cluster::joining::{has_cluster, stored_definitions};
 use featuregrid_server::cluster::peers::ClusterMembers;
 use featuregrid_server::config::{DiskBudget, EffectiveSettings, FlagGroup, FlagValue, NodeConfig, effective};
 use featuregrid_server::disk::DataDir;
-use featuregrid_server::files;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::machine::memory_budget;
 use featuregrid_server::node::{DeadLetterTopicName, Node, NodeSettings, source_topics};
-use featuregrid_server::schemas::RegistryClient;
 use featuregrid_server::state::outage::LogOutage;
 use featuregrid_server::tls::TlsContext;
 
@@ -87,7 +87,7 @@ impl<'c> PreparedNode<'c> {
             tracing::warn!(limit_mib, "the node may run out of memory; the smallest supported limit is {smallest}MiB");
         }
         let file = definitions.display().to_string();
-        let definitions = match files::text_and_plan(definitions) {
+        let definitions = match definition_file::text_and_plan(definitions) {
             Err(error) if config.grid.is_none() => return Err(error),
             read => read,
         };
@@ -131,7 +131,7 @@ impl<'c> PreparedNode<'c> {
         let brokers = cluster.as_ref().filter(|_| outage.is_none());
         let (text, plan) = match &cluster_members {
             Some(members) if cluster.is_some() => {
-                usable_definitions((&file, definitions), members, brokers, &store).await?
+                usable_definitions(&file, definitions, members, brokers, &store).await?
             }
             _ => definitions?,
         };
@@ -237,7 +237,8 @@ async fn find_outage(
 /// The definitions of the file; or those of the cluster, if other nodes run and the file is invalid or names a missing
 /// topic. The node would ignore the file in any case.
 async fn usable_definitions(
-    (file, read): (&str, anyhow::Result<(String, Plan)>),
+    file: &str,
+    read: anyhow::Result<(String, Plan)>,
     members: &ClusterMembers,
     brokers: Option<&KafkaCluster>,
     store: &StoreSettings,
@@ -246,7 +247,7 @@ async fn usable_definitions(
         Ok((_, plan)) => {
             let Some(cluster) = brokers.cloned() else { return read };
             let topics = source_topics(plan);
-            match OutagePolicy::Wait.spawn_request(move || missing_topics(&cluster, &topics)).await?.first() {
+            match OutagePolicy::Wait.spawn_request(move || unknown_topics(&cluster, &topics)).await?.first() {
                 Some(topic) => format!("the topic `{topic}` does not exist"),
                 None => return read,
             }

@@ -35,7 +35,7 @@ pub(super) async fn run(arguments: OpsArguments) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let verified = verify(arguments.seed, arguments.events).await?;
-    for mismatch in &verified.mismatches {
+    for mismatch in &verified.values.mismatches {
         eprintln!("{mismatch}");
     }
     let cells = combinations().count();
@@ -44,8 +44,8 @@ pub(super) async fn run(arguments: OpsArguments) -> anyhow::Result<ExitCode> {
         ("windows", WINDOW_TYPES.len() as u64),
         ("cells", cells as u64),
         ("tested", verified.tested as u64),
-        ("compared", verified.compared),
-        ("differing", verified.differing),
+        ("compared", verified.values.compared),
+        ("differing", verified.values.differing),
         ("late", verified.late),
         ("restarts", verified.restarts),
     ];
@@ -53,6 +53,6 @@ pub(super) async fn run(arguments: OpsArguments) -> anyhow::Result<ExitCode> {
         OutputFormat::Json => say!("{}", Json::from_iter(summary)),
         OutputFormat::Table => say!("{}", summary.map(|(name, count)| format!("{name}={count}")).join(" ")),
     }
-    let passed = verified.tested == cells && verified.differing == 0 && verified.late > 0;
+    let passed = verified.tested == cells && verified.values.differing == 0 && verified.late > 0;
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use clap::ValueEnum;
 use featuregrid_base::log::EventLog;
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
 use featuregrid_kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics, create_topic};
-use featuregrid_lab::demo::producer::{ProducerPace, WorkloadProducer};
-use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
+use featuregrid_lab::load::producer::{ProducerPace, WorkloadProducer};
+use featuregrid_lab::load::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
 use serde_json::json;
 
 use super::output::OutputFormat;
@@ -27,33 +26,12 @@ const RATE_MAX: u64 = 1_000_000;
 /// Interval of progress updates and completion checks.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Simulated workload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum ProduceWorkload {
-    /// Payments of users, as in `featuregrid demo fraud`.
-    Payments,
-    /// Readings of sensors, as in `featuregrid demo iot`.
-    Sensors,
-    /// Clicks of users in a shop, as in `featuregrid demo reco`.
-    Clicks,
-}
-
-impl ProduceWorkload {
-    pub(super) fn workload(self) -> SimulatedWorkload {
-        match self {
-            Self::Payments => SimulatedWorkload::Payments,
-            Self::Sensors => SimulatedWorkload::Sensors,
-            Self::Clicks => SimulatedWorkload::Clicks,
-        }
-    }
-}
-
 /// `featuregrid produce`
 #[derive(Debug, clap::Args)]
 pub(super) struct ProduceArguments {
     /// Simulated workload.
     #[arg(value_enum)]
-    what: ProduceWorkload,
+    what: SimulatedWorkload,
     /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
@@ -109,7 +87,7 @@ fn count_and_rate(count: Option<u64>, rate: Option<u64>, duration: Option<Durati
 
 pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode> {
     let mut stop = std::pin::pin!(shutdown_signal());
-    let workload = arguments.what.workload();
+    let workload = arguments.what;
     let topic = arguments.topic.as_deref().unwrap_or(workload.topic());
     let (log, partitions) = tokio::select! {
         opened = open(&arguments, topic) => opened?,
@@ -120,7 +98,7 @@ pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode>
         None => (GeneratorSettings::history(arguments.seed, count, partitions, clock::wall()), ProducerPace::FullSpeed),
         Some(rate) => (
             GeneratorSettings::real_time(arguments.seed, count, partitions, clock::wall(), rate),
-            ProducerPace::RealTime,
+            ProducerPace::REAL_TIME,
         ),
     };
     let begin = Instant::now();
@@ -133,7 +111,7 @@ pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode>
         }
     }
     progress.clear();
-    let ended = tokio::task::spawn_blocking(move || producer.stop()).await.context("the producer panicked")?;
+    let ended = producer.stop().await;
     let took = begin.elapsed();
     report(arguments.output, topic, ended.records, ended.bytes, took);
     ended.result.with_context(|| format!("appending to `{topic}` at {}", arguments.brokers))?;

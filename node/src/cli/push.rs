@@ -14,6 +14,7 @@ use featuregrid_protocol::wire::v1::{Header, PushRequest};
 use featuregrid_server::client;
 use serde_json::json;
 
+use super::errors::at;
 use super::get::request_values;
 use super::output::{DisplayedFeature, OutputFormat, first_entity, table, with_values};
 
@@ -97,10 +98,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         headers: arguments.headers,
         delete: arguments.delete,
     };
-    let reply = match client.push(request).await {
-        Ok(reply) => reply.into_inner(),
-        Err(status) => bail!("{}: {}", arguments.address, status.message()),
-    };
+    let reply = client.push(request).await.map_err(at(&arguments.address))?.into_inner();
     if !reply.warning.is_empty() {
         eprintln!("warning: {}", reply.warning);
     }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use featuregrid_base::clock;
-use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_lab::chaos::node_faults::NodeFaults;
 use featuregrid_lab::processes::{exit_with_parent, is_launched};
 use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
@@ -77,13 +78,16 @@ pub(super) async fn run(
     let node = tokio::select! {
         node = starting => Arc::new(node?),
         () = stop => return Ok(ExitCode::SUCCESS),
+        why = tasks::fatal_failure() => bail!(why),
     };
     if let Some(monitoring) = &monitoring {
         monitoring.attach(&node);
     }
-    // The task ends only with the runtime, so it must not keep the router alive after the node has stopped.
+    // The task must not keep the router alive after the node has stopped.
     let router = Arc::downgrade(&node.router);
-    tokio::spawn(huge_pages.enable_when_large(move || router.upgrade().map_or(0, |router| router.bytes())));
+    let _huge_pages = tasks::spawn(TaskKind::HugePages, router, move |router| {
+        huge_pages.enable_when_large(move || router.upgrade().map_or(0, |router| router.bytes()))
+    });
     let served = serve(&config, &node, &security, monitoring.as_ref()).await;
     if let Some(monitoring) = monitoring {
         monitoring.stop().await;
@@ -133,8 +137,10 @@ impl ClientServers {
             self.feast = optional_server(listen, started)?;
         }
         if let Some(listen) = &config.console {
-            let nodes = (self.server.channel(), security.dialer());
-            let started = ConsoleServer::start(&listen.address, config.console_options.clone(), nodes, security).await;
+            let options = config.console_options.clone();
+            let started =
+                ConsoleServer::start(&listen.address, options, self.server.channel(), security.dialer(), security)
+                    .await;
             self.console = optional_server(listen, started)?;
         }
         Ok(())
@@ -156,7 +162,6 @@ async fn serve_until_stopped(
     ClientServers { server, feast, .. }: &ClientServers,
     monitoring: Option<&MonitoringServer>,
 ) -> anyhow::Result<ExitCode> {
-    let fatal_error = node.take_fatal_error();
     let set_leaving = async |is_leaving| {
         server.set_leaving(is_leaving).await;
         if let Some(feast) = feast {
@@ -210,8 +215,8 @@ async fn serve_until_stopped(
             node.leave().await;
             Ok(ExitCode::SUCCESS)
         }
-        why = fatal_error => {
-            tracing::error!(error = why.unwrap_or_default(), "the node stops because of an error");
+        why = node.fatal_error() => {
+            tracing::error!(error = why, "the node stops because of an error");
             Ok(ExitCode::FAILURE)
         }
         ended = serving => ended.map(|()| ExitCode::SUCCESS),

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use featuregrid_base::say;
+use featuregrid_files::past::HistoryReader;
 use featuregrid_lab::served::{write, write_history};
-use featuregrid_server::past::HistoryReader;
 use featuregrid_simulations::served::{self, ServingCoverage};
 use serde_json::json;
 

@@ -5,8 +5,9 @@ pub(super) mod dead_letters;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, ensure};
 use clap::Subcommand;
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::say;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_kafka::settings::KafkaSettings;
@@ -17,6 +18,7 @@ use featuregrid_server::client;
 use featuregrid_server::client::NodeChannel;
 
 use super::duration;
+use super::errors::needing;
 use super::output::{self, OutputFormat, table};
 
 type Client = SinksClient<NodeChannel>;
@@ -99,12 +101,12 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
                 );
             }
             let deadline = Instant::now() + wait;
+            let mut backoff = RetryPolicy::TRANSITION.backoff();
             while summary(&mut client, &name).await.map(|it| it.resending_ranges > 0 || it.offsets.is_empty())? {
                 ensure!(
-                    Instant::now() < deadline,
+                    backoff.pause_before(deadline).await,
                     "the resend has not finished, and continues; see `featuregrid sinks`"
                 );
-                tokio::time::sleep(Duration::from_millis(200)).await;
             }
             output::report(output, &serde_json::json!({ "resent": name }));
             true
@@ -114,10 +116,7 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
 }
 
 fn answer<T>(reply: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Result<T> {
-    reply.map(tonic::Response::into_inner).map_err(|status| match status.code() {
-        tonic::Code::Unimplemented => anyhow!("the node runs a release without sinks; restart it with this one"),
-        _ => anyhow!("{}", status.message()),
-    })
+    Ok(reply.map_err(needing("sinks"))?.into_inner())
 }
 
 async fn summary(client: &mut Client, name: &str) -> anyhow::Result<v1::SinkSummary> {

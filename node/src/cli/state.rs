@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Subcommand;
-use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::GetDigestRequest;
 use featuregrid_server::client;
@@ -16,6 +17,7 @@ use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::node::digest::digest;
 use serde_json::json;
 
+use super::errors::at;
 use super::node::{NodeArguments, PreparedNode};
 use super::output::OutputFormat;
 use super::{INTERRUPTED, duration, shutdown_signal};
@@ -74,6 +76,7 @@ type DigestResult = (String, u64, std::collections::BTreeMap<String, u64>);
 async fn digest_from_node(address: &str, wait: Duration) -> anyhow::Result<DigestResult> {
     let begin = Instant::now();
     let mut client = client::admin(address, wait).await?;
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let mut request = tonic::Request::new(GetDigestRequest { at_log_end: true });
         request.set_timeout(wait.saturating_sub(begin.elapsed()));
@@ -85,9 +88,9 @@ async fn digest_from_node(address: &str, wait: Duration) -> anyhow::Result<Diges
                 return Ok((response.sha256, response.pages, v));
             }
             Err(status) if status.code() == tonic::Code::Unavailable && begin.elapsed() < wait => {
-                tokio::time::sleep(Duration::from_millis(100)).await;
+                backoff.pause().await;
             }
-            Err(status) => bail!("{address}: {}", status.message()),
+            Err(status) => bail!(at(address)(status)),
         }
     }
 }

@@ -7,17 +7,17 @@ mod memory;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::bail;
 use featuregrid_base::{obstacles, say};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
     DurabilityStatus, GetStatusRequest, GetStatusResponse, HistoryStatus, Obstacle, RecoveryStatus, StoreStatus,
 };
-use featuregrid_server::backfill::truncation_warning;
+use featuregrid_server::changes::truncation_warning;
 use featuregrid_server::client;
 use serde_json::json;
 
 use super::backfill;
+use super::errors::at;
 use super::output::{OutputFormat, table};
 
 /// `featuregrid status`
@@ -34,10 +34,7 @@ pub(super) struct StatusArguments {
 /// Exit code 0 only if the accounting holds and no partition is halted.
 pub(super) async fn run(arguments: StatusArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-    let state = match client.get_status(GetStatusRequest {}).await {
-        Ok(reply) => reply.into_inner(),
-        Err(status) => bail!("{}: {}", arguments.address, status.message()),
-    };
+    let state = client.get_status(GetStatusRequest {}).await.map_err(at(&arguments.address))?.into_inner();
     match arguments.output {
         OutputFormat::Json => say!("{}", as_json(&state)),
         OutputFormat::Table => show(&state),

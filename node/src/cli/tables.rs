@@ -3,16 +3,17 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use clap::Subcommand;
 use featuregrid_base::say;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use featuregrid_server::client;
-use tonic::{Code, Status};
+use tonic::Code;
 
 use super::confirm::ConfirmArguments;
 use super::duration;
+use super::errors::needing;
 use super::output::{OutputFormat, table};
 
 /// A script may sync directly after `featuregrid serve &`, before the node listens.
@@ -58,20 +59,32 @@ enum TablesCommand {
         /// How long to wait.
         #[arg(long, value_parser = duration, default_value = "60s")]
         wait: Duration,
+        /// Exit with 4 if the source is refused.
+        #[arg(long)]
+        detailed_exit_code: bool,
     },
+}
+
+impl TablesArguments {
+    pub(super) fn has_detailed_exit_code(&self) -> bool {
+        matches!(self.command, Some(TablesCommand::Sync { detailed_exit_code: true, .. }))
+    }
 }
 
 pub(super) async fn run(TablesArguments { command, address, output }: TablesArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::tables(&address, if command.is_some() { STARTUP_WAIT } else { Duration::ZERO }).await?;
-    let Some(TablesCommand::Sync { name, compare, accept, prune, confirm, wait }) = command else {
-        show(&client.list_tables(v1::ListTablesRequest {}).await.map_err(message)?.into_inner().tables, output);
+    let Some(TablesCommand::Sync { name, compare, accept, prune, confirm, wait, .. }) = command else {
+        show(
+            &client.list_tables(v1::ListTablesRequest {}).await.map_err(needing("tables"))?.into_inner().tables,
+            output,
+        );
         return Ok(ExitCode::SUCCESS);
     };
     if prune && confirm.would_ask() {
         let mut request = tonic::Request::new(v1::SyncTableRequest { table: name.clone(), ..Default::default() });
         request.set_timeout(COUNT_TIMEOUT);
         let is_counted = client.sync_table(request).await.is_ok();
-        let tables = client.list_tables(v1::ListTablesRequest {}).await.map_err(message)?.into_inner().tables;
+        let tables = client.list_tables(v1::ListTablesRequest {}).await.map_err(needing("tables"))?.into_inner().tables;
         if let Some(table) = tables.iter().find(|it| it.name == name && (it.stale_rows > 0 || !is_counted)) {
             let least = if is_counted { "" } else { "at least " };
             eprintln!(
@@ -104,7 +117,7 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
             }
             // The client reports its own timeout as a cancellation.
             Err(status) if !matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => {
-                return Err(message(status));
+                return Err(needing("tables")(status).into());
             }
             Err(status) if left <= CALL_TIMEOUT => {
                 eprintln!("the wait has ended: {}", status.message());
@@ -119,13 +132,6 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
                 }
             }
         }
-    }
-}
-
-fn message(status: Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => anyhow!("the node runs a release without tables; restart it with this one"),
-        _ => anyhow!("{}", status.message()),
     }
 }
 

@@ -12,19 +12,19 @@ use std::time::Duration;
 use clap::ValueEnum;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_base::say;
+use featuregrid_files::definition_file;
+use featuregrid_files::past::HistoryReader;
 use featuregrid_object_store::settings::strip_s3_scheme;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
-use featuregrid_server::files;
-use featuregrid_server::past::HistoryReader;
-use featuregrid_server::training::checks::{HistoryChecks, HistoryFindings, IncompletePolicy};
-use featuregrid_server::training::compare::{TrainingComparison, compare};
-use featuregrid_server::training::events::EventInput;
-use featuregrid_server::training::report::TrainingReport;
-use featuregrid_server::training::served_imports::PASSES_MAX;
-use featuregrid_server::training::spine::{AddedColumns, Spine};
-use featuregrid_server::training::steps::{StepOutcome, StepTask};
-use featuregrid_server::training::{EarlierPlan, StoredPast, TrainingOptions, build_with_progress, table};
+use featuregrid_training::checks::{HistoryChecks, HistoryFindings, IncompletePolicy};
+use featuregrid_training::compare::{TrainingComparison, compare};
+use featuregrid_training::events::EventInput;
+use featuregrid_training::report::TrainingReport;
+use featuregrid_training::served_imports::PASSES_MAX;
+use featuregrid_training::spine::{AddedColumns, Spine};
+use featuregrid_training::steps::{StepOutcome, StepTask};
+use featuregrid_training::{EarlierPlan, StoredPast, TrainingOptions, build_with_progress, output};
 use serde_json::json;
 
 use self::parent::{ParentProcessArguments, error_report};
@@ -107,7 +107,7 @@ pub(super) fn run(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> 
 
 fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> {
     let progress = arguments.parent.start()?;
-    let plan = Arc::new(files::plan(&arguments.definitions)?);
+    let plan = Arc::new(definition_file::plan(&arguments.definitions)?);
     let known = match arguments.known {
         KnownArgument::AsKnown => TrainingMode::AsKnown,
         KnownArgument::AsHappened => TrainingMode::AsHappened,
@@ -120,10 +120,10 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         let upload = files.prepare_upload(&arguments.output, "--output")?;
         let output = upload.as_ref().map_or(&*arguments.output, |upload| &upload.path);
         let spine = &*files.download(&arguments.spine, "--spine")?;
-        let mut rows = arguments.read_spine(&plan, &options, (spine, output))?;
+        let mut rows = arguments.read_spine(&plan, &options, spine, output)?;
         let events = arguments.events(Some(files))?;
         let inputs = [&arguments.definitions].into_iter().chain(&arguments.compare).map(PathBuf::as_path);
-        table::check_is_no_input(output, inputs.chain([spine]).chain(events.iter().filter_map(|it| it.path(&plan))))?;
+        output::check_is_no_input(output, inputs.chain([spine]).chain(events.iter().filter_map(|it| it.path(&plan))))?;
         let mut findings = arguments.checks().find(&plan, &rows, &events, known)?;
         print_warnings(&arguments.checks().judge(&findings, &events)?);
         let past = StoredPast::read(&plan, &events)?;
@@ -132,7 +132,7 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         let earlier = findings.passes.drain(..).map(|pass| EarlierPlan::of(pass, &plan, &events));
         let earlier = earlier.collect::<anyhow::Result<Vec<_>>>()?;
         let mut set = build_with_progress(&plan, &earlier, rows, &events, options.clone(), &progress)?;
-        table::write(&set, output)?;
+        output::write(&set, output)?;
         files.restore_urls(&mut set.report.warnings);
         upload.map(PendingUpload::run).transpose()?;
         Ok((set, findings))
@@ -163,7 +163,7 @@ fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: Training
         events: &arguments.events(None)?,
         options: options.clone(),
         checks: arguments.checks(),
-        spine: &|plan| arguments.read_spine(plan, &options, (&arguments.spine, &arguments.output)),
+        spine: &|plan| arguments.read_spine(plan, &options, &arguments.spine, &arguments.output),
         output: &arguments.output,
         number: *task,
         round: *round,
@@ -183,15 +183,10 @@ fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: Training
 }
 
 impl TrainingSetArguments {
-    fn read_spine(
-        &self,
-        plan: &Plan,
-        options: &TrainingOptions,
-        (path, output): (&Path, &Path),
-    ) -> anyhow::Result<Spine> {
+    fn read_spine(&self, plan: &Plan, options: &TrainingOptions, path: &Path, output: &Path) -> anyhow::Result<Spine> {
         let mut spine = Spine::read(path, plan, options.memory, &options.notation)?.with_views(plan, &self.views)?;
         spine.added = AddedColumns { has_full_names: self.files.full_names, has_only_values: self.no_status };
-        table::check(plan, &spine, output).map(|()| spine)
+        output::check(plan, &spine, output).map(|()| spine)
     }
 
     /// A step has no `files`, because each of its tasks would download them.
@@ -202,12 +197,7 @@ impl TrainingSetArguments {
     fn checks(&self) -> HistoryChecks {
         let wait = self.wait.unwrap_or_default();
         let passes_max = if self.step.step.is_some() { 0 } else { PASSES_MAX };
-        HistoryChecks {
-            incomplete: self.incomplete,
-            wait,
-            passes_max,
-            on_wait: |rows| eprintln!("waiting, because {rows}"),
-        }
+        HistoryChecks { incomplete: self.incomplete, wait, passes_max, on_wait: self.parent.on_wait() }
     }
 }
 

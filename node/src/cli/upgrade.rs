@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::{UpgradeRequest, UpgradeResponse};
 use featuregrid_server::client;
@@ -37,7 +38,7 @@ pub(super) async fn run(arguments: UpgradeArguments) -> anyhow::Result<ExitCode>
         Err(status) if status.code() == tonic::Code::Unimplemented => bail!(
             "the node at {address} runs a release that only reads format level 1; restart all nodes with this release, then run `featuregrid upgrade` again"
         ),
-        Err(status) => bail!("{}", status.message()),
+        Err(status) => bail!(ClassifiedError::from(status)),
     };
     match output {
         OutputFormat::Json => say!("{}", json!({ "format_level": level, "previous_format_level": previous })),

@@ -21,7 +21,7 @@ use crate::time::Timestamp;
 use crate::value::Value;
 
 const FILES: [&str; 2] =
-    [include_str!("../../../tests/golden/records.1.txt"), include_str!("../../../tests/golden/sinks.1.txt")];
+    [include_str!("../../../tests/data/golden/records.1.txt"), include_str!("../../../tests/data/golden/sinks.1.txt")];
 const NOON: Timestamp = Timestamp(1_797_595_200_000_000);
 
 fn assert_matches_golden<T: StoredRecord + PartialEq + Debug>(record: &T) {

@@ -52,7 +52,7 @@ pub(super) fn plan(
         resolved.extend(view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors));
     }
     let tables = (0..).map(SourceId).zip(&sources).zip(&mut fields).filter_map(|((id, source), fields)| {
-        table::resolve(draft, (id, (*source)?), fields, (previous, index, backfill), errors)
+        table::resolve(draft, id, (*source)?, fields, table::PlanOrigin { previous, index, backfill }, errors)
     });
     let tables: Vec<_> = tables.collect();
     if let (Some(project), Some(previous)) = (&draft.project, previous) {

@@ -13,7 +13,7 @@ mod plan_evolution;
 
 use super::*;
 
-const FRAUD: &str = include_str!("../../../tests/accept/fraud.yaml");
+const FRAUD: &str = include_str!("../../../docs/examples/fraud.yaml");
 
 /// A file whose view `v` has these features; line 15 is the first of them.
 fn with_features(features: &str) -> String {

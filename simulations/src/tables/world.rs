@@ -247,7 +247,8 @@ impl LoaderPorts for SimPorts<'_> {
 
     fn read_topic(
         &self,
-        (from, _): (&TopicOffsets, &TopicFingerprints),
+        from: &TopicOffsets,
+        _: &TopicFingerprints,
         until: &TopicOffsets,
         take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {

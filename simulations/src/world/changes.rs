@@ -1,6 +1,6 @@
 //! Proposes changes of the definitions: those that an operator requests, and the end of a backfill.
 
-use featuregrid_actors::backfill::{BackfillProgress, may_switch};
+use featuregrid_actors::backfill::{BackfillProgress, is_coordinator, may_switch};
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest, PartitionBackfill, SourceBackfill};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::definition;
@@ -113,12 +113,15 @@ impl SimWorld<'_, '_> {
     /// A node proposes its own failure, and the owner of the first range the switch.
     fn end_of_backfill(&self, id: NodeId, served: &Plan) -> Option<ControlChange> {
         let backfill = served.backfill()?;
-        let node = self.machines[id.0 as usize].node.as_ref()?;
+        let machine = &self.machines[id.0 as usize];
+        let node = machine.node.as_ref()?;
         if node.backfill.failed == Some(backfill.index) {
             let end = BackfillEnd::Failed("the log has deleted records".to_owned());
             return Some(ControlChange::EndBackfill { definitions: self.text_of(served)?, end });
         }
-        node.controller.view().owned.iter().find(|range| range.index() == 0)?;
+        if !is_coordinator(node.controller.view(), machine.clock.monotonic(self.heap.now())) {
+            return None;
+        }
         let progress = |member: NodeId| {
             let machine = &self.machines[member.0 as usize];
             let progress = machine.node.as_ref().filter(|_| machine.state == MachineState::On);

@@ -89,7 +89,7 @@ pub(crate) struct ActorWorld {
     report: ActorRunReport,
 }
 
-fn child(number: usize, shard_handle: &ShardSlot, plan: &Arc<Plan>) -> SupervisedChild {
+fn child(shard_handle: &ShardSlot, plan: &Arc<Plan>) -> SupervisedChild {
     let shard_handle = Arc::clone(shard_handle);
     let plan = Arc::clone(plan);
     let start = move |supervisor| {
@@ -110,7 +110,7 @@ fn child(number: usize, shard_handle: &ShardSlot, plan: &Arc<Plan>) -> Supervise
         };
         Box::pin(starting) as _
     };
-    SupervisedChild { name: format!("shard {number}"), start: Box::new(start) }
+    SupervisedChild { start: Box::new(start), should_restart: Box::new(|_| true) }
 }
 
 impl ActorWorld {
@@ -122,8 +122,7 @@ impl ActorWorld {
         let mut reference = ReferenceAdapter::default();
         reference.activate(OffsetVector::default(), Arc::clone(&plan));
         let shards: Vec<ShardSlot> = (0..SHARDS).map(|_| ShardSlot::default()).collect();
-        let children =
-            shards.iter().enumerate().map(|(number, shard_handle)| child(number, shard_handle, &plan)).collect();
+        let children = shards.iter().map(|shard_handle| child(shard_handle, &plan)).collect();
         ActorSupervisor::start(children).await.expect("shards start");
         let feed = |(at, range)| (range, Feed { shard: at % SHARDS, fed: None, stored: None, scan: None });
         Self {

@@ -9,7 +9,7 @@ pytestmark = pytest.mark.quick
 
 @pytest.fixture(scope="module")
 def chart():
-    """The counts of tests/peers/chart.py, which fails if it finds a fault."""
+    """The counts of tests/servers/peers/chart.py, which fails if it finds a fault."""
     return peer("chart")[-1]
 
 

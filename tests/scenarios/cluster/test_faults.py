@@ -70,10 +70,10 @@ def test_store_accepts_no_write_of_a_node_that_was_frozen_and_replaced(servers, 
 
 
 def net(*arguments):
-    run(ROOT / "tests/net", *arguments)
+    run(ROOT / "tests/servers/net", *arguments)
 
 
-# From which machine to which, of tests/net.
+# From which machine to which, of tests/servers/net.
 CUTS = {"from_peers": [(3, 1), (3, 2), (1, 3), (2, 3)], "one_way": [(3, 1), (3, 2)], "total": [(3, "all"), ("all", 3)]}
 
 

@@ -1,4 +1,4 @@
-"""An unmodified Feast client at Feast's port, and `featuregrid feast import`. tests/peers/feast_plugin tests the plugin."""
+"""An unmodified Feast client at Feast's port, and `featuregrid feast import`. tests/servers/peers/feast_plugin tests the plugin."""
 
 import pytest
 

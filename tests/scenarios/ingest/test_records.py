@@ -7,6 +7,8 @@ from forms import sizes
 from kafka_topics import Topic, origins
 from servers import FRAUD, ROOT, featuregrid, peer, result_of, run, until
 
+PREFIX = ROOT / "tests/data/definitions/prefix.yaml"
+MESSY = ROOT / "tests/data/definitions/messy.yaml"
 NEW_YEAR = 1767225600
 
 
@@ -19,7 +21,7 @@ def test_lateness_is_judged_per_partition_and_a_future_record_is_a_dead_letter(s
     records += [record(1, 99), record(1, 100, ahead=7200), *(record(1, 101 + n % 7) for n in range(1000))]
     Topic(kafka, 2, name="prefix").produce(records)
     for order in ([], ["--one-partition-after-the-other"]):
-        node = servers.node("--definitions", ROOT / "tests/accept/prefix.yaml", "--brokers", kafka.address, *order)
+        node = servers.node("--definitions", PREFIX, "--brokers", kafka.address, *order)
         node.digest()
         first, second = node.json("status")[0]["partitions"]
         assert (first["late"], second["late"], second["dead_lettered"], second["routed"]) == (2, 0, 1, 1001)
@@ -32,13 +34,11 @@ def test_lateness_is_judged_per_partition_and_a_future_record_is_a_dead_letter(s
 def test_every_kind_of_bad_record_is_accounted_for_despite_five_kills(servers, kafka, lines):
     Topic(kafka, 4, {"max.message.bytes": "12000000"}, name="messy")
     expect = servers.path("expected.json")
-    records = run(ROOT / "tests/peers/run", "mess", "--lines", lines, "--seed", 7, "--expect", expect).stdout
+    records = run(ROOT / "tests/servers/peers/run", "mess", "--lines", lines, "--seed", 7, "--expect", expect).stdout
     peer("kafka", "produce", kafka.address, "messy", input=records)
     expected = json.loads(expect.read_text())
     dead = Topic(kafka, 1, {"max.message.bytes": "12000000"}, name="messy.dlq")
-    node = servers.node(
-        "--definitions", ROOT / "tests/accept/messy.yaml", "--brokers", kafka.address, "--dead-letters", dead.name
-    )
+    node = servers.node("--definitions", MESSY, "--brokers", kafka.address, "--dead-letters", dead.name)
     for pause in (0.3, 0.7, 0.2, 1.1, 0.5):
         time.sleep(pause)
         node.kill()

@@ -1,4 +1,4 @@
-"""The cases of tests/input/cases."""
+"""The cases of tests/data/input/cases."""
 
 import difflib
 import json

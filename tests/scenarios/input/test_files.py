@@ -1,6 +1,6 @@
 """Files as people save them yield the right value, or a message that names the cause.
 
-A line of tests/input/files/expected.jsonl is a trial for both `eval` and `training-set`. With `spend`, the command must
+A line of tests/data/input/files/expected.jsonl is a trial for both `eval` and `training-set`. With `spend`, the command must
 succeed with that value, and otherwise fail. `says` lists parts of its message.
 """
 
@@ -12,7 +12,7 @@ import pytest
 
 from servers import ROOT, featuregrid, json_lines
 
-FILES = ROOT / "tests/input/files"
+FILES = ROOT / "tests/data/input/files"
 LABELS_TO_TABLE = ["training-set", "definitions.yaml", "--spine", "labels.parquet", "-o"]
 
 

@@ -1,4 +1,4 @@
-"""The long form of the test `fuzz_targets` in tests/integration."""
+"""The long form of the test `fuzz_targets` in tests/rust/integration."""
 
 import pytest
 
@@ -7,4 +7,4 @@ from servers import ROOT, run
 
 @pytest.mark.soak
 def test_decoders_survive_ten_minutes_of_fuzzing():
-    run(ROOT / "tests/fuzz/run", 600)
+    run(ROOT / "tests/rust/fuzz/run", 600)

@@ -10,7 +10,7 @@ import pyarrow.parquet as pq
 
 from servers import ROOT, featuregrid
 
-DEFINITIONS = ROOT / "tests/input/files/16-label-columns-refused/definitions.yaml"
+DEFINITIONS = ROOT / "tests/data/input/files/16-label-columns-refused/definitions.yaml"
 NOON = datetime.datetime(2026, 3, 5, 12, tzinfo=datetime.UTC)
 # Each column with its value in JSON output.
 LABELS = {

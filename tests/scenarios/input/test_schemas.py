@@ -62,7 +62,7 @@ def test_another_registry_with_the_same_ids_changes_no_value_and_is_named(server
     node.kill()
 
     topics.registry("stop")
-    other = servers.service("tests/registry/server")
+    other = servers.service("tests/servers/registry/server")
     reused = {topics.serializer(name, version, other)[1] for name in topics.formats for version in (2, 3, 1)}
     assert reused == topics.ids, "the new registry assigns other ids"
     node = start_node(servers, topics, other)

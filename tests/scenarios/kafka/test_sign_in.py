@@ -90,7 +90,7 @@ def test_token_for_amazon_msk_equals_that_of_the_aws_signer(servers):
         servers.node(*oauth_flags(f"127.0.0.1:{proxy.getsockname()[1]}", "method=aws_msk_iam"), env=env)
         ours = signed_url(sent_token(proxy, brokers))
     assert ours == signed_url(
-        run(ROOT / "tests/peers/run", "msk_signer", "eu-west-1", ours["X-Amz-Date"], env=env).stdout.strip()
+        run(ROOT / "tests/servers/peers/run", "msk_signer", "eu-west-1", ours["X-Amz-Date"], env=env).stdout.strip()
     )
 
 

@@ -32,7 +32,7 @@ def await_rollout():
 
 def test_no_read_fails_while_pods_are_rolled_changed_scaled_deleted_and_drained(servers, release):
     release.assert_answers()
-    watching = servers.spawn(ROOT / "tests/peers/run", "pods", "grid", stdout=subprocess.PIPE)
+    watching = servers.spawn(ROOT / "tests/servers/peers/run", "pods", "grid", stdout=subprocess.PIPE)
     load = ["load", "--brokers", release.kafka.address, "--addresses", "grid-featuregrid:7450", *RATES]
     load += ["--for", "6h", *DEADLINE, "--verify", "-o", "json"]
     servers.callback(kubectl, "delete", "pod/load", "--ignore-not-found")
@@ -74,7 +74,7 @@ def test_every_panel_of_the_dashboard_has_data(release):
 
 
 def test_one_trace_leads_from_the_produced_record_to_the_read(servers, release):
-    collector = servers.service("tests/otlp/receiver", LISTEN_ON=os.environ["HOST"])
+    collector = servers.service("tests/servers/otlp/receiver", LISTEN_ON=os.environ["HOST"])
     release.helm("upgrade", f"monitoring.traces={collector.address}")
     trace = os.urandom(16).hex()
     traceparent = f"00-{trace}-b7ad6b7169203331-01"

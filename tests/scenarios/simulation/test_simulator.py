@@ -106,6 +106,6 @@ def test_model_finds_a_mutation(mutation, moves, processes, level):
     assert json_lines(done.stdout)[-1]["violations"] == 1
 
 
-@pytest.mark.parametrize("file", sorted(ROOT.glob("tests/golden/windows.*.jsonl")), ids=lambda file: file.name)
+@pytest.mark.parametrize("file", sorted(ROOT.glob("tests/data/golden/windows.*.jsonl")), ids=lambda file: file.name)
 def test_golden_file_holds(file):
     featuregrid("sim", "golden", "--check", file)

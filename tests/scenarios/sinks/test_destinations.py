@@ -183,7 +183,7 @@ def test_independent_clients_read_every_destination(servers, grid, registry):
     grid.create(*KAFKA)
     key, certificate = tls = servers.certificate()
     endpoints = Endpoints(servers, tls)
-    registry = endpoints.url if registry == "mock" else servers.service("tests/registry/server").address
+    registry = endpoints.url if registry == "mock" else servers.service("tests/servers/registry/server").address
     cache = free_address()
     files = ["--tls-key-file", key, "--tls-cert-file", certificate]
     redis = servers.redis("--tls-port", cache.split(":")[1], *files, "--tls-auth-clients", "no")

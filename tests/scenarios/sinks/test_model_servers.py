@@ -4,7 +4,7 @@ import time
 
 from servers import ROOT, free_address, http_get, run, until
 
-PEER = ROOT / "tests/peers/run"
+PEER = ROOT / "tests/servers/peers/run"
 PAYMENTS = 200
 WITHOUT_AMOUNT = 100
 EVENT = "trigger: event, fields: [amount], features: ['user_spend:events_1h']"

@@ -24,7 +24,7 @@ def test_wrong_values_are_reported_for_each_peer_and_fail_the_comparison(servers
     program = servers.write("featuregrid", WRONG_PROGRAM)
     program.chmod(0o755)
     environment = {"FEATUREGRID_PROGRAM": str(program)}
-    done = run(ROOT / "tests/peers/run", *SMALL, "--features", "exact_count", env=environment, check=False)
+    done = run(ROOT / "tests/servers/peers/run", *SMALL, "--features", "exact_count", env=environment, check=False)
     assert done.returncode == 1 and "values are wrong" in done.stderr, done.stderr
     is_wrong = [[count > 0 for count in it["wrong"].values()] for it in json_lines(done.stdout)]
     assert is_wrong == [[True, True], [False, False]] * 2 + [[True]] * 2

@@ -23,7 +23,7 @@ def test_conditional_writes_have_one_winner(s3, rounds):
 
 @pytest.mark.quick
 def test_store_that_ignores_conditions_is_refused(servers, s3):
-    careless = servers.spawn(sys.executable, ROOT / "tests/s3/careless.py", stdout=subprocess.PIPE)
+    careless = servers.spawn(sys.executable, ROOT / "tests/servers/s3/careless.py", stdout=subprocess.PIPE)
     node = servers.node(
         "--definitions", FRAUD, "--store", s3.url, env={"AWS_ENDPOINT_URL": careless.stdout.readline().strip()}
     )

@@ -48,7 +48,7 @@ def change(path, text, nodes, message):
 
 
 def payment(user="u1", amount=1, **more):
-    """An event for tests/accept/push.yaml."""
+    """An event for tests/data/definitions/push.yaml."""
     return json.dumps({"id": secrets.token_hex(8), "user_id": user, "amount": amount, "ts": millis(-2)} | more)
 
 

@@ -20,7 +20,7 @@ def balanced(nodes):
 class Cluster(list):
     """Nodes that are ready and know each other. The flags must name definitions, brokers and store.
 
-    With `on_machines`, node N runs on machine N + 1 of tests/net.
+    With `on_machines`, node N runs on machine N + 1 of tests/servers/net.
     """
 
     def __init__(self, servers, *flags, size=3, on_machines=False, **options):

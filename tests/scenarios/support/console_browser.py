@@ -21,7 +21,7 @@ SERIOUS_FINDINGS = """async () => (await axe.run({resultTypes: ["violations"]}))
 
 @functools.cache
 def tools():
-    return Path(run(ROOT / "tests/browser/fetch").stdout.strip())
+    return Path(run(ROOT / "tests/servers/browser/fetch").stdout.strip())
 
 
 @contextlib.contextmanager

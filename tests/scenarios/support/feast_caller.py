@@ -1,4 +1,4 @@
-"""Reads with an unmodified Feast client. `feast_reads` runs this file in the environment of tests/peers that has Feast."""
+"""Reads with an unmodified Feast client. `feast_reads` runs this file in the environment of tests/servers/peers that has Feast."""
 
 import contextlib
 import hashlib
@@ -13,8 +13,8 @@ from servers import ROOT, json_lines, run
 
 def feast_reads(node, tokens):
     """For each token, the features of u1 or the class and text of the error."""
-    run(ROOT / "tests/peers/run", "--prepare", "feast")
-    pinned = (ROOT / "tests/peers/requirements-feast.txt").read_text() + run("python3", "--version").stdout
+    run(ROOT / "tests/servers/peers/run", "--prepare", "feast")
+    pinned = (ROOT / "tests/servers/peers/requirements-feast.txt").read_text() + run("python3", "--version").stdout
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     python = cache / f"featuregrid/peers-{hashlib.sha256(pinned.encode()).hexdigest()[:12]}/bin/python"
     return json_lines(run(python, __file__, node.feast_url, node.ca, input="\n".join(tokens)).stdout)

@@ -1,6 +1,6 @@
 """Records as topics hold them.
 
-Each folder of tests/input/cases has events, a spine, the right values, and two definitions: `definitions.yaml` as a user
+Each folder of tests/data/input/cases has events, a spine, the right values, and two definitions: `definitions.yaml` as a user
 first writes it, whose values must stay those of 02b0c23, and `fixed.yaml`, which must compute the right ones.
 """
 
@@ -11,7 +11,8 @@ import pytest
 
 from servers import PROGRAM, ROOT, featuregrid
 
-each_case = pytest.mark.parametrize("case", sorted((ROOT / "tests/input/cases").iterdir()), ids=lambda case: case.name)
+CASES = ROOT / "tests/data/input/cases"
+each_case = pytest.mark.parametrize("case", sorted(CASES.iterdir()), ids=lambda case: case.name)
 
 
 def evaluate(case, definitions, program=PROGRAM):

@@ -120,7 +120,7 @@ def json_schema(client, names):
 class OrderTopics:
     def __init__(self, servers, formats):
         self.formats = formats
-        self.registry = servers.service("tests/registry/server")
+        self.registry = servers.service("tests/servers/registry/server")
         kafka = servers.kafka()
         file = servers.write("orders.yaml", definitions(formats))
         self.flags = ["--definitions", file, "--brokers", kafka.address, "--ranges", 8]

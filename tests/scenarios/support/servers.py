@@ -19,8 +19,8 @@ ROOT = Path(__file__).resolve().parents[3]
 PROGRAM = os.environ.get("FEATUREGRID_PROGRAM", str(ROOT / "target/debug/featuregrid"))
 # tests/bench lets the nodes of another commit serve the same clients.
 NODE_PROGRAM = os.environ.get("NODE_PROGRAM", PROGRAM)
-FRAUD = ROOT / "tests/accept/fraud.yaml"
-PUSH = ROOT / "tests/accept/push.yaml"
+FRAUD = ROOT / "docs/examples/fraud.yaml"
+PUSH = ROOT / "tests/data/definitions/push.yaml"
 # Waits end with their condition. These limits only end hangs.
 PATIENCE_SECONDS = 300
 WAIT = ["--wait", f"{PATIENCE_SECONDS}s"]
@@ -72,8 +72,8 @@ def result_of(*arguments, **options):
 
 
 def peer(*arguments, **options):
-    """The JSON lines that a program of tests/peers prints."""
-    return json_lines(run(ROOT / "tests/peers/run", *arguments, **options).stdout)
+    """The JSON lines that a program of tests/servers/peers prints."""
+    return json_lines(run(ROOT / "tests/servers/peers/run", *arguments, **options).stdout)
 
 
 def until(what, condition, seconds=PATIENCE_SECONDS):
@@ -98,7 +98,7 @@ def http_get(url, headers=None):
 
 
 class Service:
-    """A server that a script such as tests/kafka/broker controls. Call it with a verb of the script: `kafka("kill")`."""
+    """A server that a script such as tests/servers/kafka/broker controls. Call it with a verb of the script: `kafka("kill")`."""
 
     def __init__(self, script, folder, env):
         self.script = ROOT / script
@@ -127,7 +127,7 @@ class Redis:
 class Node:
     """`featuregrid serve`. Change `flags`, `env` or `program` before it is started again.
 
-    With `machine`, it runs in that network namespace of tests/net.
+    With `machine`, it runs in that network namespace of tests/servers/net.
     """
 
     def __init__(self, folder, flags, env=None, program=NODE_PROGRAM, machine=None):
@@ -136,7 +136,7 @@ class Node:
         self.flags = list(flags)
         self.env = env or {}
         self.program = program
-        self.prefix = [ROOT / "tests/net", "run", machine] if machine else []
+        self.prefix = [ROOT / "tests/servers/net", "run", machine] if machine else []
         self.address, self.feast, self.monitoring = (free_address(host_of(machine)) for _ in range(3))
         self.start()
 
@@ -277,11 +277,13 @@ class Servers(contextlib.ExitStack):
 
     def kafka(self, **env):
         # The optimizing compiler would take half of the CPU time of a start.
-        return self.service("tests/kafka/broker", "kill", **{"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"} | env)
+        return self.service(
+            "tests/servers/kafka/broker", "kill", **{"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"} | env
+        )
 
     def s3(self, **env):
         """Also exports the endpoint and credentials to all later commands. `url` is the bucket, `files` its objects."""
-        service = self.service("tests/s3/server", **env)
+        service = self.service("tests/servers/s3/server", **env)
         variables = run("bash", "-c", '. "$0" && env', service.folder / "environment").stdout.splitlines()
         os.environ.update(line.split("=", 1) for line in variables if line.startswith(("AWS_", "BUCKET=")))
         service.url = f"s3://{os.environ['BUCKET']}"

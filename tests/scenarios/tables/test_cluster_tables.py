@@ -113,7 +113,7 @@ def test_rows_are_joined_replaced_and_deleted(shop, package, report):
 
 
 def test_debezium_records_and_keys_in_avro(servers, shop):
-    registry = servers.service("tests/registry/server")
+    registry = servers.service("tests/servers/registry/server")
     client = SchemaRegistryClient({"url": registry.address, "timeout": 120})
 
     def record_type(name, **fields):

@@ -54,7 +54,7 @@ def test_digest_of_a_topic_is_the_same_with_any_number_of_shards(kafka, released
 
 
 def test_definitions_keep_their_column_ids(servers):
-    recordings = json_lines((ROOT / "tests/golden/column_ids.1.jsonl").read_text())
+    recordings = json_lines((ROOT / "tests/data/golden/column_ids.1.jsonl").read_text())
     assert recordings
     for recorded in recordings:
         done = featuregrid("validate", servers.write("recorded.yaml", recorded["definitions"]), "-o", "json")
@@ -63,9 +63,11 @@ def test_definitions_keep_their_column_ids(servers):
 
 
 def test_no_golden_file_has_changed():
-    assert (
-        run("git", "diff", "--name-only", "--diff-filter=MD", "d23609d6", "--", "tests/golden", cwd=ROOT).stdout == ""
-    )
+    """The release had them in another folder. `write` is the script that records them."""
+    listed = run("git", "ls-tree", "-r", "--format=%(path) %(objectname)", "51a6da3b:tests/golden", cwd=ROOT).stdout
+    released = {name: blob for name, blob in map(str.split, listed.splitlines()) if name != "write"}
+    today = run("git", "hash-object", *released, cwd=ROOT / "tests/data/golden").stdout.split()
+    assert released and dict(zip(released, today, strict=True)) == released
 
 
 @each_case

@@ -5,7 +5,7 @@ import pytest
 from forms import sizes
 from servers import ROOT, featuregrid, json_lines, result_of, run
 
-SPEND = ROOT / "tests/accept/spend.yaml"
+SPEND = ROOT / "tests/data/definitions/spend.yaml"
 EXACT = """project: exact
 entities:
   user: { join_keys: [user_id] }

@@ -30,9 +30,8 @@ class Copy:
         self.root = servers.path("copy")
         shutil.copytree(ROOT / ".ci", self.root / ".ci")
         shutil.copy(ROOT / "rust-toolchain.toml", self.root)
-        topics = [script.relative_to(ROOT) for script in ROOT.glob("tests/accept/*.sh")]
         checks = [f".ci/{name}" for name in ("rules", "pages", "scripts", "purity")]
-        for script in [*checks, "tests/peers/run", "protocol/python/test", *topics]:
+        for script in [*checks, "tests/servers/peers/run", "protocol/python/test", "tests/scenarios/run"]:
             self.stub(script)
         self.stub(".ci/setup", 'echo "$*" > "$COPY/setup.log"')
         self.stub("bin/featuregrid")
@@ -106,7 +105,8 @@ def test_demo_installs_the_dev_profile_and_the_gate_lints_in_its_only_build(copy
 
 def test_full_tier_has_every_former_check_and_every_topic(copy):
     stages = set(copy.run("test", "--full", "--list").stdout.split())
-    assert stages >= {*FORMER_STAGES.split(), "features", *(script.stem for script in ROOT.glob("tests/accept/*.sh"))}
+    topics = {file.parent.name for file in ROOT.glob("tests/scenarios/*/test_*.py")}
+    assert topics and stages >= {*FORMER_STAGES.split(), "features", *topics}
     copy.run("test", "--full", "docs", "features")
     assert [call.split()[0] for call in copy.cargo_calls()] == ["doc", "check", "check"]
 
@@ -145,7 +145,7 @@ def test_build_uses_the_vendored_openssl_without_headers_and_root(copy):
 @pytest.mark.parametrize("stop", [os.killpg, os.kill], ids=["ctrl_c", "timeout"])
 def test_interrupt_stops_detached_servers_and_names_the_stage_and_the_test(copy, stop):
     server = "setsid sh -c 'echo $$ > $COPY/server.pid; exec sleep 9999' > /dev/null 2>&1 &"
-    copy.stub("tests/accept/store.sh", f"trap 'echo interrupted in test_a; exit 2' TERM\n{server}\nwait")
+    copy.stub("tests/scenarios/run", f"trap 'echo interrupted in test_a; exit 2' TERM\n{server}\nwait")
     process = copy.start("test", "store")
     file = copy.root / "server.pid"
     pid = until("the server runs", lambda: file.exists() and file.read_text().strip())

@@ -56,15 +56,15 @@ def test_the_29_contracts_are_collected_under_descriptive_names():
     assert not [name for name in names if re.fullmatch(r"[a-z]+_\d+", name)]
 
 
-def test_every_topic_has_a_script_and_unless_it_needs_kubernetes_or_a_release_a_quick_scenario():
-    topics = {script.stem for script in ROOT.glob("tests/accept/*.sh")}
+def test_every_topic_is_offered_and_unless_it_needs_kubernetes_or_a_release_has_a_quick_scenario():
+    topics = set(run(RUN, "none", check=False).stderr.partition("the topics are:")[2].split())
     assert {topic for topic, _ in collected()} == topics
     assert {topic for topic, _ in collected("--quick")} == topics - {"kubernetes", "upgrade"}
 
 
 @pytest.mark.parametrize("topic", ["kafka", "store"])
 def test_a_scenario_with_a_real_server_passes(topic):
-    assert " 1 passed" in run(ROOT / f"tests/accept/{topic}.sh", "--quick").stdout
+    assert " 1 passed" in run(RUN, topic, "--quick").stdout
 
 
 def test_first_example_of_the_manual_passes():

@@ -70,12 +70,12 @@ impl CollectedRows {
         matches!(self.collects, CollectionKind::LeastRow | CollectionKind::GreatestRow)
     }
 
-    fn order(&self, (word, ts, position): (i64, Timestamp, Position)) -> (i64, Timestamp, Position) {
+    fn order(&self, word: i64, ts: Timestamp, position: Position) -> (i64, Timestamp, Position) {
         (if self.is_ranked() { word } else { 0 }, ts, position)
     }
 
     fn order_of(&self, row: &CollectedRow) -> (i64, Timestamp, Position) {
-        self.order((row.word, row.ts, row.position))
+        self.order(row.word, row.ts, row.position)
     }
 
     /// Ascending if the first rows are kept, otherwise descending.
@@ -85,7 +85,7 @@ impl CollectedRows {
     }
 
     pub(super) fn add(&mut self, item: &CollectionItem<'_>) {
-        let order = self.order((item.word, item.ts, item.position));
+        let order = self.order(item.word, item.ts, item.position);
         let is_before = |row: &CollectedRow| match mutations::enabled(Mutation::ListsByArrival) {
             true => row.ts <= item.ts,
             false => self.order_of(row) < order,

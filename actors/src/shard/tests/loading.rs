@@ -115,7 +115,7 @@ async fn reads_are_answered_between_the_slices_of_a_restore() {
     let (mut original, _) = large_range();
     let plan = Arc::clone(original.plan());
     let stored = StoredSnapshot::new(&original.snapshot(RangeId::WHOLE).unwrap());
-    let (supervisor, _gave_up) = ActorSupervisor::start(Vec::new()).await.unwrap();
+    let supervisor = ActorSupervisor::start(Vec::new()).await.unwrap();
     let arguments = ShardArguments {
         plan: Arc::clone(&plan),
         bound: None,

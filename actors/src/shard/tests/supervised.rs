@@ -70,7 +70,7 @@ fn child(plan: &Arc<Plan>, slot: &Slot) -> SupervisedChild {
         };
         Box::pin(started) as Pin<Box<dyn Future<Output = _> + Send>>
     };
-    SupervisedChild { name: "shard".to_owned(), start: Box::new(start) }
+    SupervisedChild { start: Box::new(start), should_restart: Box::new(|_| true) }
 }
 
 impl World {
@@ -180,7 +180,7 @@ impl World {
 
 async fn run(world: &World, pauses: &[u8], acts: [&[(u8, u8)]; 2]) {
     let children = world.slots.iter().map(|slot| child(&world.plan, slot)).collect();
-    let (supervisor, _gave_up) = ActorSupervisor::start(children).await.unwrap();
+    let supervisor = ActorSupervisor::start(children).await.unwrap();
     tokio::join!(world.feed(0, pauses), world.feed(1, pauses), world.disturb(acts[0]), world.disturb(acts[1]));
     // Refill any shard that was killed after its feed finished.
     tokio::join!(world.feed(0, pauses), world.feed(1, pauses));
@@ -200,7 +200,7 @@ async fn frames_wait_in_one_batch_until_they_are_needed() {
         seen.lock().push((frame.chunk.from, frame.chunk.to));
         fold();
     });
-    let (supervisor, _gave_up) = ActorSupervisor::start(Vec::new()).await.unwrap();
+    let supervisor = ActorSupervisor::start(Vec::new()).await.unwrap();
     let arguments =
         ShardArguments { plan: Arc::clone(&plan), bound: None, apply_hook, slice_hook: Arc::new(|slice| slice()) };
     let handle = ShardActor::start(arguments, supervisor.get_cell()).await.unwrap();

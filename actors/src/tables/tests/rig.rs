@@ -190,7 +190,8 @@ impl LoaderPorts for TableRig {
 
     fn read_topic(
         &self,
-        _: (&TopicOffsets, &TopicFingerprints),
+        _: &TopicOffsets,
+        _: &TopicFingerprints,
         _: &TopicOffsets,
         _: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {

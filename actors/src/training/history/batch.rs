@@ -85,7 +85,7 @@ impl TrainingHistory {
             let event_id = row.id.map(|event_id| EventId { max_before, ..*event_id });
             let row = Row { head: &head, id: event_id.as_ref(), ..row };
             let visible_from = partition.visible_from(&row, applied_at);
-            self.retention.add((id, partition.decoder.source_plan()), &row, visible_from, false);
+            self.retention.add(id, partition.decoder.source_plan(), &row, visible_from, false);
         }
         true
     }

@@ -156,6 +156,7 @@ impl IssuerKeys {
         }
         *last = Some(Instant::now());
         let keys = Arc::clone(self);
+        #[expect(clippy::disallowed_methods, reason = "one request, which outlives the call that needs it")]
         tokio::spawn(async move {
             match keys.fetch().await {
                 Ok(fetched) => drop(tokio::task::spawn_blocking(move || keys.replace(fetched)).await),

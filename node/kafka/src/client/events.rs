@@ -11,6 +11,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use std::{io, ptr};
 
+use featuregrid_base::tasks::{self, Cancellation, TaskKind, ThreadHandle};
 use parking_lot::Mutex;
 use rdkafka::error::KafkaError;
 use rdkafka::{ClientContext, bindings as sys};
@@ -23,8 +24,7 @@ const VISIT_INTERVAL: Duration = Duration::from_millis(100);
 static CLIENTS: Mutex<BTreeMap<u64, LiveClient>> = Mutex::new(BTreeMap::new());
 
 /// One per process; it starts with the first client and never ends.
-static THREAD: LazyLock<io::Result<()>> =
-    LazyLock::new(|| std::thread::Builder::new().name("kafka-events".to_owned()).spawn(run).map(drop));
+static THREAD: LazyLock<io::Result<ThreadHandle>> = LazyLock::new(|| tasks::spawn_thread(TaskKind::KafkaEvents, run));
 
 struct LiveClient {
     handle: Arc<dyn ClientHandle>,
@@ -57,9 +57,8 @@ impl Drop for ClientRegistration {
     }
 }
 
-fn run() {
-    loop {
-        std::thread::park_timeout(VISIT_INTERVAL);
+fn run(cancellation: &Cancellation) {
+    while cancellation.pause(VISIT_INTERVAL) {
         CLIENTS.lock().values_mut().for_each(LiveClient::visit);
     }
 }

@@ -30,6 +30,7 @@ async fn issuer(status: StatusCode, reply: &'static str) -> (String, Receiver<St
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let own = format!("method=OIDC client.id=grid token.endpoint.url=http://{}/", listener.local_addr().unwrap());
+    #[expect(clippy::disallowed_methods, reason = "a mock")]
     tokio::spawn(axum::serve(listener, axum::Router::new().route("/", axum::routing::post(answer))).into_future());
     (own, requests)
 }

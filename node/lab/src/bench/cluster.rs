@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use featuregrid_base::clock;
 use featuregrid_base::log::EventLog;
 use featuregrid_kafka::{KafkaLog, SourceTopics};
@@ -14,24 +14,27 @@ use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
-use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, Range};
+use featuregrid_protocol::wire::v1::{GetFeaturesRequest, Range};
 use featuregrid_server::client::{self, all_ranges};
 use featuregrid_server::config::FlagValue;
+use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::ingest::embedded::PARTITIONS;
 use serde_json::{Value, json};
 
 use super::formats::BenchFormat;
-use super::round;
 use super::topic::create_filled_topic;
-use super::traffic::latency::LatencyPercentiles;
-use crate::demo::producer::{ProducerPace, WorkloadProducer};
-use crate::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
-use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, RANGES, name};
+use crate::chaos::injector::FaultInjector;
+use crate::load::producer::{ProducerPace, WorkloadProducer};
+use crate::load::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
+use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, OwnershipSummary, RANGES, name};
+use crate::statistics::{LatencyPercentiles, round};
 
 /// Number of events in the topic before a cluster starts.
 const HISTORY: u64 = 200_000;
 /// Size of the largest cluster.
 const NODES: usize = 3;
+/// The resolution of the times of a join and a takeover.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub struct ClusterBenchSettings {
     pub brokers: String,
@@ -51,8 +54,14 @@ impl ClusterBenchSettings {
     }
 }
 
-/// Runs the benchmark with the nodes' files in `folder`, and returns its report.
-pub async fn measure(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::Result<Value> {
+/// Runs the benchmark and returns its report. After an error, the folder with the logs of the nodes stays.
+pub async fn measure(settings: &ClusterBenchSettings) -> anyhow::Result<Value> {
+    let folder = WorkFolder::open(None)?;
+    let measured = measure_in(settings, folder.path()).await;
+    folder.keep_on_error(measured)
+}
+
+async fn measure_in(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::Result<Value> {
     let topic = create_filled_topic(&settings.brokers, HISTORY, BenchFormat::Json).await?;
     let bench = ClusterBench {
         definitions: SimulatedWorkload::Payments.definitions_for_topic(&topic),
@@ -64,20 +73,22 @@ pub async fn measure(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::
         "workload": format!("W1, {} events/s, reads of 1 x 30 features, {RANGES} ranges, 2 copies", settings.rate),
     });
     for nodes in 1..=NODES {
-        let mut cluster = bench.start_cluster(nodes).await?;
-        let events = bench.cpu_per_event(&cluster).await?;
+        let mut injector = bench.start_cluster(nodes).await?;
+        let cluster = &injector.cluster;
+        let events = bench.cpu_per_event(cluster).await?;
         let client = Client::connect(&cluster.addresses(), settings.timeouts())?;
-        let reads = cpu_per_read(&cluster, &client, settings.duration).await?;
+        let reads = cpu_per_read(cluster, &client, settings.duration).await?;
         report[format!("nodes_{nodes}")] =
             json!({ "cpu_us_per_event": round(events, 2), "cpu_us_per_read": round(reads, 1) });
         if nodes == NODES {
-            report["read_ms"] = bench.read_latencies(&cluster).await?;
-            report["large_read_ms"] = bench.large_read_latencies(&cluster).await?;
-            report["join"] = join(&mut cluster).await?;
-            let (detection, takeover) = kill_node(&mut cluster).await?;
+            report["read_ms"] = bench.read_latencies(cluster).await?;
+            report["large_read_ms"] = bench.large_read_latencies(cluster).await?;
+            report["join"] = join(&mut injector).await?;
+            let (detection, takeover) = kill_node(&mut injector).await?;
             report["detection_ms"] = round(detection.as_secs_f64() * 1e3, 0).into();
             report["takeover_ms"] = round(takeover.as_secs_f64() * 1e3, 0).into();
         }
+        ensure!(injector.fenced == 0, "a node has lost its lease; measure on a machine that is less busy");
     }
     Ok(report)
 }
@@ -91,7 +102,7 @@ struct ClusterBench<'a> {
 
 impl ClusterBench<'_> {
     /// Starts a cluster and waits until it has caught up.
-    async fn start_cluster(&self, nodes: usize) -> anyhow::Result<LocalCluster> {
+    async fn start_cluster(&self, nodes: usize) -> anyhow::Result<FaultInjector> {
         let below = |given: FlagValue| match given.name {
             "store.url" => FlagValue { value: format!("{}/{nodes}", given.value), ..given },
             _ => given,
@@ -103,13 +114,12 @@ impl ClusterBench<'_> {
             store: self.settings.store.iter().cloned().map(below).collect(),
             tls: None,
         };
-        let mut cluster = LocalCluster::new(common, nodes)?;
-        (1..=nodes).try_for_each(|node| cluster.start(node))?;
-        cluster.settle().await?;
-        cluster.wait_for_placement().await?;
+        let mut injector = FaultInjector::start_cluster(common, nodes).await?;
+        injector.poll_interval = POLL_INTERVAL;
+        injector.require(FaultInjector::is_balanced, "ranges are still moving").await?;
         // Wait for the initial snapshots, which cost more than later ones.
         tokio::time::sleep(self.settings.duration).await;
-        Ok(cluster)
+        Ok(injector)
     }
 
     /// CPU microseconds of all nodes per event, minus their idle usage.
@@ -125,15 +135,13 @@ impl ClusterBench<'_> {
         let before = cluster.cpu();
         let producer = WorkloadProducer::start(
             SimulatedWorkload::Payments.records(generator),
-            ProducerPace::RealTime,
+            ProducerPace::REAL_TIME,
             Arc::clone(&self.log),
         )?;
         tokio::time::sleep(self.settings.duration).await;
-        let produced =
-            tokio::task::spawn_blocking(move || producer.stop()).await.context("the record generator panicked")?;
-        produced.result?;
+        let appended = producer.stop().await.appended()?;
         let used = (cluster.cpu() - before).saturating_sub(idle);
-        Ok(used.as_secs_f64() * 1e6 / produced.records.max(1) as f64)
+        Ok(used.as_secs_f64() * 1e6 / appended.max(1) as f64)
     }
 
     /// Read latency at a node with a replica of the key, at a node that forwards the read, and with the routing client.
@@ -215,14 +223,7 @@ pub(crate) async fn cpu_per_read(cluster: &LocalCluster, client: &Client, durati
 /// A read request for one of W1's users.
 pub(crate) fn read_request(number: u64) -> GetFeaturesRequest {
     let workload = SimulatedWorkload::Payments;
-    let shown = workload.display();
-    let keys = u64::from(workload.keys());
-    let key = format!("{}{}", shown.key_prefix, 1 + number.wrapping_mul(0x9e37_79b9) % keys);
-    GetFeaturesRequest {
-        entities: vec![EntityKey { parts: vec![key], as_of_micros: None }],
-        views: vec![shown.view.to_owned()],
-        ..GetFeaturesRequest::default()
-    }
+    workload.request([1 + (number.wrapping_mul(0x9e37_79b9) % u64::from(workload.keys())) as u32])
 }
 
 fn range_of(request: &GetFeaturesRequest) -> String {
@@ -237,13 +238,12 @@ async fn ranges(address: &str) -> anyhow::Result<BTreeMap<String, Range>> {
 }
 
 /// Adds a node, and compares the number of moved ranges with the minimum.
-async fn join(cluster: &mut LocalCluster) -> anyhow::Result<Value> {
-    let address = cluster.addresses().swap_remove(0);
+async fn join(injector: &mut FaultInjector) -> anyhow::Result<Value> {
+    let address = injector.cluster.addresses().swap_remove(0);
     let before = ranges(&address).await?;
     let begin = Instant::now();
-    cluster.start(NODES + 1)?;
-    cluster.settle().await?;
-    cluster.wait_for_placement().await?;
+    injector.start_nodes([NODES + 1]).await?;
+    injector.require(FaultInjector::is_balanced, "ranges are still moving").await?;
     let took = begin.elapsed();
     let after = ranges(&address).await?;
     let moved = after.values().filter(|it| before.get(&it.range).is_none_or(|was| was.owner != it.owner)).count();
@@ -254,11 +254,13 @@ async fn join(cluster: &mut LocalCluster) -> anyhow::Result<Value> {
 }
 
 /// Kills a node with SIGKILL. Returns the times until the failure is detected and until all its ranges are taken over.
-async fn kill_node(cluster: &mut LocalCluster) -> anyhow::Result<(Duration, Duration)> {
+async fn kill_node(injector: &mut FaultInjector) -> anyhow::Result<(Duration, Duration)> {
+    let is_missed = |view: &OwnershipSummary| view.owned_by(2).is_none();
+    let is_replaced = |view: &OwnershipSummary| is_missed(view) && view.is_owned();
     let begin = Instant::now();
-    cluster.kill(2).await?;
-    cluster.wait_for_failure_detection(2).await?;
+    injector.cluster.kill(2).await?;
+    injector.require(|it| it.views.values().any(is_missed), "the lost node is not detected").await?;
     let noticed = begin.elapsed();
-    cluster.wait_for_takeover(2).await?;
+    injector.require(|it| it.views.values().any(is_replaced), "no node takes over the ranges").await?;
     Ok((noticed, begin.elapsed()))
 }

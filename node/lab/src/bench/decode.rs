@@ -5,21 +5,15 @@ use std::time::Instant;
 
 use anyhow::{Context, ensure};
 use featuregrid_actors::decode::JsonDecoder;
-use featuregrid_protocol::plan::Plan;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::statistics::{median, round};
 
 /// Few enough to stay in the CPU cache, as the records of one poll do.
 const RECORDS: u64 = 1000;
 const ROUNDS: usize = 1001;
-
-/// Medians, in nanoseconds per record.
-#[derive(Clone, Copy, Debug)]
-pub struct DecodeBenchReport {
-    pub bytes_per_record: usize,
-    pub decoder: f64,
-    pub fixed_struct: f64,
-}
 
 #[derive(Deserialize)]
 struct PaymentEnvelope<'a> {
@@ -45,8 +39,9 @@ struct PaymentProperties {
     amount: f64,
 }
 
-/// Runs both in turn over the same valid records.
-pub fn decode(plan: &Plan) -> anyhow::Result<DecodeBenchReport> {
+/// Runs both in turn over the same valid records, and reports the medians.
+pub fn run() -> anyhow::Result<Value> {
+    let plan = super::plan()?;
     let source = plan.sources.first().context("W1 has no source")?;
     let decoder = JsonDecoder::new(source.slots().map(|field| Some(field.path.as_slice())), source.reading);
     let records = W1Workload::new(W1Parameters { malformed: 0, ..W1Parameters::new(7, RECORDS) });
@@ -60,18 +55,21 @@ pub fn decode(plan: &Plan) -> anyhow::Result<DecodeBenchReport> {
             ensure!(decoder.decode(payload, &mut fields), "a record of W1 is refused");
             black_box(&fields);
         }
-        own.push(begin.elapsed());
+        own.push(begin.elapsed().as_nanos() as f64);
         let begin = Instant::now();
         for payload in &payloads {
             let PaymentEnvelope { metadata, payload } = serde_json::from_slice(payload)?;
             black_box((metadata.timestamp, payload.user_id, payload.event_type, payload.properties.amount));
         }
-        peer.push(begin.elapsed());
+        peer.push(begin.elapsed().as_nanos() as f64);
     }
-    let [decoder, fixed_struct] = [own, peer].map(|mut rounds| {
-        rounds.sort_unstable();
-        rounds[ROUNDS / 2].as_nanos() as f64 / payloads.len() as f64
-    });
+    let [value, limit] = [own, peer].map(|rounds| median(rounds) / payloads.len() as f64);
     let bytes_per_record = payloads.iter().map(Vec::len).sum::<usize>() / payloads.len();
-    Ok(DecodeBenchReport { bytes_per_record, decoder, fixed_struct })
+    Ok(json!({
+        "workload": format!("four fields of W1's records of {bytes_per_record} bytes"),
+        "value": round(value, 1),
+        "unit": "ns/record",
+        "limit": round(limit, 1),
+        "ratio": round(value / limit, 2),
+    }))
 }

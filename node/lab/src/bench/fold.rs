@@ -7,13 +7,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::limits::FRAME_ROWS_MAX;
-use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::RandomStream;
 use hashbrown::HashTable;
+use serde_json::{Value, json};
 
-use super::rows::{FrameGenerator, START, shard};
+use super::rows::{FrameGenerator, GeneratedRow, shard};
+use crate::statistics::round;
 
 /// Ranges of the shard measured: as many as one of eight shards has.
 const RANGES: u32 = 32;
@@ -21,41 +20,41 @@ const RANGES: u32 = 32;
 const RATE: i64 = 10_000;
 const BATCH: usize = 32;
 
-/// The result for one number of entities.
-#[derive(Clone, Copy, Debug)]
-pub struct FoldBenchReport {
-    pub entities: u64,
-    pub events: u64,
-    pub ns_per_event: f64,
-    pub limit_ns_per_event: f64,
+/// Runs one case for each number of entities.
+pub fn run(keys: Vec<u64>, events: u64) -> anyhow::Result<Value> {
+    let mut cases = Vec::new();
+    for entities in keys {
+        // One after the other: shard and baseline may not fit into memory at the same time.
+        let value = fold(entities, events)?;
+        let limit = limit(entities, events);
+        cases.push(json!({
+            "workload": format!("W1's view, {entities} entities, uniform"),
+            "keys": entities,
+            "events": events,
+            "value": round(value, 1),
+            "unit": "ns/event",
+            "limit": round(limit, 1),
+            "ratio": round(value / limit, 1),
+        }));
+    }
+    Ok(json!({ "cases": cases }))
 }
 
-/// Folds uniformly random events of W1's view into `entities` entities that exist already.
-#[must_use]
-pub fn fold(plan: Plan, entities: u64, events: u64) -> FoldBenchReport {
-    let plan = Arc::new(plan);
+/// Folds uniformly random events of W1's view into entities that exist already, and returns nanoseconds per event.
+fn fold(entities: u64, events: u64) -> anyhow::Result<f64> {
+    let plan = Arc::new(super::plan()?);
     let (mut shard, ranges) = shard(&plan, RANGES);
-    let mut frames = FrameGenerator::new(&plan);
-    let mut random = RandomStream::new(1);
-    let mut happened = 0;
+    let mut generator = FrameGenerator::new(&plan);
+    for frame in generator.frames(entities, |event, _| GeneratedRow::at_rate(event, event, RATE)) {
+        shard.apply(&frame, &ranges);
+    }
     let mut spent = std::time::Duration::ZERO;
-    for event in (0..entities + events).step_by(FRAME_ROWS_MAX) {
-        let is_measured = event >= entities;
-        let rows = (event..event + FRAME_ROWS_MAX as u64).map(|event| {
-            let user = if is_measured { random.below(entities) } else { event % entities };
-            happened += 1;
-            (user, START + Span(happened * 1_000_000 / RATE), random.between(1, 100_000))
-        });
-        let frame = frames.frame(rows);
+    for frame in generator.frames(events, |event, random| GeneratedRow::at_rate(random.below(entities), event, RATE)) {
         let begin = Instant::now();
         shard.apply(&frame, &ranges);
-        if is_measured {
-            spent += begin.elapsed();
-        }
+        spent += begin.elapsed();
     }
-    let ns_per_event = spent.as_nanos() as f64 / events as f64;
-    drop(shard); // Free the memory first: shard and baseline may not fit at the same time.
-    FoldBenchReport { entities, events, ns_per_event, limit_ns_per_event: limit(entities, events) }
+    Ok(spent.as_nanos() as f64 / events as f64)
 }
 
 /// Runs the baseline loop and returns nanoseconds per event.

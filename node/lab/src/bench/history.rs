@@ -1,36 +1,26 @@
 //! Benchmark of writing the event history (decode, validate, encode as Parquet), compared with decoding for serving.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
-use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_server::history::{EventHistoryError, HistoryFileBuilder};
+use featuregrid_server::history::HistoryFileBuilder;
 use featuregrid_simulations::workload::GeneratedRecord;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
+use serde_json::{Value, json};
 
 use crate::cpu;
+use crate::statistics::round;
 
 const PARTITION: PartitionId = PartitionId(0);
 
-/// CPU time and bytes of one partition of W1.
-#[derive(Clone, Copy, Debug)]
-pub struct HistoryBenchReport {
-    /// CPU time to turn payloads into history files.
-    pub write_time: Duration,
-    /// CPU time to turn payloads into the rows of all views.
-    pub decode_time: Duration,
-    pub file_bytes: usize,
-    pub payload_bytes: usize,
-}
-
 /// Decodes `events` records as a node does, then encodes the same records as history files.
-pub fn history(plan: &Arc<Plan>, events: u64) -> Result<HistoryBenchReport, EventHistoryError> {
+pub fn run(events: u64) -> anyhow::Result<Value> {
+    let plan = &Arc::new(super::plan()?);
     let produced: Vec<GeneratedRecord> =
         W1Workload::new(W1Parameters { partitions: 1, ..W1Parameters::new(7, events) }).collect();
     let records = || {
@@ -51,7 +41,7 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<HistoryBenchReport, Even
             std::hint::black_box(reader.cut());
         }
     }
-    let read = cpu::used() - begin;
+    let decode_seconds = (cpu::used() - begin).as_secs_f64();
     let begin = cpu::used();
     let first = produced.first().map_or(Timestamp(0), |record| record.log_timestamp);
     let mut end = HistoryLink { next: 0, max: Timestamp::MIN, logged: first, applied: Timestamp::MIN };
@@ -71,6 +61,17 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<HistoryBenchReport, Even
         let file = draft.finish()?;
         (end, file_bytes) = (file.contents.to, file_bytes + file.bytes.len());
     }
-    let payload_bytes = produced.iter().filter_map(|record| record.payload.as_ref()).map(Vec::len).sum();
-    Ok(HistoryBenchReport { write_time: cpu::used() - begin, decode_time: read, file_bytes, payload_bytes })
+    let write_seconds = (cpu::used() - begin).as_secs_f64();
+    let payload_bytes: usize = produced.iter().filter_map(|record| record.payload.as_ref()).map(Vec::len).sum();
+    let each = |all: f64| round(all / events as f64, 3);
+    Ok(json!({
+        "workload": "W1 into Parquet files, one partition on one core",
+        "events": events,
+        "value": each(write_seconds * 1e6),
+        "unit": "cpu us/event",
+        "limit": each(decode_seconds * 1e6),
+        "ratio": round(write_seconds / decode_seconds.max(f64::MIN_POSITIVE), 2),
+        "bytes_per_event": each(file_bytes as f64),
+        "payload_bytes_per_event": each(payload_bytes as f64),
+    }))
 }

@@ -2,38 +2,93 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::RandomStream;
+use featuregrid_simulations::workload::zipf::ZipfSampler;
+use serde_json::{Value, json};
 
-use super::rows::{DISORDER, FrameGenerator, START, pages, shard};
+use super::rows::{FrameGenerator, GeneratedRow, pages, shard};
+use super::{plan, six_windows};
+use crate::statistics::round;
 
 /// How many times per run memory is sampled and progress is reported.
 const MEMORY_SAMPLES: u64 = 100;
 /// Number of entities whose pages are inspected.
 const INSPECTED_ENTITIES: u64 = 2_000;
+/// Design targets for the size of an entity with six windows.
+const COUNT_AND_SUM_BYTES: usize = 1_700;
+const FULL_BYTES: usize = 5_000;
 
-#[derive(Clone, Debug, PartialEq)]
-pub struct MemoryBenchReport {
+#[derive(Debug)]
+struct MemoryBenchReport {
     /// Keys with a page.
-    pub entities: usize,
+    entities: usize,
     /// Used slots and index.
-    pub bytes_per_entity: usize,
+    bytes_per_entity: usize,
     /// Allocated bytes, including free slots.
-    pub reserved_bytes_per_entity: usize,
+    reserved_bytes_per_entity: usize,
     /// The maximum of `bytes_per_entity` over all samples of the run.
-    pub bytes_per_entity_max: usize,
+    bytes_per_entity_max: usize,
     /// Hop and mean number of tiles of each level, finest first, over an evenly spaced sample of entities.
-    pub tiles_per_entity: Vec<(Span, f64)>,
+    tiles_per_entity: Vec<(Span, f64)>,
     /// Mean number of rows not yet folded into tiles, over the same sample.
-    pub raw_rows_per_entity: f64,
+    raw_rows_per_entity: f64,
+}
+
+pub fn measure_w1(keys: u64, events: u64, span: Span) -> anyhow::Result<Value> {
+    let measured = memory(plan()?, keys, events, span, |event| event % keys, |_| {});
+    Ok(json!({
+        "workload": format!("W1's view, {keys} keys, {events} events over {span}"),
+        "keys": measured.entities,
+        "events": events,
+        "bytes_per_entity": measured.bytes_per_entity,
+        "bytes_per_entity_max": measured.bytes_per_entity_max,
+        "reserved_bytes_per_entity": measured.reserved_bytes_per_entity,
+        "unit": "bytes",
+        "limit": 24_576,
+    }))
+}
+
+pub fn measure_six_windows(keys: u64, events: u64, span: Span, exponent: f64) -> anyhow::Result<Value> {
+    let zipf = ZipfSampler::with_exponent(u32::try_from(keys).unwrap_or(u32::MAX), exponent);
+    let mut cases = Vec::new();
+    let mut measure = |case: &str, features: &[&str], limit: usize| -> anyhow::Result<MemoryBenchReport> {
+        let mut random = RandomStream::new(2);
+        let on_progress = |done: u64| eprintln!("{case}: {done} of {events} events");
+        let measured =
+            memory(six_windows::plan(features)?, keys, events, span, |_| zipf.draw(&mut random).into(), on_progress);
+        let tiles = measured.tiles_per_entity.iter();
+        cases.push(json!({
+            "case": case,
+            "workload": format!("{} over {}, {keys} keys with Zipf {exponent}, {events} events over {span}", features.join(", "), six_windows::WINDOWS),
+            "value": measured.bytes_per_entity,
+            "unit": "bytes",
+            "limit": limit,
+            "ratio": round(measured.bytes_per_entity as f64 / limit as f64, 2),
+            "reserved_bytes_per_entity": measured.reserved_bytes_per_entity,
+            "bytes_per_entity_max": measured.bytes_per_entity_max,
+            "tiles_per_entity": tiles.map(|(hop, tiles)| (hop.to_string(), round(*tiles, 2).into())).collect::<serde_json::Map<_, _>>(),
+            "raw_rows_per_entity": round(measured.raw_rows_per_entity, 2),
+        }));
+        Ok(measured)
+    };
+    let count_and_sum = measure("count and sum", six_windows::COUNT_AND_SUM, COUNT_AND_SUM_BYTES)?;
+    let full = measure("full statistics", six_windows::FULL, FULL_BYTES)?;
+    Ok(json!({
+        "keys": full.entities,
+        "events": events,
+        "zipf": exponent,
+        "span": span.to_string(),
+        "count_and_sum_bytes_per_entity": count_and_sum.bytes_per_entity,
+        "full_bytes_per_entity": full.bytes_per_entity,
+        "cases": cases,
+    }))
 }
 
 /// Applies `events` events to the plan's first view, spread evenly over `span`. `key_of` maps an event to a key in
 /// `0..keys`; `on_progress` is called after each percent.
-#[must_use]
-pub fn memory(
+fn memory(
     plan: Plan,
     keys: u64,
     events: u64,
@@ -43,20 +98,12 @@ pub fn memory(
 ) -> MemoryBenchReport {
     let plan = Arc::new(plan);
     let (mut shard, ranges) = shard(&plan, 1);
-    let mut frames = FrameGenerator::new(&plan);
-    let mut random = RandomStream::new(1);
-    let mut done = 0;
     let mut largest = 0;
     let mut next_sample = 0;
-    while done < events {
-        let until = (done + FRAME_ROWS_MAX as u64).min(events);
-        let rows = (done..until).map(|event| {
-            let passed = (u128::from(event) * span.0.unsigned_abs() as u128 / u128::from(events)) as i64;
-            let ts = START + Span(passed) - Span(random.between(0, DISORDER.0));
-            (key_of(event), ts, random.between(1, 100_000))
-        });
-        shard.apply(&frames.frame(rows), &ranges);
-        done = until;
+    let row_of = |event, random: &mut _| GeneratedRow::spread(key_of(event), event, events, span, random);
+    for frame in FrameGenerator::new(&plan).frames(events, row_of) {
+        shard.apply(&frame, &ranges);
+        let done = frame.chunk.to;
         if done >= next_sample {
             next_sample += (events / MEMORY_SAMPLES).max(1);
             largest = largest.max(shard.bytes_per_entity());
@@ -92,7 +139,6 @@ pub fn memory(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::six_windows;
 
     #[test]
     fn an_entity_is_bounded_by_its_windows() {

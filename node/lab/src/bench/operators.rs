@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::Context;
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::window::AsOf;
-use featuregrid_oracle::{ReferenceAsOf, ReferenceModel, ReferenceRecord};
+use featuregrid_oracle::{ReferenceAsOf, ReferenceModel};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
@@ -18,9 +18,9 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_simulations::random::RandomStream;
 use serde::Serialize;
 
-use super::round;
 use super::rows::{PARTITION, START, encode, shard};
-use super::traffic::latency::median_value;
+use crate::reference::copy_of;
+use crate::statistics::{median, round};
 
 /// What precedes `window: 7d` in a feature. The first is the baseline of all.
 const OPERATORS: &[&str] = &[
@@ -172,10 +172,10 @@ fn measure(plan: &Arc<Plan>, events: &[BenchEvent]) -> anyhow::Result<OperatorCo
     for (step, events) in events.chunks(EVENTS_PER_READ).enumerate() {
         let first = step * EVENTS_PER_READ;
         for (offset, BenchEvent { ts, payload, .. }) in (first as u64..).zip(events) {
-            let payload = Some(payload.as_bytes());
-            decoder.record(&RawRecord { offset, log_timestamp: *ts, payload, ..RawRecord::default() });
-            let payload = payload.map(<[u8]>::to_vec);
-            reference.push(PARTITION, ReferenceRecord { offset, log_timestamp: *ts, admit: false, payload })?;
+            let record =
+                RawRecord { offset, log_timestamp: *ts, payload: Some(payload.as_bytes()), ..RawRecord::default() };
+            decoder.record(&record);
+            reference.push(PARTITION, copy_of(&record))?;
         }
         let frame = decoder.cut().context("the events have no rows")?.into_local_frame(PARTITION);
         encode(events[0].user, &mut key);
@@ -195,11 +195,11 @@ fn measure(plan: &Arc<Plan>, events: &[BenchEvent]) -> anyhow::Result<OperatorCo
             cost.differing += usize::from(reading.is_none_or(|reading| reading.readings != wanted.readings));
         }
     }
-    let median = |part: usize| {
+    let median_ns = |part: usize| {
         let mean = |batch: &[[std::time::Duration; 2]]| {
             batch.iter().map(|times| times[part].as_nanos() as f64).sum::<f64>() / batch.len() as f64
         };
-        median_value(times.chunks(BATCH_READS).map(mean).collect())
+        median(times.chunks(BATCH_READS).map(mean).collect())
     };
-    Ok(OperatorCost { row_ns: (median(0) / EVENTS_PER_READ as f64).round(), read_ns: median(1).round(), ..cost })
+    Ok(OperatorCost { row_ns: (median_ns(0) / EVENTS_PER_READ as f64).round(), read_ns: median_ns(1).round(), ..cost })
 }

@@ -10,34 +10,23 @@ mod redis;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
-use featuregrid_base::clock;
-use featuregrid_base::log::{EventLog, OpenLog};
-use featuregrid_protocol::time::Span;
-use featuregrid_server::config::RANGES;
+use featuregrid_base::log::EventLog;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::embedded::EmbeddedLog;
-use featuregrid_server::machine::{cores, memory_budget};
-use featuregrid_server::node::{Node, NodeSettings};
-use featuregrid_server::serve::GrpcServer;
-use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
+use featuregrid_server::machine::cores;
+use featuregrid_server::node::Node;
 use redis::RedisBaseline;
 pub use redis::RedisTarget;
 use serde_json::{Value, json};
-use tokio::task::spawn_blocking;
 
 use super::topic::create_empty_topic;
 use super::traffic::cases::{CASES, ReadCase, USERS, definitions};
-use super::traffic::clients;
-use super::traffic::clients::BenchClients;
-use super::traffic::latency::{LatencyPercentiles, median};
-use super::traffic::load::BackgroundLoad;
-use crate::demo::append;
-
-/// Time span of the events that are in the log when reads start.
-const HISTORY: Span = Span::seconds(48 * 3600);
-/// How long the node may take to catch up with the log.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
+use super::traffic::reads::{BenchClients, ReadRound};
+use super::traffic::{past_events, under_load};
+use crate::in_process::{catch_up, node_settings};
+use crate::load::producer::fill;
+use crate::load::workload::HISTORY;
+use crate::statistics::{LatencyPercentiles, round};
 
 pub struct ReadBenchSettings {
     /// Without brokers, the log is a local file.
@@ -56,95 +45,78 @@ pub struct ReadBenchSettings {
 ///
 /// # Errors
 /// A component does not respond, or lags so far that the latencies would be meaningless.
-pub async fn read(plan: ReadBenchSettings) -> anyhow::Result<Value> {
-    let ReadBenchSettings { brokers, events, rounds, duration, peer } = plan;
+pub async fn read(settings: ReadBenchSettings) -> anyhow::Result<Value> {
     let folder = WorkFolder::open(None)?;
     let data = Arc::new(DataDir::open(folder.path())?);
-    let (log, log_name): (Box<OpenLog>, _) = match &brokers {
-        None => (EmbeddedLog::open(&data.log(), 1)?.for_plans(), "embedded"),
-        Some(brokers) => {
-            let log: Arc<dyn EventLog> = Arc::new(create_empty_topic(brokers).await?.1);
-            (Box::new(move |_| Ok(Arc::clone(&log))), "kafka")
-        }
+    let log: Arc<dyn EventLog> = match &settings.brokers {
+        None => Arc::new(EmbeddedLog::open(&data.log(), 1)?),
+        Some(brokers) => Arc::new(create_empty_topic(brokers).await?.1),
     };
     // Start Redis before the node, to fail early if it is missing.
-    let mut redis = match peer {
+    let redis = match settings.peer.clone() {
         Some(peer) => Some(RedisBaseline::start(peer, &folder).await?),
         None => None,
     };
-    let settings = NodeSettings::new(definitions(), "definitions of the benchmark", log, data, RANGES);
-    let settings = NodeSettings { memory_budget: memory_budget(None), ..settings };
-    let node = Arc::new(Node::start(settings).await?);
-    let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?;
-    let measured = measure(&node, &server, redis.as_mut(), log_name, events, rounds, duration).await;
+    let node = Arc::new(Node::start(node_settings(definitions(), log, data)).await?);
+    let (server, readers) = BenchClients::serve(&node).await?;
+    let measured = measure(&settings, &node, readers, redis).await;
     server.stop().await;
     node.stop_shared().await;
     measured
 }
 
 async fn measure(
-    node: &Arc<Node>,
-    server: &GrpcServer,
-    mut redis: Option<&mut RedisBaseline>,
-    log_name: &str,
-    events: u64,
-    rounds: usize,
-    duration: Duration,
+    settings: &ReadBenchSettings,
+    node: &Node,
+    readers: BenchClients,
+    mut redis: Option<RedisBaseline>,
 ) -> anyhow::Result<Value> {
-    let maximum = fill(node, events).await?;
+    let ReadBenchSettings { events, rounds, duration, .. } = *settings;
+    // The node ingests the events while they are appended.
+    let begin = Instant::now();
+    fill(Arc::clone(&node.log), past_events(events, USERS)).await?;
+    catch_up(node).await?;
+    let maximum = events as f64 / begin.elapsed().as_secs_f64();
     eprintln!("{events} events of history; at most {maximum:.0} events/s");
-    server.set_serving().await;
-    let readers = Arc::new(BenchClients::connect(server.address()).await?);
 
     let mut alone = CaseResults::default();
-    let mut mget = Vec::new();
     for _ in 0..rounds {
         alone.round(&readers, duration).await?;
-        if let Some(redis) = redis.as_deref_mut() {
-            mget.push(redis.round(CASES[2].rate, duration).await?);
+        if let Some(redis) = &mut redis {
+            redis.round(duration).await?;
         }
     }
-    let load = BackgroundLoad::start(Arc::clone(&node.log), maximum / 2.0, USERS)?;
     let mut ingesting = CaseResults::default();
-    for _ in 0..rounds {
-        ingesting.round(&readers, duration).await?;
-    }
     let mut fresh = Vec::new();
-    for _ in 0..rounds {
-        fresh.push(freshness::round(&node.log, &readers, duration).await?);
-    }
-    let lag = lag(node).await?;
-    let reached = load.stop().await?;
+    let mut behind = 0;
+    let reads = async {
+        for _ in 0..rounds {
+            ingesting.round(&readers, duration).await?;
+        }
+        for _ in 0..rounds {
+            fresh.push(freshness::round(Arc::clone(&node.log), readers.clone(), duration).await?);
+        }
+        behind = lag(node).await?;
+        Ok(())
+    };
+    let reached = under_load(Arc::clone(&node.log), maximum / 2.0, USERS, reads).await?;
 
     Ok(json!({
         "workload": format!("W1's view and one like it of the other events: {} users, {events} events over {HISTORY}, thirty features each", USERS),
         "measured": format!("open loop over gRPC on loopback, node and clients in one process on {} cores; latency from the intended time; median of {rounds} rounds of {} s", cores(), duration.as_secs_f64()),
         "unit": "ms",
-        "log": log_name,
+        "log": if settings.brokers.is_some() { "kafka" } else { "embedded" },
         "alone": alone.report(),
         "ingesting": ingesting.report(),
         "ingest": {
             "maximum_events_per_s": maximum.round(),
             "asked_events_per_s": (maximum / 2.0).round(),
             "reached_events_per_s": reached.round(),
-            "behind_at_the_end_events": lag,
+            "behind_at_the_end_events": behind,
         },
         "event_to_readable": freshness::report(&fresh),
-        "redis_mget_1000x10": redis.map(|redis| redis.report(&mget)),
+        "redis_mget_1000x10": redis.map(|redis| redis.report()),
     }))
-}
-
-/// Appends the initial events at full speed while the node ingests them. Returns the events per second until all are
-/// visible.
-async fn fill(node: &Arc<Node>, events: u64) -> anyhow::Result<f64> {
-    let now = clock::wall();
-    let start = (now - HISTORY).floor(Span::millis(1));
-    let parameters = W1Parameters { users: USERS, start, span: HISTORY, ..W1Parameters::new(7, events) };
-    let log: Arc<dyn EventLog> = Arc::clone(&node.log);
-    let begin = Instant::now();
-    let ends = spawn_blocking(move || append(&*log, &mut W1Workload::new(parameters))).await.context("appending")??;
-    node.catch_up(&ends, Instant::now() + CATCH_UP_TIMEOUT).await?;
-    Ok(events as f64 / begin.elapsed().as_secs_f64())
 }
 
 /// Number of records that at least one range has not applied yet.
@@ -161,15 +133,13 @@ async fn lag(node: &Node) -> anyhow::Result<u64> {
 /// The rounds of every case.
 #[derive(Default)]
 struct CaseResults {
-    rounds: [Vec<clients::ReadRound>; CASES.len()],
+    rounds: [Vec<ReadRound>; CASES.len()],
 }
 
 impl CaseResults {
-    async fn round(&mut self, readers: &Arc<BenchClients>, duration: Duration) -> anyhow::Result<()> {
+    async fn round(&mut self, readers: &BenchClients, duration: Duration) -> anyhow::Result<()> {
         for (case, rounds) in CASES.iter().zip(&mut self.rounds) {
-            let readers = Arc::clone(readers);
-            let handle = tokio::runtime::Handle::current();
-            let round = spawn_blocking(move || readers.round(&handle, case, duration)).await.context("reading")??;
+            let round = readers.round(*case, duration).await?;
             eprintln!("{case}: p50 {:.2} ms, p99 {:.2} ms", round.percentiles.p50_ms, round.percentiles.p99_ms);
             rounds.push(round);
         }
@@ -177,15 +147,14 @@ impl CaseResults {
     }
 
     fn report(&self) -> Value {
-        let case = |(case, rounds): (&ReadCase, &Vec<clients::ReadRound>)| {
+        let case = |(case, rounds): (&ReadCase, &Vec<ReadRound>)| {
             let percentiles: Vec<LatencyPercentiles> = rounds.iter().map(|round| round.percentiles).collect();
-            let LatencyPercentiles { p50_ms, p99_ms, p999_ms } = median(&percentiles);
-            let (values, present) =
-                rounds.iter().fold((0, 0), |sum, round| (sum.0 + round.values, sum.1 + round.present));
+            let LatencyPercentiles { p50_ms, p99_ms, p999_ms } = LatencyPercentiles::median(&percentiles);
+            let present: usize = rounds.iter().map(|round| round.present).sum();
             let reads: usize = rounds.iter().map(|round| round.reads).sum();
             let report = json!({
                 "p50_ms": p50_ms, "p99_ms": p99_ms, "p999_ms": p999_ms, "rate": case.rate, "reads": reads,
-                "present": (present as f64 / values.max(1) as f64 * 1000.0).round() / 1000.0,
+                "present": round(present as f64 / (reads * case.entities * case.features).max(1) as f64, 3),
             });
             (case.to_string(), report)
         };

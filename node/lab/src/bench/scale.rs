@@ -4,30 +4,26 @@
 //! the end, a new node restores the snapshots. The sums of some entities are checked before and after that restart.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Context;
+use featuregrid_base::log::EventLog;
 use featuregrid_base::{clock, memory};
-use featuregrid_object_store::open::open;
 use featuregrid_object_store::settings::{S3Options, StoreLocation, StoreSettings};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::CompactValue;
-use featuregrid_server::config::RANGES;
-use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::embedded::EmbeddedLog;
+use featuregrid_server::node::Node;
 use featuregrid_server::node::status::status;
-use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::workload::GeneratedRecord;
 use serde::Serialize;
 
-use super::durable::{catch_up, single_user_read};
 use super::ingest::UsageMeter;
-use super::round;
-use super::traffic::latency::LatencyPercentiles;
-use crate::demo::append;
+use super::traffic::reads::{probe, user_read};
+use crate::in_process::{NodeSeries, catch_up};
+use crate::load::producer::append;
+use crate::statistics::round;
 
 /// The first feature is the one that is checked.
 const DEFINITIONS: &str = "
@@ -81,38 +77,33 @@ type ExpectedSums = BTreeMap<u64, i64>;
 /// The node fails, or its temporary folder has no room.
 pub async fn scale(settings: ScaleBenchSettings) -> anyhow::Result<ScaleBenchReport> {
     let ScaleBenchSettings { entities, events, memory_budget } = settings;
-    let folder = WorkFolder::open(None)?;
-    let log = EmbeddedLog::open(&DataDir::open(folder.path())?.log(), 1)?;
+    let series = NodeSeries::new(DEFINITIONS.to_owned())?;
+    let location = StoreLocation::Folder(series.folder.path().join("snapshots"));
+    let store = StoreSettings { location, s3: S3Options::default(), prices: None };
     let began = clock::wall() - PHASE - PHASE;
     let mut random = RandomStream::new(1);
     let mut sums = ExpectedSums::new();
     sums.extend((0..entities).step_by(entities.div_ceil(CHECKED_ENTITIES) as usize).map(|user| (user, 0)));
     reset_resident_peak();
 
-    write(&log, began, entities, |nth| nth, &mut sums)?;
-    let (node, _data) = start(&log, &folder, memory_budget).await?;
-    node.make_durable(&node.log_ends()?).await;
+    write(&*series.log, began, entities, |nth| nth, &mut sums)?;
+    let (node, _data) = series.start(&store, SNAPSHOT_INTERVAL, memory_budget).await?;
+    node.make_durable(&catch_up(&node).await?).await;
     let meter = UsageMeter::start();
     let producer = crate::cpu::used_by_this_thread();
-    write(&log, began + PHASE, events, |_| zipf(entities, &mut random), &mut sums)?;
+    write(&*series.log, began + PHASE, events, |_| zipf(entities, &mut random), &mut sums)?;
     let producer = crate::cpu::used_by_this_thread() - producer;
-    catch_up(&node).await?;
-    node.make_durable(&node.log_ends()?).await;
+    node.make_durable(&catch_up(&node).await?).await;
     let cpu = meter.used(events).cpu_us_per_event - producer.as_secs_f64() * 1e6 / events as f64;
     let evicted = status(&node).await.evicted;
 
-    let mut latencies = Vec::with_capacity(READS);
-    for _ in 0..READS {
-        let read = single_user_read(&node, &format!("u{}", zipf(entities, &mut random)));
-        let asked = Instant::now();
-        node.router.read(read).await?;
-        latencies.push(asked.elapsed());
-    }
+    let latencies = probe(&node, (0..READS).map(|_| zipf(entities, &mut random))).await?;
     let mut differing = count_differing(&node, &sums).await?;
     node.stop().await;
 
     let stopped = Instant::now();
-    let (node, _data) = start(&log, &folder, memory_budget).await?;
+    let (node, _data) = series.start(&store, SNAPSHOT_INTERVAL, memory_budget).await?;
+    catch_up(&node).await?;
     let restart = stopped.elapsed();
     differing += count_differing(&node, &sums).await?;
     node.stop().await;
@@ -120,7 +111,7 @@ pub async fn scale(settings: ScaleBenchSettings) -> anyhow::Result<ScaleBenchRep
         entities,
         evicted,
         cpu_us_per_event: round(cpu, 2),
-        read_p99_ms: LatencyPercentiles::of(latencies).p99_ms,
+        read_p99_ms: latencies.p99_ms,
         resident_to_budget: round(memory::resident_peak() as f64 / memory_budget as f64, 2),
         restart_s: round(restart.as_secs_f64(), 1),
         compared: 2 * sums.len(),
@@ -128,31 +119,15 @@ pub async fn scale(settings: ScaleBenchSettings) -> anyhow::Result<ScaleBenchRep
     })
 }
 
-/// Starts a node in an empty folder, and waits until it has read the log. Its snapshots are in `folder`.
-async fn start(log: &EmbeddedLog, folder: &WorkFolder, memory_budget: usize) -> anyhow::Result<(Node, WorkFolder)> {
-    let own = WorkFolder::open(None)?;
-    let location = StoreLocation::parse(&format!("file://{}", folder.path().join("snapshots").display()))?;
-    let objects = Some(open(&StoreSettings { location, s3: S3Options::default(), prices: None }).await?);
-    let data = Arc::new(DataDir::open(own.path())?);
-    let settings =
-        NodeSettings::new(DEFINITIONS, "definitions of the benchmark", log.clone().for_plans(), data, RANGES);
-    let snapshot_interval = SNAPSHOT_INTERVAL;
-    let settings =
-        NodeSettings { objects, snapshot_interval, memory_budget, eviction_disk_bytes: u64::MAX, ..settings };
-    let node = Node::start(settings).await?;
-    catch_up(&node).await?;
-    Ok((node, own))
-}
-
 /// Appends events over one phase, and adds them to the expected sums.
 fn write(
-    log: &EmbeddedLog,
+    log: &dyn EventLog,
     from: Timestamp,
     events: u64,
     mut user_of: impl FnMut(u64) -> u64,
     sums: &mut ExpectedSums,
 ) -> anyhow::Result<()> {
-    let mut records = (0..events).map(|nth| {
+    let records = (0..events).map(|nth| {
         let user = user_of(nth);
         let x = (nth % 100) as i64;
         sums.entry(user).and_modify(|sum| *sum += x);
@@ -160,7 +135,7 @@ fn write(
         let payload = format!(r#"{{"u":"u{user}","x":{x},"t":{}}}"#, ts.0 / 1000);
         GeneratedRecord { partition: PartitionId(0), key: Vec::new(), log_timestamp: ts, payload: Some(payload.into()) }
     });
-    tokio::task::block_in_place(|| append(log, &mut records)).context("cannot append the events")?;
+    tokio::task::block_in_place(|| append(log, records)).context("cannot append the events")?;
     Ok(())
 }
 
@@ -173,7 +148,7 @@ fn zipf(entities: u64, random: &mut RandomStream) -> u64 {
 async fn count_differing(node: &Node, sums: &ExpectedSums) -> anyhow::Result<usize> {
     let mut differing = 0;
     for (user, sum) in sums {
-        let answers = node.router.read(single_user_read(node, &format!("u{user}"))).await?;
+        let answers = node.router.read(user_read(node, *user)).await?;
         differing += usize::from(answers.at(0, 0).readings.at(0).value != CompactValue::Int(*sum));
     }
     Ok(differing)

@@ -15,8 +15,10 @@ use featuregrid_simulations::environment::store::SimStore;
 use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::sinks::rig::SinkRig;
 use featuregrid_simulations::workload::w1::{DEFINITIONS, W1Parameters, W1Workload};
+use serde_json::{Value, json};
 
 use crate::cpu;
+use crate::statistics::round;
 
 const SINK: &str =
     "sinks: { out: { trigger: event, fields: [amount], features: [user_spend], kafka: { topic: out } } }";
@@ -24,34 +26,25 @@ const EVENTS_PER_TICK: usize = 256;
 /// Before and after the events, for the sink to start and to finish.
 const IDLE_TICKS: usize = 100;
 
-#[derive(Clone, Copy, Debug)]
-pub struct SinkBenchReport {
-    pub records: u64,
-    pub features: usize,
-    pub micros_per_record: f64,
-    /// Decoding and applying an event without the sink.
-    pub micros_per_event: f64,
-}
-
-pub fn sinks(events: u64) -> anyhow::Result<SinkBenchReport> {
+/// The limit is the time to decode and apply an event without the sink.
+pub fn run(events: u64) -> anyhow::Result<Value> {
     // Without a log timestamp, a malformed event from the future would make all others late.
     let span = Span::millis(10 * events as i64);
     let parameters = W1Parameters { partitions: 1, span, late: 0, malformed: 0, ..W1Parameters::new(1, events) };
     let payloads: Vec<_> = W1Workload::new(parameters).filter_map(|record| record.payload).collect();
-    let (without, _) = run("", &payloads)?;
-    let (with, records) = run(SINK, &payloads)?;
+    let (without, _) = measure("", &payloads)?;
+    let (with, records) = measure(SINK, &payloads)?;
     ensure!(records >= events * 9 / 10, "only {records} of {events} events have a record");
     let features = super::plan()?.views[0].results().count();
-    Ok(SinkBenchReport {
-        records,
-        features,
-        micros_per_record: (with - without) / records as f64,
-        micros_per_event: without / events as f64,
-    })
+    Ok(json!({
+        "workload": "W1 at 100 events per second of event time, one record for each",
+        "unit": "cpu us/record", "records": records, "features": features,
+        "value": round((with - without) / records as f64, 2), "limit": round(without / events as f64, 2),
+    }))
 }
 
 /// Returns microseconds of CPU time, and the number of records.
-fn run(sinks: &str, payloads: &[Vec<u8>]) -> anyhow::Result<(f64, u64)> {
+fn measure(sinks: &str, payloads: &[Vec<u8>]) -> anyhow::Result<(f64, u64)> {
     let plan = Arc::new(definition::compile(&[DEFINITIONS, sinks].concat(), "W1", None, ControlIndex(0))?);
     let mut rig = SinkRig::new(&plan, NodeId(0), 64, 64 << 20);
     let mut store = SimStore::new(RandomStream::new(0));
@@ -85,6 +78,6 @@ fn run(sinks: &str, payloads: &[Vec<u8>]) -> anyhow::Result<(f64, u64)> {
 mod tests {
     #[test]
     fn every_event_has_a_record() {
-        assert_eq!(super::sinks(10_000).unwrap().records, 10_000);
+        assert_eq!(super::run(10_000).unwrap()["records"], 10_000);
     }
 }

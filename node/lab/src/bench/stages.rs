@@ -2,22 +2,20 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_base::log::EventLog;
+use clap::ValueEnum as _;
 use featuregrid_kafka::{KafkaLog, SourceTopics};
-use featuregrid_server::config::RANGES;
 use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::machine::memory_budget;
 use featuregrid_server::node::status::status;
 use featuregrid_server::node::{Node, NodeSettings};
 use serde_json::{Value, json};
 
 use super::formats::BenchFormat;
 use super::ingest::{self, IngestBenchStage, ResourceUsage, UsageMeter};
-use super::round;
 use super::topic::create_filled_topic;
+use crate::in_process::{catch_up, node_settings};
+use crate::statistics::round;
 
 pub struct IngestBenchSettings {
     pub brokers: String,
@@ -37,13 +35,7 @@ pub async fn run(settings: &IngestBenchSettings) -> anyhow::Result<Value> {
         None => create_filled_topic(brokers, settings.events, settings.format).await?,
     };
     let mut used = Vec::new();
-    for stage in [
-        IngestBenchStage::Limit,
-        IngestBenchStage::Poll,
-        IngestBenchStage::Decode,
-        IngestBenchStage::Feed,
-        IngestBenchStage::Node,
-    ] {
+    for &stage in IngestBenchStage::value_variants() {
         used.push(spawn_stage(settings, &topic, stage).await?);
     }
     let [limit, poll, decode, feed, node] = used[..] else { bail!("a stage has no result") };
@@ -110,18 +102,10 @@ pub async fn run_stage(
         IngestBenchStage::Node => {
             let folder = WorkFolder::open(None)?;
             let meter = UsageMeter::start();
-            let log: Arc<dyn EventLog> = Arc::new(KafkaLog::new(brokers, SourceTopics::one(topic))?);
-            let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
-            let data = DataDir::open(folder.path())?;
-            let definitions = format.definitions();
-            let settings = NodeSettings::new(definitions, "W1", open, Arc::new(data), RANGES);
-            let shards = shards.map(usize::from);
-            let settings = NodeSettings { shards, memory_budget: memory_budget(None), ..settings };
-            let node = Node::start(settings).await?;
-            let ends = node.log_ends()?;
-            if !node.reaches(&ends, Instant::now() + Duration::from_secs(600)).await {
-                bail!("the topic was not read to its end within 10 minutes");
-            }
+            let log = Arc::new(KafkaLog::new(brokers, SourceTopics::one(topic))?);
+            let settings = node_settings(format.definitions(), log, Arc::new(DataDir::open(folder.path())?));
+            let node = Node::start(NodeSettings { shards: shards.map(usize::from), ..settings }).await?;
+            catch_up(&node).await?;
             let events = status(&node).await.totals.records;
             let used = meter.used(events);
             node.stop().await;

@@ -8,7 +8,7 @@ use featuregrid_server::ingest::embedded::PARTITIONS;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 
 use super::formats::BenchFormat;
-use crate::demo::append;
+use crate::load::producer::append;
 
 /// Creates a topic with a random name, and returns the name and the log.
 pub(super) async fn create_empty_topic(brokers: &str) -> anyhow::Result<(String, KafkaLog)> {
@@ -22,7 +22,7 @@ pub(super) async fn create_empty_topic(brokers: &str) -> anyhow::Result<(String,
 pub(crate) async fn create_filled_topic(brokers: &str, events: u64, format: BenchFormat) -> anyhow::Result<String> {
     let (topic, log) = create_empty_topic(brokers).await?;
     let begin = Instant::now();
-    append(&log, &mut format.encode(W1Workload::new(W1Parameters::new(7, events))))?;
+    append(&log, format.encode(W1Workload::new(W1Parameters::new(7, events))))?;
     eprintln!("{events} events are in `{topic}` after {:.0} s", begin.elapsed().as_secs_f64());
     Ok(topic)
 }

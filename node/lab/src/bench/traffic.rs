@@ -1,22 +1,47 @@
-//! Open-loop reads and events for benchmarks of a running node. Each operation has a scheduled time that does not
-//! depend on earlier operations, and its latency counts from then.
+//! The events and reads of benchmarks of a running node, which come from [`crate::load`].
 //!
 //! - `cases`: request shapes (entities x features).
-//! - `clients`: gRPC clients.
-//! - `latency`: percentiles and medians.
-//! - `load`: appends events at a fixed rate.
-//! - `pace`: the open-loop timer.
+//! - `reads`: sends them over gRPC in an open loop, or single reads in the process.
 
-pub(super) mod clients;
 pub(super) mod cases;
-pub mod latency;
-pub(super) mod load;
-pub(crate) mod pace;
+pub(super) mod reads;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use featuregrid_base::clock;
+use featuregrid_base::log::EventLog;
 use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
+
+use crate::load::producer::{ProducerPace, WorkloadProducer};
+use crate::load::workload::{HISTORY, UNLIMITED_RECORDS};
+
+/// Short steps keep the load even. With an outage, the results would be meaningless.
+const BACKGROUND_PACE: ProducerPace =
+    ProducerPace::RealTime { step: Duration::from_millis(2), outlasts_outages: false };
 
 /// The current time in whole milliseconds, for event generators.
 pub(super) fn now() -> Timestamp {
     clock::wall().floor(Span::millis(1))
+}
+
+/// The events that are in the log when a benchmark begins.
+pub(super) fn past_events(events: u64, users: u32) -> W1Workload {
+    W1Workload::new(W1Parameters { users, start: now() - HISTORY, span: HISTORY, ..W1Parameters::new(7, events) })
+}
+
+/// Appends W1 events in real time during `work`. Returns the events per second that were reached, of `rate`.
+pub(super) async fn under_load(
+    log: Arc<dyn EventLog>,
+    rate: f64,
+    users: u32,
+    work: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<f64> {
+    let span = Span((UNLIMITED_RECORDS as f64 / rate * 1e6) as i64);
+    let events = W1Workload::new(W1Parameters { users, start: now(), span, ..W1Parameters::new(8, UNLIMITED_RECORDS) });
+    let begin = Instant::now();
+    let producer = WorkloadProducer::start(events, BACKGROUND_PACE, log)?;
+    work.await?;
+    Ok(producer.stop().await.appended()? as f64 / begin.elapsed().as_secs_f64())
 }

@@ -3,23 +3,25 @@
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use arrow_array::{ArrayRef, Decimal128Array, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use featuregrid_actors::training::TrainingMode;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_files::input::TableNotation;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::disk::WorkFolder;
-use featuregrid_server::training::TableNotation;
-use featuregrid_server::training::events::EventInput;
-use featuregrid_server::training::spine::Spine;
-use featuregrid_server::training::{TrainingOptions, build, table};
+use featuregrid_server::machine::cores;
 use featuregrid_simulations::random::RandomStream;
+use featuregrid_training::events::EventInput;
+use featuregrid_training::spine::Spine;
+use featuregrid_training::{TrainingOptions, build, output};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use serde_json::{Value, json};
 
 use super::rows::{DISORDER, START};
 use crate::cpu;
+use crate::statistics::round;
 
 const USERS: u64 = 100_000;
 const PARTITIONS: u64 = 4;
@@ -29,58 +31,49 @@ const BATCH: u64 = 65_536;
 /// Delay until an event is visible.
 const DELAY: Span = Span::millis(50);
 
-/// CPU time of one training set.
-#[derive(Clone, Copy, Debug)]
-pub struct TrainingBenchReport {
-    /// Reading both files, computing all rows and writing the table.
-    pub whole: Duration,
-    /// The same by the wall clock.
-    pub wall: Duration,
-    /// Writing the table only.
-    pub written: Duration,
-    /// The baseline: decoding the event columns only.
-    pub decoded: Duration,
-}
-
 /// Generates W1 events and a spine, and builds a training set both "as happened" and "as known".
 ///
 /// # Errors
 /// When a file cannot be written or read.
-pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'static str, TrainingBenchReport); 2]> {
+pub fn run(events: u64, rows: u64) -> anyhow::Result<Value> {
+    let plan = &Arc::new(super::plan()?);
     let folder = WorkFolder::open(None)?;
     let path = |name: &str| folder.path().join(name);
     write_events(&path("events.parquet"), events)?;
     write_spine(&path("spine.parquet"), rows)?;
-    let decoded = cpu_timed(|| decode(&path("events.parquet")))?.1;
-    let one = |known| -> anyhow::Result<TrainingBenchReport> {
+    let limit = events as f64 / cpu_seconds(|| decode(&path("events.parquet")))?.1;
+    let case = |name: &str, known| -> anyhow::Result<Value> {
         let memory = usize::MAX;
         let given = [EventInput::File(path("events.parquet").display().to_string())];
+        let notation = TableNotation::default();
+        let options = TrainingOptions { known, order: None, registry: None, notation, memory, threads: cores() };
         let begin = Instant::now();
-        let (set, built) = cpu_timed(|| {
-            build(
-                plan,
-                Spine::read(&path("spine.parquet"), plan, memory, &TableNotation::default())?,
-                &given,
-                TrainingOptions {
-                    known,
-                    order: None,
-                    registry: None,
-                    notation: TableNotation::default(),
-                    memory,
-                    threads: featuregrid_server::machine::cores(),
-                },
-            )
+        let (set, built) = cpu_seconds(|| {
+            build(plan, Spine::read(&path("spine.parquet"), plan, memory, &options.notation)?, &given, options)
         })?;
-        let written = cpu_timed(|| table::write(&set, &path("table.parquet")))?.1;
-        Ok(TrainingBenchReport { whole: built + written, wall: begin.elapsed(), written, decoded })
+        let written = cpu_seconds(|| output::write(&set, &path("table.parquet")))?.1;
+        let seconds = built + written;
+        let value = events as f64 / seconds;
+        Ok(json!({
+            "workload": format!("W1's view from Parquet to Parquet, {events} events, {rows} rows, {name}"),
+            "events": events,
+            "rows": rows,
+            "value": value.round(),
+            "unit": "events/s of CPU",
+            "rows_per_second": (rows as f64 / seconds).round(),
+            "written_s": round(written, 2),
+            "whole_s": round(seconds, 2),
+            "wall_s": round(begin.elapsed().as_secs_f64(), 2),
+            "limit": limit.round(),
+            "ratio": round(limit / value, 1),
+        }))
     };
-    Ok([("as happened", one(TrainingMode::AsHappened)?), ("as known", one(TrainingMode::AsKnown)?)])
+    Ok(json!({ "cases": [case("as happened", TrainingMode::AsHappened)?, case("as known", TrainingMode::AsKnown)?] }))
 }
 
-fn cpu_timed<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, Duration)> {
-    let before = cpu::used();
-    let done = work()?;
-    Ok((done, cpu::used() - before))
+fn cpu_seconds<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, f64)> {
+    let (result, used) = cpu::timed(work);
+    Ok((result?, used.as_secs_f64()))
 }
 
 fn decode(path: &Path) -> anyhow::Result<()> {

@@ -8,32 +8,41 @@ mod expressions;
 mod measures;
 mod read;
 
-use std::time::Duration;
-
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
+use serde_json::{Value, json};
 
-use crate::cpu;
+use crate::statistics::round;
+use crate::{cpu, statistics};
 
 /// Runs of each loop; odd, so that one is in the middle.
 const RUNS: usize = 5;
 
 /// A result and its baseline from the same run.
-#[derive(Clone, Debug, PartialEq)]
-pub struct WindowBenchCase {
-    pub case: &'static str,
-    pub workload: String,
-    /// The measured cost, in [`WindowBenchCase::UNIT`].
-    pub value: f64,
+struct WindowBenchCase {
+    case: &'static str,
+    workload: String,
+    /// The measured cost, in nanoseconds of CPU time.
+    value: f64,
     /// The cost of the baseline.
-    pub limit: f64,
+    limit: f64,
 }
 
-impl WindowBenchCase {
-    pub const UNIT: &str = "cpu ns";
+pub fn run() -> anyhow::Result<Value> {
+    let cases = windows(1_000)?.into_iter().map(|WindowBenchCase { case, workload, value, limit }| {
+        json!({
+            "case": case,
+            "workload": workload,
+            "value": round(value, 1),
+            "unit": "cpu ns",
+            "limit": round(limit, 1),
+            "ratio": round(value / limit.max(f64::MIN_POSITIVE), 2),
+        })
+    });
+    Ok(json!({ "cases": cases.collect::<Value>() }))
 }
 
 /// Runs all cases. `scale` is their length in thousandths of a full run.
-pub fn windows(scale: u64) -> Result<Vec<WindowBenchCase>, DefinitionErrors> {
+fn windows(scale: u64) -> Result<Vec<WindowBenchCase>, DefinitionErrors> {
     let mut cases = vec![read::case(scale)?, measures::case(scale)?];
     cases.extend(expressions::cases(scale));
     Ok(cases)
@@ -41,16 +50,11 @@ pub fn windows(scale: u64) -> Result<Vec<WindowBenchCase>, DefinitionErrors> {
 
 /// The median CPU nanoseconds per operation, where one run has `count` operations. `prepare` is not timed.
 fn median<T>(count: u64, mut prepare: impl FnMut() -> T, mut run: impl FnMut(T)) -> f64 {
-    let mut runs: Vec<Duration> = (0..RUNS)
-        .map(|_| {
-            let prepared = prepare();
-            let before = cpu::used();
-            run(prepared);
-            cpu::used() - before
-        })
-        .collect();
-    runs.sort_unstable();
-    runs[RUNS / 2].as_nanos() as f64 / count.max(1) as f64
+    let runs = (0..RUNS).map(|_| {
+        let prepared = prepare();
+        cpu::timed(|| run(prepared)).1.as_nanos() as f64
+    });
+    statistics::median(runs.collect()) / count.max(1) as f64
 }
 
 /// `scale` thousandths of `number`, at least one.

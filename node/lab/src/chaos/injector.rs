@@ -1,12 +1,13 @@
-//! Causes one fault after the other in a local cluster, and waits for its effect and for the recovery. Like a process
-//! supervisor, it starts a node again that has ended by itself.
+//! The one runner of faults. It causes one after the other in local processes, and waits for its effect and for the
+//! recovery. Like a process supervisor, it starts a node again that has ended by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
+use featuregrid_base::crash::CRASH_AT;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{DrainRequest, WaitDurableRequest};
 use featuregrid_simulations::timeline::{FaultSpan, LaneState, RunTimeline, seconds};
@@ -14,16 +15,20 @@ use futures_util::future::join_all;
 use rustix::process::Signal;
 use tonic::transport::Channel;
 
+use super::kills::{KillSchedule, KillTrigger};
 use super::node_faults::FaultFiles;
 use super::plan::{ChaosFault, ChaosMembers, ChaosStep};
-use crate::processes::local_cluster::{LocalCluster, OwnershipSummary, name};
+use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, OwnershipSummary, SINGLE_NODE, name};
 
 /// Longer than it takes to fence a node.
 pub const FAULT_DURATION_MIN: Duration = Duration::from_secs(8);
+/// It is fixed, because it is the resolution of the timeline and of the times that are reported.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Of a call that waits for the cluster. It is repeated.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A process that has not reached its crash point after this time is killed.
+const CRASH_TIMEOUT: Duration = Duration::from_secs(60);
 const FENCED: &str = "the lease is lost";
 
 pub struct FaultInjector {
@@ -34,6 +39,7 @@ pub struct FaultInjector {
     pub fault_duration: Duration,
     /// The limit of each wait.
     pub patience: Duration,
+    pub poll_interval: Duration,
     /// Whether a recovery includes the snapshots of all events, and a fault waits until all ranges are at their places.
     pub is_thorough: bool,
     /// For each kill and freeze, the time until other nodes owned all ranges.
@@ -43,7 +49,7 @@ pub struct FaultInjector {
     pub crashes: Vec<String>,
     members: ChaosMembers,
     /// What each node that answered has last reported.
-    views: BTreeMap<usize, OwnershipSummary>,
+    pub views: BTreeMap<usize, OwnershipSummary>,
     channels: BTreeMap<usize, Channel>,
     stopping: BTreeSet<usize>,
     frozen: Option<usize>,
@@ -61,6 +67,7 @@ impl FaultInjector {
             began: Instant::now(),
             fault_duration: Duration::ZERO,
             patience: Duration::from_secs(60),
+            poll_interval: POLL_INTERVAL,
             is_thorough: false,
             takeovers: Vec::new(),
             fenced: 0,
@@ -74,6 +81,19 @@ impl FaultInjector {
         }
     }
 
+    /// Starts a cluster, and waits until it is whole.
+    pub async fn start_cluster(settings: LocalClusterSettings<'_>, nodes: usize) -> anyhow::Result<Self> {
+        let mut injector = Self::new(LocalCluster::new(settings, nodes)?, nodes);
+        injector.start_nodes(1..=nodes).await?;
+        Ok(injector)
+    }
+
+    /// Starts these nodes, and waits until the cluster is whole with them.
+    pub async fn start_nodes(&mut self, nodes: impl IntoIterator<Item = usize>) -> anyhow::Result<()> {
+        nodes.into_iter().try_for_each(|node| self.start(node))?;
+        self.await_recovery().await
+    }
+
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         self.began.elapsed().as_millis() as u64
@@ -85,7 +105,7 @@ impl FaultInjector {
         self.views.values().next().map_or_else(|| "no node answers".to_owned(), ToString::to_string)
     }
 
-    pub fn start(&mut self, node: usize) -> anyhow::Result<()> {
+    fn start(&mut self, node: usize) -> anyhow::Result<()> {
         self.log_starts.insert(node, self.cluster.log_file(node).metadata().map_or(0, |file| file.len()));
         self.cluster.start(node)?;
         self.channels.insert(node, self.cluster.channel(node, POLL_TIMEOUT)?);
@@ -122,6 +142,54 @@ impl FaultInjector {
         self.await_recovery().await.with_context(|| format!("after {}", step.fault.name()))?;
         self.timeline.faults[at].recovery_ms = Some(self.now_ms() - ended_ms);
         Ok(&self.timeline.faults[at])
+    }
+
+    /// Runs one incarnation of the [`SINGLE_NODE`] for each kill. Before each, `on_start` gets the number of kills that
+    /// are pending.
+    ///
+    /// # Errors
+    /// The node ends for another reason, or misses too many crash points.
+    pub async fn run_kills(&mut self, schedule: &mut KillSchedule, on_start: impl Fn(usize)) -> anyhow::Result<()> {
+        while let Some(trigger) = schedule.next_trigger() {
+            on_start(schedule.pending());
+            schedule.record_kill(self.run_incarnation(trigger).await?);
+            ensure!(
+                !schedule.is_stuck(),
+                "too many processes did not reach the place where they were to be killed; their logs are in {}",
+                self.cluster.log_file(SINGLE_NODE).display()
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns whether it has ended as scheduled. If not, it was killed after a timeout.
+    async fn run_incarnation(&mut self, trigger: KillTrigger) -> anyhow::Result<bool> {
+        let begin = Instant::now();
+        let (how, timeout, last_words) = match trigger {
+            KillTrigger::At(point, nth) => {
+                self.cluster.environment.insert(CRASH_AT.to_owned(), format!("{}:{nth}", point.name()));
+                (format!("{}, occurrence {nth}", point.name()), CRASH_TIMEOUT, Some(point.crash_message()))
+            }
+            KillTrigger::After(time) => ("running".to_owned(), time, None),
+        };
+        self.start(SINGLE_NODE)?;
+        self.cluster.environment.remove(CRASH_AT);
+        let ended = self.cluster.wait_for_exit(SINGLE_NODE, timeout).await?;
+        if let Some(status) = ended {
+            let log = self.process_log(SINGLE_NODE)?;
+            ensure!(
+                log.lines().any(|line| Some(line) == last_words.as_deref()),
+                "{}; its log is in {}",
+                describe_exit(SINGLE_NODE, status, &log),
+                self.cluster.log_file(SINGLE_NODE).display()
+            );
+        } else {
+            self.cluster.kill(SINGLE_NODE).await?;
+        }
+        let is_as_scheduled = ended.is_some() || last_words.is_none();
+        let missed = if is_as_scheduled { "" } else { ", which was not reached" };
+        eprintln!("killed after {:.1} s: {how}{missed}", begin.elapsed().as_secs_f64());
+        Ok(is_as_scheduled)
     }
 
     /// Returns the effect, if there was one in time.
@@ -223,15 +291,12 @@ impl FaultInjector {
         }
         self.stopping.insert(node);
         self.cluster.signal(node, Signal::TERM)?;
-        if !self.wait_until(|it| it.stopping.is_empty()).await? {
-            bail!("{} does not stop", name(node));
-        }
-        Ok(())
+        self.require(|it| it.stopping.is_empty(), &format!("{} does not stop", name(node))).await
     }
 
     /// # Errors
     /// The cluster is not whole in time.
-    pub async fn await_recovery(&mut self) -> anyhow::Result<()> {
+    async fn await_recovery(&mut self) -> anyhow::Result<()> {
         let deadline = Instant::now() + self.patience;
         let mut obstacle = String::new();
         while Instant::now() < deadline && self.wait_until(|it| it.is_whole() || Instant::now() >= deadline).await? {
@@ -262,7 +327,9 @@ impl FaultInjector {
         self.views.len() == self.cluster.nodes().len() && self.views.values().all(|view| self.cluster.is_whole(view))
     }
 
-    fn is_balanced(&self) -> bool {
+    /// Whether the cluster is whole, and each range is owned where the placement wants it.
+    #[must_use]
+    pub fn is_balanced(&self) -> bool {
         self.is_whole() && self.views.values().all(|view| view.misplaced == 0)
     }
 
@@ -285,8 +352,15 @@ impl FaultInjector {
             if is_met || Instant::now() >= deadline {
                 return Ok(is_met);
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(self.poll_interval).await;
         }
+    }
+
+    /// Like [`Self::wait_until`], but fails with `otherwise`.
+    pub async fn require(&mut self, holds: impl Fn(&Self) -> bool, otherwise: &str) -> anyhow::Result<()> {
+        let is_met = self.wait_until(holds).await?;
+        ensure!(is_met, "{otherwise}: {}; the logs are in {}", self.owners(), self.cluster.log_folder.display());
+        Ok(())
     }
 
     async fn poll(&mut self) -> anyhow::Result<()> {
@@ -313,15 +387,11 @@ impl FaultInjector {
 
     fn on_exit(&mut self, node: usize, status: ExitStatus) -> anyhow::Result<()> {
         let was_stopped = self.stopping.remove(&node);
-        let mut log = Vec::new();
-        let mut file = std::fs::File::open(self.cluster.log_file(node))?;
-        file.seek(SeekFrom::Start(self.log_starts.get(&node).copied().unwrap_or(0)))?;
-        file.read_to_end(&mut log)?;
-        let log = String::from_utf8_lossy(&log);
+        let log = self.process_log(node)?;
         if log.contains(FENCED) {
             self.fenced += 1;
         } else if !(was_stopped && status.success()) {
-            let crash = format!("{} ended with {status}: {}", name(node), log.lines().next_back().unwrap_or_default());
+            let crash = describe_exit(node, status, &log);
             // Before the first fault, a restart would fail in the same way.
             if self.timeline.faults.is_empty() {
                 bail!(crash);
@@ -330,4 +400,17 @@ impl FaultInjector {
         }
         if was_stopped { Ok(()) } else { self.start(node) }
     }
+
+    /// What the latest process of the node has logged.
+    fn process_log(&self, node: usize) -> std::io::Result<String> {
+        let mut log = Vec::new();
+        let mut file = std::fs::File::open(self.cluster.log_file(node))?;
+        file.seek(SeekFrom::Start(self.log_starts.get(&node).copied().unwrap_or(0)))?;
+        file.read_to_end(&mut log)?;
+        Ok(String::from_utf8_lossy(&log).into_owned())
+    }
+}
+
+fn describe_exit(node: usize, status: ExitStatus, log: &str) -> String {
+    format!("{} ended with {status}: {}", name(node), log.lines().next_back().unwrap_or_default())
 }

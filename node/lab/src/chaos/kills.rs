@@ -1,4 +1,5 @@
-//! A deterministic schedule of how a node's incarnations are killed, and of how many records are appended meanwhile.
+//! The plan of `demo --kills`: a deterministic schedule of how a node's incarnations are killed, and of how many
+//! records are appended meanwhile.
 //!
 //! Each round contains every kill mode once, in random order, so that the state left by one mode is recovered by an
 //! incarnation that ends in another.
@@ -9,8 +10,8 @@ use std::time::Duration;
 use featuregrid_base::crash::CrashPoint;
 use featuregrid_simulations::random::RandomStream;
 
-/// Few enough ranges that a small machine snapshots all of them every second.
-pub const RANGES: u32 = 64;
+use crate::processes::local_cluster::RANGES;
+
 /// Mean duration of an incarnation: 3 s until its predecessor's lease expires, then claims, recovery and some work.
 const MEAN_UPTIME: Duration = Duration::from_secs(6);
 /// An external kill happens within this time: during startup, recovery or normal operation.

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
+use featuregrid_base::convert::encode;
 use featuregrid_base::log::{EventLog as _, NewRecord};
 use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics};
 use featuregrid_protocol::client::Client;
@@ -15,17 +16,18 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{GetFeaturesRequest, KeyColumn};
-use featuregrid_server::convert::encode;
 use featuregrid_simulations::random::RandomStream;
-use featuregrid_simulations::timeline::ReadSample;
+use futures_util::FutureExt as _;
+use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
 
-use super::replay::{EntityKeys, ServedRow};
+use super::replay::{EntityKeys, ServedRow, ViewEntity};
 use super::sample::{ChaosSample, has_topic};
+use crate::load::pace::{ScheduledRead, schedule, send_reads};
+use crate::load::producer::{ProducerPace, WorkloadProducer};
+use crate::load::read_log::{ReadLog, logged_read};
 
-const APPEND_INTERVAL: Duration = Duration::from_millis(100);
-const APPEND_RECORDS_MAX: usize = 1_000;
+const APPENDS_PER_SECOND: f64 = 10.0;
 /// Of the replies during the faults, a uniform sample of this size is compared.
 const REPLIES_MAX: usize = 100_000;
 /// Half of the reads ask for one of this many latest rows.
@@ -33,16 +35,12 @@ const RECENT_ROWS: usize = 100;
 const MONOTONIC_PER_MILLE: u32 = 100;
 const FINAL_READ_ENTITIES: usize = 100;
 
-#[derive(Default)]
-pub(super) struct ReadLog {
-    pub(super) samples: Vec<ReadSample>,
-    pub(super) served: Vec<ServedRow>,
-    /// The number of failed reads for each message.
-    pub(super) failures: BTreeMap<String, u64>,
-    pub(super) monotonic: u64,
-    /// Monotonic reads whose reply lacks the offsets of the one before.
-    pub(super) regressions: u64,
-    answered: u64,
+/// The records that become due during one step.
+#[derive(Clone, Copy)]
+struct RecordShare {
+    since: Instant,
+    from: usize,
+    most: usize,
 }
 
 pub(super) struct ChaosLoad {
@@ -52,10 +50,11 @@ pub(super) struct ChaosLoad {
     /// For each view, its rows as the index of their record and their index in it.
     rows: Vec<Vec<(usize, usize)>>,
     appended: AtomicUsize,
-    /// Since when records are due, from which one on, and how many more at most.
-    pace: Mutex<(Instant, usize, usize)>,
-    began: Instant,
-    pub(super) reads: Mutex<ReadLog>,
+    share: Mutex<RecordShare>,
+    seed: u64,
+    pub(super) reads: Mutex<ReadLog<ServedRow>>,
+    /// Answered reads that have required the offsets of an earlier reply.
+    pub(super) monotonic_reads: AtomicU64,
 }
 
 impl ChaosLoad {
@@ -64,6 +63,7 @@ impl ChaosLoad {
         sample: ChaosSample,
         brokers: &KafkaCluster,
         began: Instant,
+        seed: u64,
     ) -> anyhow::Result<Arc<Self>> {
         let sources = (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| has_topic(source));
         let logs = sources.map(|(id, source)| Ok((id, KafkaLog::new(brokers, SourceTopics::one(&source.topic))?)));
@@ -72,16 +72,17 @@ impl ChaosLoad {
         for (at, record) in sample.records.iter().enumerate() {
             record.rows.iter().enumerate().for_each(|(row, (view, _))| rows[*view].push((at, row)));
         }
-        let pace = Mutex::new((began, sample.initial, 0));
+        let share = Mutex::new(RecordShare { since: began, from: sample.initial, most: 0 });
         Ok(Arc::new(Self {
             plan,
             sample,
             logs,
             rows,
             appended: AtomicUsize::new(0),
-            pace,
-            began,
-            reads: Mutex::default(),
+            share,
+            seed,
+            reads: Mutex::new(ReadLog::new(began, REPLIES_MAX, seed)),
+            monotonic_reads: AtomicU64::new(0),
         }))
     }
 
@@ -92,41 +93,38 @@ impl ChaosLoad {
     /// Spreads the remaining records over this many steps and the end of the run. As the length of a step is unknown,
     /// they arrive ever more slowly, and a step of 16 seconds gets its exact share.
     pub(super) fn begin_step(&self, steps_left: usize) {
-        let appended = self.appended();
-        *self.pace.lock() =
-            (Instant::now(), appended, (self.sample.records.len() - appended) * 3 / (2 * (steps_left + 1)));
+        let from = self.appended();
+        let most = (self.sample.records.len() - from) * 3 / (2 * (steps_left + 1));
+        *self.share.lock() = RecordShare { since: Instant::now(), from, most };
     }
 
     /// Makes all records due.
     pub(super) fn end_steps(&self) {
-        *self.pace.lock() = (Instant::now(), self.sample.records.len(), 0);
+        self.share.lock().from = self.sample.records.len();
     }
 
-    /// Appends the records that are due, until all are in the log.
-    pub(super) async fn produce(self: &Arc<Self>) -> anyhow::Result<()> {
-        while self.appended() < self.sample.records.len() {
-            let (since, from, most) = *self.pace.lock();
-            let seconds = since.elapsed().as_secs_f64();
-            self.append_until(from + (most as f64 * seconds / (seconds + 8.0)) as usize).await?;
-            tokio::time::sleep(APPEND_INTERVAL).await;
-        }
-        Ok(())
+    /// Appends the records as they become due, until `end` of them are in the log.
+    pub(super) async fn produce(self: &Arc<Self>, end: usize) -> anyhow::Result<()> {
+        let first = self.appended();
+        let [source, timer, writer] = [self; 3].map(Arc::clone);
+        let records = (first..end).map(move |at| source.sample.records[at].record.clone());
+        let counts = schedule(APPENDS_PER_SECOND, Duration::MAX).map(move |_| (timer.due() - first) as u64);
+        let pace = ProducerPace::Counts(Box::new(counts));
+        let producer = WorkloadProducer::start_with(records, pace, move |batch| writer.append(batch))?;
+        producer.finish().await.appended().map(drop)
     }
 
-    pub(super) async fn append_until(self: &Arc<Self>, end: usize) -> anyhow::Result<()> {
-        while self.appended() < end {
-            let load = Arc::clone(self);
-            let batch = self.appended()..end.min(self.appended() + APPEND_RECORDS_MAX);
-            let next = batch.end;
-            tokio::task::spawn_blocking(move || load.append(batch)).await?.context("cannot append the events")?;
-            self.appended.store(next, Ordering::Relaxed);
-        }
-        Ok(())
+    fn due(&self) -> usize {
+        let RecordShare { since, from, most } = *self.share.lock();
+        let seconds = since.elapsed().as_secs_f64();
+        from + (most as f64 * seconds / (seconds + 8.0)) as usize
     }
 
-    fn append(&self, batch: std::ops::Range<usize>) -> anyhow::Result<()> {
+    /// `batch` has the next records of the sample.
+    fn append(&self, batch: &[NewRecord]) -> anyhow::Result<()> {
+        let placed = &self.sample.records[self.appended()..][..batch.len()];
         for (source, log) in &self.logs {
-            let own = || self.sample.records[batch.clone()].iter().filter(|it| it.record.source == *source);
+            let own = || placed.iter().filter(|it| it.record.source == *source);
             let records: Vec<NewRecord> =
                 own().map(|it| NewRecord { source: SourceId(0), ..it.record.clone() }).collect();
             let offsets = log.append(&records)?.into_iter().map(|position| position.offset);
@@ -135,6 +133,7 @@ impl ChaosLoad {
                 "their offsets are not consecutive; let nothing else write to the topics of the run"
             );
         }
+        self.appended.fetch_add(batch.len(), Ordering::Relaxed);
         Ok(())
     }
 
@@ -168,75 +167,55 @@ impl ChaosLoad {
         Timestamp(self.sample.records[self.appended().saturating_sub(1)].newest.0 + 1)
     }
 
-    /// Sends `rate` reads a second, until `is_done`. Then waits for their replies.
-    pub(super) async fn read(self: &Arc<Self>, client: &Client, rate: u64, seed: u64, is_done: impl Fn() -> bool) {
+    /// Sends `rate` reads a second, until `stop` completes. Then waits for their replies.
+    pub(super) async fn read(
+        self: &Arc<Self>,
+        client: Client,
+        rate: u64,
+        stop: impl Future<Output = ()>,
+    ) -> anyhow::Result<()> {
+        let load = Arc::clone(self);
         let views = self.readable_views();
-        let mut random = RandomStream::new(seed).fork("reads");
-        let mut ticks = tokio::time::interval(Duration::from_secs_f64(1.0 / rate as f64));
-        let mut in_flight = JoinSet::new();
-        while let Some(&view) = random.pick(&views).filter(|_| !is_done()) {
-            let due = ticks.tick().await.into_std();
-            let appended = self.appended();
-            let mut choose = |view: usize, _| {
-                let rows = self.rows[view].partition_point(|(record, _)| *record < appended).max(1);
-                let choices = if random.chance(500) { rows.min(RECENT_ROWS) } else { rows };
-                rows - 1 - random.below(choices as u64) as usize
-            };
-            let Some(entity) = self.entity(view, &mut choose) else { continue };
-            let read =
-                Arc::clone(self).read_entity(client.clone(), (view, entity), due, RandomStream::new(random.next()));
-            in_flight.spawn(read);
-            while in_flight.try_join_next().is_some() {}
-        }
-        in_flight.join_all().await;
+        let mut random = RandomStream::new(self.seed).fork("reads");
+        let read = move |ScheduledRead { due, .. }| {
+            let entity = load.random_entity(&views, &mut random);
+            let read = entity.map(|it| Arc::clone(&load).read_entity(client.clone(), it, due, random.next()));
+            OptionFuture::from(read).map(|_| Ok(()))
+        };
+        send_reads(rate as f64, Duration::MAX, stop, read).await.map(drop)
+    }
+
+    /// One whose rows are in the log, if there is any.
+    fn random_entity(&self, views: &[usize], random: &mut RandomStream) -> Option<ViewEntity> {
+        let view = *random.pick(views)?;
+        let appended = self.appended();
+        let mut choose = |view: usize, _| {
+            let rows = self.rows[view].partition_point(|(record, _)| *record < appended).max(1);
+            let choices = if random.chance(500) { rows.min(RECENT_ROWS) } else { rows };
+            rows - 1 - random.below(choices as u64) as usize
+        };
+        Some(ViewEntity { view, keys: self.entity(view, &mut choose)? })
     }
 
     /// Some reads are repeated with the token of their reply.
-    async fn read_entity(
-        self: Arc<Self>,
-        client: Client,
-        (view, entity): (usize, EntityKeys),
-        mut due: Instant,
-        mut random: RandomStream,
-    ) {
+    async fn read_entity(self: Arc<Self>, client: Client, entity: ViewEntity, mut due: Instant, seed: u64) {
+        let mut random = RandomStream::new(seed);
         let mut at_least = None;
         loop {
             let as_of = Timestamp(self.newest().0 + random.between(0, 1_000_000));
-            let entities = std::slice::from_ref(&entity);
-            let reply = client.get_features(self.request(view, entities, as_of, at_least.as_ref())).await;
-            let at_ms = due.duration_since(self.began).as_millis() as u64;
+            let request = self.request(entity.view, std::slice::from_ref(&entity.keys), as_of, at_least.as_ref());
+            let Some(reply) = logged_read(&client, request, due, &self.reads).await else { return };
             let mut log = self.reads.lock();
-            let reply = match reply {
-                Ok(reply) => reply,
-                Err(status) => {
-                    log.samples.push(ReadSample { at_ms, latency_ms: None, staleness_ms: None });
-                    *log.failures.entry(format!("{:?}: {}", status.code(), status.message())).or_default() += 1;
-                    return;
-                }
-            };
-            let staleness =
-                reply.views.iter().flat_map(|view| &view.staleness_micros).filter(|micros| **micros < i64::MAX).max();
-            let latency_ms = Some(due.elapsed().as_secs_f32() * 1_000.0);
-            log.samples.push(ReadSample {
-                at_ms,
-                latency_ms,
-                staleness_ms: staleness.map(|micros| *micros as f32 / 1_000.0),
-            });
-            let row = ServedRow::new(&self.plan, (view, entity.clone()), as_of, (&reply, 0), at_ms);
+            let row = ServedRow::new(&self.plan, entity.clone(), as_of, &reply, 0, due - log.began);
             let token = row.token();
+            log.offer(row);
             if let Some(before) = &at_least {
-                log.monotonic += 1;
+                self.monotonic_reads.fetch_add(1, Ordering::Relaxed);
                 log.regressions += u64::from(!token.covers(before));
-            }
-            log.answered += 1;
-            let place = random.below(log.answered) as usize;
-            match log.served.len() {
-                ..REPLIES_MAX => log.served.push(row),
-                _ if place < REPLIES_MAX => log.served[place] = row,
-                _ => {}
+                return;
             }
             // The joins of a joined view may change between two reads.
-            if at_least.is_some() || self.plan.joined_view(view).is_some() || !random.chance(MONOTONIC_PER_MILLE) {
+            if self.plan.joined_view(entity.view).is_some() || !random.chance(MONOTONIC_PER_MILLE) {
                 return;
             }
             at_least = Some(token);
@@ -282,11 +261,10 @@ impl ChaosLoad {
             for entities in Vec::from_iter(entities).chunks(FINAL_READ_ENTITIES) {
                 let reply = client.get_features(self.request(view, entities, as_of, Some(ends))).await;
                 let reply = reply.map_err(|status| anyhow::anyhow!("a final read failed: {}", status.message()))?;
-                let at_ms = self.began.elapsed().as_millis() as u64;
-                let row = |(at, keys): (usize, &EntityKeys)| {
-                    ServedRow::new(&self.plan, (view, keys.clone()), as_of, (&reply, at), at_ms)
-                };
-                served.extend(entities.iter().enumerate().map(row));
+                let elapsed = self.reads.lock().began.elapsed();
+                for (at, keys) in entities.iter().cloned().enumerate() {
+                    served.push(ServedRow::new(&self.plan, ViewEntity { view, keys }, as_of, &reply, at, elapsed));
+                }
             }
         }
         Ok(served)

@@ -15,6 +15,7 @@ use featuregrid_base::entropy;
 use featuregrid_base::log::{
     EventLog, LastRecords, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds, TopicIdentity,
 };
+use featuregrid_base::retry::wait_until;
 use featuregrid_object_store::object::{BoxFuture, ObjectStore};
 use featuregrid_protocol::ids::{Offset, PartitionId, TopicId};
 use featuregrid_protocol::plan::Plan;
@@ -27,6 +28,7 @@ use parking_lot::Mutex;
 
 use super::plan::ChaosFault;
 
+/// How soon a fault begins and ends in the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a request hangs before it fails.
 const HANG: Duration = Duration::from_secs(1);
@@ -75,9 +77,8 @@ pub struct NodeFaults {
 impl NodeFaults {
     /// Waits until the store has no fault, because a node that cannot open it ends. Then follows the files.
     pub async fn follow(files: FaultFiles, has_mock_brokers: bool) -> io::Result<Arc<Self>> {
-        while matches!(files.fault(), Some(ChaosFault::StoreCut | ChaosFault::StoreOutage | ChaosFault::StoreErrors)) {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        let store_faults = [ChaosFault::StoreCut, ChaosFault::StoreOutage, ChaosFault::StoreErrors];
+        wait_until(|| files.fault().is_none_or(|fault| !store_faults.contains(&fault))).await;
         let faults = Arc::new(Self { state: Mutex::new((files.fault(), 0)), has_mock_brokers });
         let followed = Arc::clone(&faults);
         std::thread::Builder::new().name("faults".to_owned()).spawn(move || followed.watch(&files))?;

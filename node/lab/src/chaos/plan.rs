@@ -41,6 +41,10 @@ pub enum ChaosFault {
     Restart,
 }
 
+/// Those that let no read fail, and need nothing inside of the nodes.
+pub const DEMO_FAULTS: [ChaosFault; 5] =
+    [ChaosFault::Join, ChaosFault::Drain, ChaosFault::Restart, ChaosFault::Kill, ChaosFault::Freeze];
+
 impl ChaosFault {
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -131,6 +135,13 @@ impl ChaosSchedule {
             steps.push(step);
         }
         steps
+    }
+
+    /// The plan of `demo --nodes --chaos`, which has no end. Each round begins with its join, so that the cluster never
+    /// shrinks below its initial size.
+    pub fn demo_steps(mut self) -> impl Iterator<Item = ChaosStep> {
+        let (join, others) = DEMO_FAULTS.split_at(1);
+        [join, others].into_iter().cycle().flat_map(move |faults| self.round(faults))
     }
 }
 

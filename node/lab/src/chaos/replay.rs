@@ -4,9 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
+use featuregrid_base::convert::encode;
+use featuregrid_files::input::TableNotation;
+use featuregrid_files::past::HistoryReader;
+use featuregrid_files::schemas::RegistryClient;
 use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
@@ -14,14 +19,11 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{FeatureColumn, GetFeaturesResponse};
-use featuregrid_server::convert::encode;
 use featuregrid_server::machine::{cores, memory_budget};
-use featuregrid_server::past::HistoryReader;
-use featuregrid_server::schemas::RegistryClient;
-use featuregrid_server::training::events::EventInput;
-use featuregrid_server::training::spine::{Spine, token_json};
-use featuregrid_server::training::{self, StoredPast, TableNotation, TrainingOptions};
 use featuregrid_simulations::timeline::{EVENTS_SHOWN, MarkedViolation};
+use featuregrid_training::events::EventInput;
+use featuregrid_training::spine::{Spine, token_json};
+use featuregrid_training::{StoredPast, TrainingOptions};
 use serde_json::{Map, Value as Json, json};
 
 use super::sample::{ChaosSample, PlacedRecord, write_log};
@@ -29,11 +31,16 @@ use super::sample::{ChaosSample, PlacedRecord, write_log};
 /// The value of each join key.
 pub(super) type EntityKeys = BTreeMap<String, String>;
 
+#[derive(Clone)]
+pub(super) struct ViewEntity {
+    /// Its read index.
+    pub(super) view: usize,
+    pub(super) keys: EntityKeys,
+}
+
 /// What a reply has of one entity.
 pub(super) struct ServedRow {
-    /// Its read index.
-    view: usize,
-    keys: EntityKeys,
+    entity: ViewEntity,
     as_of: Timestamp,
     /// For the view and each of its joins, the read index and the offsets of its source.
     tokens: Vec<(usize, OffsetVector)>,
@@ -52,26 +59,27 @@ fn source_of_read(plan: &Plan, read: usize) -> Option<SourceId> {
 }
 
 impl ServedRow {
-    /// `entity` is its index in the reply.
+    /// `at` is the index of the entity in the reply, and `elapsed` the time of the read in the run.
     pub(super) fn new(
         plan: &Plan,
-        (view, keys): (usize, EntityKeys),
+        entity: ViewEntity,
         as_of: Timestamp,
-        (reply, entity): (&GetFeaturesResponse, usize),
-        at_ms: u64,
+        reply: &GetFeaturesResponse,
+        at: usize,
+        elapsed: Duration,
     ) -> Self {
         let tokens = reply.views.iter().filter_map(|column| {
             let read = plan.read_index(&column.view)?;
-            let mut token = encode::offsets(reply.tokens.get(*column.tokens.get(entity)? as usize).cloned());
+            let mut token = encode::offsets(reply.tokens.get(*column.tokens.get(at)? as usize).cloned());
             token.0.retain(|partition, next| *next > 0 && Some(partition.source()) == source_of_read(plan, read));
             Some((read, token))
         });
         let mut values = String::new();
         for column in &reply.features {
-            let flags = FeatureColumn::flag_names(column.flags_of(entity));
-            let _ = writeln!(values, "{}", describe(&column.value(entity), column.status(entity).as_str_name(), flags));
+            let flags = FeatureColumn::flag_names(column.flags_of(at));
+            let _ = writeln!(values, "{}", describe(&column.value(at), column.status(at).as_str_name(), flags));
         }
-        Self { view, keys, as_of, tokens: tokens.collect(), values, at_ms }
+        Self { entity, as_of, tokens: tokens.collect(), values, at_ms: elapsed.as_millis() as u64 }
     }
 
     /// Covers all its reads.
@@ -86,7 +94,8 @@ impl ServedRow {
         let position = |(read, token): &(usize, OffsetVector)| {
             (plan.read_name(*read), json!({ "as_of": as_of, "offsets": token_json(plan, token) }))
         };
-        let mut row: Map<String, Json> = self.keys.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
+        let mut row: Map<String, Json> =
+            self.entity.keys.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
         if known == TrainingMode::AsKnown {
             row.insert("tokens".to_owned(), self.tokens.iter().map(position).collect());
         }
@@ -143,8 +152,8 @@ impl ChaosReplay<'_> {
         }
         let served_plan = Arc::new(StoredPast::read(plan, &[EventInput::History(reader)])?.apply(plan));
         let mut outcome = ReplayOutcome::default();
-        self.compare_rows(&served_plan, replies, (&logged, TrainingMode::AsKnown), &mut outcome)?;
-        self.compare_rows(plan, table_rows, (&sampled, TrainingMode::AsHappened), &mut outcome)?;
+        self.compare_rows(&served_plan, replies, &logged, TrainingMode::AsKnown, &mut outcome)?;
+        self.compare_rows(plan, table_rows, &sampled, TrainingMode::AsHappened, &mut outcome)?;
         Ok(outcome)
     }
 
@@ -152,7 +161,8 @@ impl ChaosReplay<'_> {
         &self,
         plan: &Arc<Plan>,
         rows: &[ServedRow],
-        (events, known): (&[EventInput], TrainingMode),
+        events: &[EventInput],
+        known: TrainingMode,
         outcome: &mut ReplayOutcome,
     ) -> anyhow::Result<()> {
         if rows.is_empty() {
@@ -172,11 +182,11 @@ impl ChaosReplay<'_> {
             notation: TableNotation::default(),
         };
         let spine = Spine::read(&path, plan, options.memory, &options.notation)?;
-        let set = training::evaluate(plan, spine, events, options).context("the replay failed")?;
+        let set = featuregrid_training::evaluate(plan, spine, events, options).context("the replay failed")?;
         for (at, row) in rows.iter().enumerate() {
-            let view = plan.readable(row.view);
+            let view = plan.readable(row.entity.view);
             let mut lines = row.values.lines();
-            for (result, column) in view.results().zip(set.answers.of_view(row.view)) {
+            for (result, column) in view.results().zip(set.answers.of_view(row.entity.view)) {
                 let mark = column.mark(at);
                 let expected =
                     describe(&column.value(at), mark.status().map_or("", |status| status.name()), mark.flags());
@@ -185,7 +195,8 @@ impl ChaosReplay<'_> {
                 outcome.present += u64::from(mark.is_value());
                 outcome.differing += u64::from(served != expected);
                 if served != expected && outcome.violation.as_ref().is_none_or(|first| row.at_ms < first.at_ms) {
-                    let keys: Vec<String> = row.keys.iter().map(|(name, value)| format!("{name}={value}")).collect();
+                    let keys: Vec<String> =
+                        row.entity.keys.iter().map(|(name, value)| format!("{name}={value}")).collect();
                     let offsets = token_json(plan, &row.token());
                     outcome.violation = Some(MarkedViolation {
                         at_ms: row.at_ms,
@@ -211,7 +222,7 @@ impl ChaosReplay<'_> {
         let is_own = |(view, key): &(usize, Vec<u8>)| {
             let names = self.plan.readable(*view).join_keys().into_iter();
             row.tokens.iter().any(|(read, _)| read == view)
-                && names.zip(key::parts(key)).all(|(name, part)| row.keys.get(name) == Some(&part))
+                && names.zip(key::parts(key)).all(|(name, part)| row.entity.keys.get(name) == Some(&part))
         };
         let is_included =
             |it: &PlacedRecord| it.offset < token.get(it.partition) || self.plan.is_table(it.record.source);

@@ -3,11 +3,15 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
+use featuregrid_base::convert::encode;
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, entropy};
+use featuregrid_files::schemas::RegistryClient;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
@@ -20,11 +24,10 @@ use featuregrid_protocol::wire::v1::tables_client::TablesClient;
 use featuregrid_protocol::wire::v1::{GetDigestRequest, GetStatusRequest, SyncTableRequest, WaitDurableRequest};
 use featuregrid_server::cluster::snapshots::inventory::verify::verify;
 use featuregrid_server::config::FlagValue;
-use featuregrid_server::convert::encode;
-use featuregrid_server::schemas::RegistryClient;
 use featuregrid_server::tls::NodeDialer;
 use featuregrid_simulations::timeline::{FaultSpan, RunTimeline, RunVerdict, seconds};
 use serde::Serialize;
+use tokio::sync::Notify;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
@@ -36,8 +39,6 @@ use super::replay::{ChaosReplay, ReplayOutcome};
 use super::sample::{ChaosSample, has_topic};
 use super::servers::ChaosServers;
 use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, name};
-
-const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The flags of `featuregrid chaos`, which describes them.
 pub struct ChaosSettings {
@@ -145,7 +146,7 @@ impl<'s> ChaosRun<'s> {
         let tables = write_tables(&plan, &sample, &folder.join("tables"))?;
         cluster
             .environment
-            .push((format!("FEATUREGRID_CONNECTIONS__{}__URL", CONNECTION.to_uppercase()), tables.to_string()));
+            .insert(format!("FEATUREGRID_CONNECTIONS__{}__URL", CONNECTION.to_uppercase()), tables.to_string());
         cluster.environment.extend(settings.node_settings.iter().cloned());
 
         let mut injector = FaultInjector::new(cluster, size.nodes);
@@ -162,16 +163,15 @@ impl<'s> ChaosRun<'s> {
             if servers.is_mock() { "librdkafka's mock cluster" } else { "Kafka" },
             if matches!(servers.store.location, StoreLocation::Folder(_)) { "a folder" } else { "a bucket" }
         ));
-        let load = ChaosLoad::new(Arc::clone(&plan), sample, &servers.brokers, injector.began)?;
+        let load = ChaosLoad::new(Arc::clone(&plan), sample, &servers.brokers, injector.began, size.seed)?;
         Ok(Self { settings, plan, injector, servers, load, replayed: ReplayOutcome::default() })
     }
 
     async fn perform(&mut self) -> anyhow::Result<()> {
         let ChaosSettings { plan: size, .. } = self.settings;
         self.servers.create_topics(&self.plan, size.partitions).await?;
-        self.load.append_until(self.load.sample.initial).await?;
-        (1..=size.nodes).try_for_each(|node| self.injector.start(node))?;
-        self.injector.await_recovery().await.context("at the start")?;
+        self.load.produce(self.load.sample.initial).await?;
+        self.injector.start_nodes(1..=size.nodes).await.context("at the start")?;
         self.sync_tables().await?;
         eprintln!("{:>8}  the cluster is whole", seconds(self.injector.now_ms()));
         self.apply_steps().await?;
@@ -192,7 +192,7 @@ impl<'s> ChaosRun<'s> {
             ClientTimeouts { deadline: *deadline, ..ClientTimeouts::default() },
         )?;
         let load = &self.load;
-        let is_done = std::cell::Cell::new(false);
+        let ended = Notify::new();
         let steps = async {
             for (at, step) in plan.steps.iter().enumerate() {
                 load.begin_step(plan.steps.len() - at);
@@ -207,14 +207,11 @@ impl<'s> ChaosRun<'s> {
                 );
             }
             load.end_steps();
-            is_done.set(true);
+            ended.notify_one();
             anyhow::Ok(())
         };
-        let reading = async {
-            load.read(&client, *reads, plan.seed, || is_done.get()).await;
-            Ok(())
-        };
-        tokio::try_join!(steps, load.produce(), reading).map(drop)
+        tokio::try_join!(steps, load.produce(load.sample.records.len()), load.read(client, *reads, ended.notified()))
+            .map(drop)
     }
 
     /// Repeats a call at a node until it succeeds or the time for a recovery has passed.
@@ -229,15 +226,19 @@ impl<'s> ChaosRun<'s> {
         R: Clone,
     {
         let deadline = Instant::now() + self.settings.recover;
+        let mut backoff = RetryPolicy::TRANSITION.backoff();
         loop {
             let mut request = tonic::Request::new(request.clone());
             request.set_timeout(self.settings.recover.min(Duration::from_secs(30)));
             match send(self.injector.cluster.channel(node, self.settings.recover)?, request).await {
                 Ok(reply) => return Ok(reply.into_inner()),
-                Err(status) if Instant::now() >= deadline || status.code() == Code::FailedPrecondition => {
+                Err(status)
+                    if Instant::now() >= deadline
+                        || matches!(status.code(), Code::FailedPrecondition | Code::DataLoss) =>
+                {
                     return Err(anyhow!("{what} at {}: {}", name(node), status.message()));
                 }
-                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
+                Err(_) => backoff.pause().await,
             }
             self.injector.wait_until(|_| true).await?;
         }
@@ -267,7 +268,7 @@ impl<'s> ChaosRun<'s> {
         let timeouts = ClientTimeouts { deadline: self.settings.recover, ..ClientTimeouts::default() };
         let client = NodeDialer::default().client(&self.injector.cluster.addresses(), timeouts)?;
         let mut replies = self.load.read_all(&client, |_| true, self.load.newest(), &ends).await?;
-        replies.append(&mut self.load.reads.lock().served);
+        replies.append(&mut self.load.reads.lock().replies);
         // Which rows of a dated table are loaded depends on the clock.
         let is_undated = |view: usize| {
             self.plan
@@ -336,8 +337,7 @@ impl<'s> ChaosRun<'s> {
 
         // A second join may have used the number before it.
         let node = self.settings.plan.nodes + 3;
-        self.injector.start(node)?;
-        self.injector.await_recovery().await.context("with a new node alone")?;
+        self.injector.start_nodes([node]).await.context("with a new node alone")?;
         let restored = self.call("the digest", node, request, get_digest).await?.sha256;
         let detail = if restored == digest {
             format!("digest {digest:.16}")
@@ -355,14 +355,18 @@ impl<'s> ChaosRun<'s> {
     /// Adds the checks that need no node, and cleans up after a pass.
     async fn finish(mut self) -> ChaosResult {
         let ChaosSettings { max_failed_reads, max_recovery, log_folder, .. } = self.settings;
-        let reads = std::mem::take(&mut *self.load.reads.lock());
         let mut timeline = std::mem::take(&mut self.injector.timeline);
-        timeline.reads = reads.samples;
+        let (regressions, failures) = {
+            let mut reads = self.load.reads.lock();
+            timeline.reads = std::mem::take(&mut reads.samples);
+            (reads.regressions, reads.failures.clone())
+        };
         timeline.violation = self.replayed.violation;
         timeline.finish(self.injector.now_ms());
 
-        let detail = format!("{} of {} went back", reads.regressions, thousands(reads.monotonic));
-        timeline.check("reads are monotonic", RunVerdict::failed_if(reads.regressions > 0), detail);
+        let detail =
+            format!("{regressions} of {} went back", thousands(self.load.monotonic_reads.load(Ordering::Relaxed)));
+        timeline.check("reads are monotonic", RunVerdict::failed_if(regressions > 0), detail);
         let crash = first_panic(log_folder).or_else(|| self.injector.crashes.first().cloned());
         let fenced = format!("{} were fenced and started again", self.injector.fenced);
         timeline.check("no node panics or crashes", RunVerdict::failed_if(crash.is_some()), crash.unwrap_or(fenced));
@@ -377,7 +381,7 @@ impl<'s> ChaosRun<'s> {
                 timeline.check("each fault has an effect", RunVerdict::Inconclusive, format!("not {}", idle.join(", ")))
             }
         }
-        let failed_reads: u64 = reads.failures.values().sum();
+        let failed_reads: u64 = failures.values().sum();
         if let Some(most) = max_failed_reads {
             timeline.check(
                 "few reads fail",
@@ -390,9 +394,9 @@ impl<'s> ChaosRun<'s> {
             let detail = format!("the longest took {}; the limit is {}", seconds(longest), seconds(most));
             timeline.check("recoveries are short", RunVerdict::failed_if(longest > most), detail);
         }
-        timeline.notes.extend(
-            reads.failures.iter().take(10).map(|(message, count)| format!("{count} reads failed with {message}")),
-        );
+        timeline
+            .notes
+            .extend(failures.iter().take(10).map(|(message, count)| format!("{count} reads failed with {message}")));
         if timeline.verdict() == RunVerdict::Passed
             && let Err(error) = self.servers.clean_up().await
         {

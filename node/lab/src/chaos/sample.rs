@@ -10,16 +10,17 @@ use arrow_array::{ArrayRef, BinaryArray, BooleanArray, Int64Array, RecordBatch, 
 use arrow_schema::{DataType, Field};
 use featuregrid_base::log::NewRecord;
 use featuregrid_base::{clock, output_file};
+use featuregrid_files::schemas::RegistryClient;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::machine::memory_budget;
-use featuregrid_server::schemas::RegistryClient;
-use featuregrid_server::training::events::{AppendableRecord, read_records};
+use featuregrid_training::events::{AppendableRecord, read_records};
 use parquet::arrow::ArrowWriter;
 
-use crate::demo::workload::{GeneratorSettings, SimulatedWorkload};
+use crate::load::producer::new_record;
+use crate::load::workload::{GeneratorSettings, SimulatedWorkload};
 
 const DEMO_RECORDS: u64 = 12_000;
 /// The mock cluster deletes the oldest records of a larger partition.
@@ -99,16 +100,11 @@ impl ChaosSample {
             clock::wall(),
         ));
         let records = (0..).zip(generated).map(|(offset, it)| PlacedRecord {
-            record: NewRecord {
-                key: Some(it.key),
-                timestamp: it.log_timestamp,
-                payload: it.payload,
-                ..NewRecord::default()
-            },
             partition: it.partition,
             offset,
             newest: it.log_timestamp,
             rows: Vec::new(),
+            record: new_record(it),
         });
         write_log(&records.collect::<Vec<_>>().iter().collect::<Vec<_>>(), path)
     }

@@ -1,286 +1,132 @@
-//! Compares all keys and features of a node with the reference implementation at several evaluation times, and the
-//! node's counters with those of the reference implementation and the generator.
+//! `featuregrid demo --verify`: ingests a whole workload and compares every value with the reference implementation,
+//! using [`crate::reference`].
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
-use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::shard::ResultSelection;
-use featuregrid_actors::window::AsOf;
-use featuregrid_base::log::{EventLog, LogEvent};
-use featuregrid_oracle::{ReferenceAsOf, ReferenceModel, ReferenceRecord};
-use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::key;
-use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
-use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::FeatureReading;
+use anyhow::Context;
+use featuregrid_base::say;
+use featuregrid_oracle::ReferenceModel;
 use featuregrid_server::node::Node;
-use featuregrid_server::node::status::NodeStatus;
-use featuregrid_server::routing::{EntityLookup, RoutedRead};
-use featuregrid_simulations::workload::ExpectedCounts;
-use serde::Serialize;
+use featuregrid_server::node::status::{NodeStatus, ViewStatus, status};
+use featuregrid_server::routing::RoutedRead;
+use featuregrid_simulations::workload::{ExpectedCounts, RecordGenerator};
+use serde_json::{Map, Value, json};
 
-/// Keys read at once.
-const BATCH: usize = 512;
-/// Maximum number of mismatches that are reported.
-const SHOWN_MAX: usize = 20;
-/// How long one batch may wait for the state.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
+use super::{DemoResources, DemoSettings, start};
+use crate::in_process::{CATCH_UP_TIMEOUT, catch_up, entity_now, view_read};
+use crate::load::producer::append;
+use crate::outcome::CheckOutcome;
+use crate::reference::{self, ValueComparison, ValueMismatch};
+use crate::statistics::percentile_ms;
 
-/// A value that differs from the reference implementation.
-#[derive(Clone, Debug, Serialize)]
-pub struct ValueMismatch {
-    pub view: String,
-    /// Key parts, joined by commas.
-    pub key: String,
-    /// The feature name, or "instant" if the effective evaluation time differs.
-    pub feature: String,
-    /// The requested evaluation time.
-    pub as_of: String,
-    /// The value of the reference implementation.
-    pub want: String,
-    /// The value of the node.
-    pub got: String,
+/// Default number of records.
+pub(super) const EVENTS: u64 = 100_000;
+/// At most this many records are appended one by one, to measure freshness.
+const ONE_BY_ONE: u64 = 300;
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How many of `events` records are appended in bulk; the rest follow one by one.
+pub(super) fn bulk(events: u64) -> u64 {
+    events - (events / 10).min(ONE_BY_ONE)
 }
 
-impl fmt::Display for ValueMismatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { view, key, feature, as_of, want, got } = self;
-        write!(f, "{view} {key} {feature} {as_of} want {want} got {got}")
+pub(super) async fn run(settings: &DemoSettings, resources: DemoResources) -> anyhow::Result<CheckOutcome> {
+    let events = settings.events.unwrap_or(EVENTS);
+    let mut records = settings.workload.verification_records(settings.seed, events);
+    let ends = append(&*resources.log, records.by_ref().take(bulk(events) as usize))?;
+    let begin = Instant::now();
+    let node = start(settings.definitions(), resources).await?;
+    node.catch_up(&ends, Instant::now() + CATCH_UP_TIMEOUT).await?;
+    let speed = bulk(events) as f64 / begin.elapsed().as_secs_f64();
+    let verified = DemoVerification::of(&node, records, settings.deadline).await?;
+    let outcome = verified.outcome(speed);
+    node.stop_shared().await;
+    Ok(outcome)
+}
+
+/// The result of verifying a node that has ingested the whole log.
+pub(super) struct DemoVerification {
+    /// The reference implementation, loaded with the whole log.
+    pub(super) reference: ReferenceModel,
+    pub(super) comparison: ValueComparison,
+    state: NodeStatus,
+    accounting: Result<(), String>,
+    expected: ExpectedCounts,
+    freshness: Value,
+}
+
+impl DemoVerification {
+    /// Appends what is left of the records one by one, and compares everything.
+    pub(super) async fn of(
+        node: &Node,
+        mut records: Box<dyn RecordGenerator>,
+        deadline: Option<Duration>,
+    ) -> anyhow::Result<Self> {
+        let mut times = append_one_by_one(node, &mut *records, deadline.unwrap_or(READ_TIMEOUT)).await?;
+        let freshness = json!({"p50": percentile_ms(&mut times, 500), "p99": percentile_ms(&mut times, 990)});
+        let expected = records.expected();
+        let v = catch_up(node).await?;
+        let state = status(node).await;
+        let mut reference = reference::load_reference(node, &v)?;
+        let comparison = reference::compare(node, &mut reference, &v).await?;
+        let accounting = reference::accounting(&state, &mut reference, node, &v, Some(expected))?;
+        Ok(Self { reference, comparison, state, accounting, expected, freshness })
     }
-}
 
-#[derive(Clone, Debug, Default)]
-pub struct ValueComparison {
-    /// Distinct keys.
-    pub keys: u64,
-    /// Values compared.
-    pub compared: u64,
-    /// Values that differ.
-    pub differing: u64,
-    /// The first mismatches.
-    pub mismatches: Vec<ValueMismatch>,
-}
-
-impl ValueComparison {
-    pub fn add_mismatch(&mut self, mismatch: ValueMismatch) {
-        self.differing += 1;
-        if self.mismatches.len() < SHOWN_MAX {
-            self.mismatches.push(mismatch);
-        }
+    fn report(&self, records_per_second: f64) -> Value {
+        let Self { comparison, state, accounting, expected, freshness, .. } = self;
+        let view = |view: &ViewStatus| {
+            let ViewStatus { name, rows, applied, duplicate, rejected } = view;
+            (name.clone(), json!({"rows": rows, "applied": applied, "duplicate": duplicate, "rejected": rejected}))
+        };
+        let totals = &state.totals;
+        json!({
+            "records": totals.records,
+            "late": totals.late,
+            "dead_lettered": totals.dead_lettered,
+            "tombstones": totals.tombstones,
+            "unmatched": totals.unmatched,
+            "routed": totals.routed,
+            "views": state.views.iter().map(view).collect::<Map<_, _>>(),
+            "keys": comparison.keys,
+            "compared": comparison.compared,
+            "differing": comparison.differing,
+            "accounting": accounting.as_ref().map_or_else(String::as_str, |()| "holds"),
+            "generated": expected.records,
+            "state_bytes": state.bytes,
+            "records_per_second": records_per_second.round(),
+            "freshness_ms": freshness,
+        })
     }
-}
 
-/// Loads a node's log up to `v` into the reference implementation.
-pub fn load_reference(node: &Node, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
-    read_log(&*node.log, &node.plans.history(), v)
-}
-
-/// Loads a log up to `v` into the reference implementation, with the given history of definitions.
-pub fn read_log(log: &dyn EventLog, history: &ActivationHistory, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
-    let mut reference = ReferenceModel::new();
-    for activation in history.iter() {
-        reference.activate(activation.index, activation.at.clone(), Arc::clone(&activation.plan));
-    }
-    let mut from: BTreeMap<PartitionId, u64> = BTreeMap::new();
-    for partition in log.partitions()? {
-        from.insert(partition, log.bounds(partition)?.earliest);
-    }
-    let mut reader = log.open(&from.iter().map(|(partition, next)| (*partition, *next)).collect::<Vec<_>>())?;
-    let deadline = Instant::now() + Duration::from_secs(300);
-    let mut wrong = None;
-    while from.iter().any(|(partition, next)| *next < v.get(*partition)) {
-        reader.poll(Duration::from_millis(100), &mut |event| match event {
-            LogEvent::Record(partition, record) => {
-                from.insert(partition, record.offset + 1);
-                let payload = record.payload.map(<[u8]>::to_vec);
-                let offset = record.offset;
-                let log_timestamp = record.log_timestamp;
-                let admit = record.admit;
-                if let Err(error) = reference.push(partition, ReferenceRecord { offset, log_timestamp, admit, payload })
-                {
-                    wrong = Some(error);
-                }
-            }
-            LogEvent::End(partition, end) => {
-                from.insert(partition, end);
-            }
-        })?;
-        if let Some(error) = wrong {
-            return Err(error).context("reading the log for the reference implementation");
-        }
-        if Instant::now() >= deadline {
-            bail!("the log was not read to its end within five minutes");
-        }
-    }
-    Ok(reference)
-}
-
-/// The evaluation times to compare: at the newest event, inside the slack, and after windows have begun to empty.
-fn evaluation_times(t_max: Timestamp) -> Vec<Timestamp> {
-    vec![
-        t_max + Span::TICK,
-        t_max,
-        t_max - Span(7_500_001),
-        t_max - Span::seconds(120),
-        t_max + Span::seconds(3661),
-        t_max + Span::seconds(86_400 + 1800),
-    ]
-}
-
-/// Compares all values at `v`, which must be the node's current offsets.
-///
-/// # Errors
-/// A read fails, or the reference implementation lacks the node's definitions or records.
-pub async fn compare(node: &Node, reference: &mut ReferenceModel, v: &OffsetVector) -> anyhow::Result<ValueComparison> {
-    let index = node.plans.latest().index;
-    let cut = reference.state_at(index, v)?;
-    let plan = Arc::clone(cut.plan());
-    let mut comparison = ValueComparison::default();
-    for (at, view) in plan.views.iter().enumerate() {
-        let mut keys: Vec<Arc<[u8]>> = cut.keys(&view.name)?.map(Arc::from).collect();
-        comparison.keys += keys.len() as u64;
-        let mut unknown_key = Vec::new();
-        key::encode(view.keys.iter().map(|_| "no node has this key"), &mut unknown_key);
-        keys.push(unknown_key.into());
-        for as_of in evaluation_times(cut.t_max(view.source)) {
-            let asked = |key: &Arc<[u8]>| EntityLookup { key: Arc::clone(key), as_of: AsOf::At(as_of) };
-            for keys in keys.chunks(BATCH) {
-                let read = RoutedRead {
-                    index,
-                    selections: [ResultSelection::whole(&plan, at)].into(),
-                    sent: Arc::default(),
-                    entities: keys.iter().map(asked).collect(),
-                    at_least: v.clone(),
-                    deadline: Instant::now() + READ_TIMEOUT,
-                };
-                let answers = node.router.read(read).await?;
-                for (key, answer) in keys.iter().zip(answers.of_selection(0)) {
-                    let got = answer.to_reading();
-                    let token = answer.token;
-                    if !(token.covers(v) && v.covers(token)) {
-                        bail!(
-                            "the node advanced to {token:?} while {v:?} was compared; stop producing records, then try again"
-                        );
-                    }
-                    let want = cut.read(&view.name, key, ReferenceAsOf::At(as_of))?;
-                    let mut check = EntityCheck { view: &view.name, key, as_of, comparison: &mut comparison };
-                    check.value(
-                        "instant",
-                        &format_evaluation_time(want.evaluation_time, want.edge),
-                        &format_evaluation_time(got.evaluation_time, got.edge),
-                    );
-                    for ((result, want), got) in view.results().zip(&want.readings).zip(&got.readings) {
-                        check.reading(result, want, got);
-                    }
-                }
+    /// Prints the first mismatches. The demo has passed if no value differs and the accounting holds.
+    pub(super) fn outcome(&self, records_per_second: f64) -> CheckOutcome {
+        if !self.comparison.mismatches.is_empty() {
+            say!("view key feature as_of want got");
+            for mismatch in &self.comparison.mismatches {
+                let ValueMismatch { view, key, feature, as_of, want, got } = mismatch;
+                say!("{view} {key} {feature} {as_of} {want} {got}");
             }
         }
-    }
-    Ok(comparison)
-}
-
-fn format_evaluation_time(at: Timestamp, edge: featuregrid_protocol::value::EdgePrecision) -> String {
-    format!("{at} {edge:?}")
-}
-
-struct EntityCheck<'a> {
-    view: &'a str,
-    key: &'a [u8],
-    as_of: Timestamp,
-    comparison: &'a mut ValueComparison,
-}
-
-impl EntityCheck<'_> {
-    fn reading(&mut self, feature: &str, want: &FeatureReading, got: &FeatureReading) {
-        self.comparison.compared += 1;
-        // Compare bit for bit (0.0 is not -0.0), including status and flags.
-        let same = shown(want) == shown(got) && want.status == got.status;
-        if !same {
-            self.add_mismatch(feature, shown(want), shown(got));
-        }
-    }
-
-    fn value(&mut self, feature: &str, want: &str, got: &str) {
-        if want != got {
-            self.add_mismatch(feature, want.to_owned(), got.to_owned());
-        }
-    }
-
-    fn add_mismatch(&mut self, feature: &str, want: String, got: String) {
-        self.comparison.add_mismatch(ValueMismatch {
-            view: self.view.to_owned(),
-            key: key::parts(self.key).join(","),
-            feature: feature.to_owned(),
-            as_of: self.as_of.to_string(),
-            want,
-            got,
-        });
+        let has_passed = self.comparison.differing == 0 && self.accounting.is_ok();
+        CheckOutcome { report: self.report(records_per_second), has_passed }
     }
 }
 
-fn shown(reading: &FeatureReading) -> String {
-    let bits = match &reading.value {
-        featuregrid_protocol::value::Value::Float(float) => format!("/{:016x}", float.to_bits()),
-        _ => String::new(),
-    };
-    let flag = |on: bool, name: &'static str| if on { name } else { "" };
-    format!(
-        "{}{bits}({}{}{}{})",
-        reading.value,
-        reading.status.name(),
-        flag(reading.inexact_input, " INEXACT_INPUT"),
-        flag(reading.partial_coverage, " PARTIAL_COVERAGE"),
-        flag(reading.rounded, " ROUNDED"),
-    )
-}
-
-/// Checks that the node's accounting holds and matches the reference implementation and the generator. The inner error
-/// describes the first discrepancy.
-///
-/// # Errors
-/// The reference implementation lacks a view.
-pub fn accounting(
-    status: &NodeStatus,
-    reference: &mut ReferenceModel,
+/// Appends the remaining records one by one. Returns the times until each was visible to a read.
+async fn append_one_by_one(
     node: &Node,
-    v: &OffsetVector,
-    expected: Option<ExpectedCounts>,
-) -> anyhow::Result<Result<(), String>> {
-    let cut = reference.state_at(node.plans.latest().index, v)?;
-    let totals = cut.totals();
-    if !status.accounting_holds {
-        return Ok(Err(format!("the accounting of the node does not hold: {:?} {:?}", status.totals, status.views)));
+    records: &mut dyn RecordGenerator,
+    deadline: Duration,
+) -> anyhow::Result<Vec<Duration>> {
+    let mut took = Vec::new();
+    for record in records {
+        let name = String::from_utf8(record.key.clone()).context("the key is not text")?;
+        let at_least = append(&*node.log, std::iter::once(record))?;
+        let acked = Instant::now();
+        let read = view_read(&node.router.plan(), 0, [entity_now(&name)], deadline);
+        node.router.read(RoutedRead { at_least, ..read }).await?;
+        took.push(acked.elapsed());
     }
-    if let Some(wrong) = differ("the reference implementation", &status.totals, &totals) {
-        return Ok(Err(wrong));
-    }
-    for view in &status.views {
-        let want = (cut.applied(&view.name)?, cut.duplicates(&view.name)?);
-        let got = (view.applied, view.duplicate);
-        if got != want {
-            return Ok(Err(format!(
-                "{}: (applied, duplicate) is {want:?} in the reference implementation, {got:?} here",
-                view.name
-            )));
-        }
-    }
-    let Some(expected) = expected else { return Ok(Ok(())) };
-    let generated = PartitionCounters {
-        records: expected.records,
-        late: expected.late,
-        dead_lettered: expected.dead_lettered,
-        tombstones: expected.tombstones,
-        unmatched: expected.unmatched,
-        routed: expected.routed,
-        views: totals.views.clone(),
-    };
-    Ok(differ("the generator", &status.totals, &generated).map_or(Ok(()), Err))
-}
-
-fn differ(origin: &str, got: &PartitionCounters, want: &PartitionCounters) -> Option<String> {
-    (got != want).then(|| format!("{origin} counts {want:?}, but the node counts {got:?}"))
+    Ok(took)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::definition;
@@ -24,15 +25,22 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn fetch(dial: &NodeDialer, addresses: &[String]) -> anyhow::Result<ActivationHistory> {
     let mut why = String::new();
     for address in addresses {
-        let endpoint = Endpoint::from_shared(format!("http://{address}")).with_context(|| address.clone())?;
-        let mut node =
-            AdminClient::new(dial.authorized_lazy(&endpoint.connect_timeout(REQUEST_TIMEOUT).timeout(REQUEST_TIMEOUT)));
-        match node.get_definitions(GetDefinitionsRequest {}).await {
+        match admin_client(dial, address, REQUEST_TIMEOUT)?.get_definitions(GetDefinitionsRequest {}).await {
             Ok(reply) => return history(&reply.into_inner().versions),
             Err(status) => why = format!(": {address}: {}", status.message()),
         }
     }
     bail!("no node returns its definitions{why}")
+}
+
+/// Neither connecting nor a call takes longer than `timeout`.
+pub(super) fn admin_client(
+    dial: &NodeDialer,
+    address: &str,
+    timeout: Duration,
+) -> anyhow::Result<AdminClient<AuthorizedChannel>> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).with_context(|| address.to_owned())?;
+    Ok(AdminClient::new(dial.authorized_lazy(&endpoint.connect_timeout(timeout).timeout(timeout))))
 }
 
 /// Compiles the versions as the nodes did.

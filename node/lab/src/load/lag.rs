@@ -13,13 +13,16 @@ use parking_lot::Mutex;
 /// Appends kept per partition, at least a minute of them. A longer lag counts as the age of the oldest.
 const APPENDS_MAX: usize = 12_000;
 
-/// For each partition, its end after each append and when that was acknowledged.
 #[derive(Debug, Default)]
-pub(super) struct AppendTimes(Mutex<BTreeMap<PartitionId, VecDeque<(Offset, Instant)>>>);
+pub(super) struct AppendTimes {
+    /// For each partition, its end after each append and when that was acknowledged.
+    partitions: Mutex<BTreeMap<PartitionId, VecDeque<(Offset, Instant)>>>,
+    pub(super) longest_lag: Mutex<Duration>,
+}
 
 impl AppendTimes {
     pub(super) fn record(&self, ends: &OffsetVector, acknowledged: Instant) {
-        let mut partitions = self.0.lock();
+        let mut partitions = self.partitions.lock();
         for (partition, end) in &ends.0 {
             let appends = partitions.entry(*partition).or_default();
             if appends.len() == APPENDS_MAX {
@@ -29,9 +32,19 @@ impl AppendTimes {
         }
     }
 
+    /// Takes note of a reply to a read that began at `asked`.
+    pub(super) fn observe(&self, token: &OffsetVector, asked: Instant) {
+        let lag = self.lag(token, asked);
+        let mut longest = self.longest_lag.lock();
+        if lag > *longest {
+            *longest = lag;
+            tracing::debug!(lag_ms = lag.as_millis() as u64, ?token, "the longest lag so far");
+        }
+    }
+
     /// The age, at `asked`, of the oldest append that a state at `token` lacks.
-    pub(super) fn lag(&self, token: &OffsetVector, asked: Instant) -> Duration {
-        let partitions = self.0.lock();
+    fn lag(&self, token: &OffsetVector, asked: Instant) -> Duration {
+        let partitions = self.partitions.lock();
         let lacking = partitions.iter().filter_map(|(partition, appends)| {
             appends.get(appends.partition_point(|(end, _)| *end <= token.get(*partition)))
         });

@@ -1,14 +1,14 @@
-//! A cluster of local child processes: starts, stops, kills and freezes nodes, and waits for ownership to settle.
+//! Nodes in local child processes: starts, kills and freezes them, and asks them who owns the ranges.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ffi::OsString;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, absolute};
 use std::process::ExitStatus;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use featuregrid_object_store::local::LocalStore;
 use featuregrid_object_store::settings::StoreLocation;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
@@ -27,19 +27,14 @@ use crate::cpu;
 pub const RANGES: u32 = 64;
 /// Replicas per range.
 pub const REPLICAS: u32 = 2;
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of a node that is no member of a cluster. Members are numbered from 1.
+pub const SINGLE_NODE: usize = 0;
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The ports of a node; they stay the same across restarts.
 struct NodePorts {
     listen: ReservedPort,
     gossip: ReservedPort,
-}
-
-impl NodePorts {
-    fn reserve() -> std::io::Result<Self> {
-        Ok(Self { listen: ReservedPort::reserve()?, gossip: ReservedPort::reserve()? })
-    }
 }
 
 /// The settings shared by all nodes.
@@ -58,7 +53,7 @@ pub struct LocalCluster {
     pub(crate) launcher: NodeLauncher,
     /// Flags shared by all nodes.
     pub(crate) flags: Vec<(&'static str, OsString)>,
-    pub(crate) environment: Vec<(String, String)>,
+    pub(crate) environment: BTreeMap<String, String>,
     pub(crate) ranges: u32,
     pub(crate) copies: u32,
     pub(crate) log_folder: PathBuf,
@@ -71,75 +66,86 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// Prepares the folder. Nothing runs yet.
-    pub fn new(settings: LocalClusterSettings<'_>, nodes: usize) -> anyhow::Result<Self> {
+    /// Prepares the folder for the [`SINGLE_NODE`], whose store is by default in its data folder. Nothing runs yet.
+    pub fn single(settings: LocalClusterSettings<'_>) -> anyhow::Result<Self> {
         let LocalClusterSettings { folder, definitions: text, brokers, store, tls } = settings;
         std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         let definitions = folder.join("definitions.yaml");
         std::fs::write(&definitions, text).with_context(|| definitions.display().to_string())?;
-        let node_ports = |node| Ok((node, NodePorts::reserve()?));
-        let ports = (1..=nodes).map(node_ports).collect::<std::io::Result<BTreeMap<_, _>>>()?;
-        let seeds = ports.values().map(|node_ports| node_ports.gossip.address.as_str()).collect::<Vec<_>>().join(",");
         let mut flags: Vec<(&'static str, OsString)> = vec![
             ("--definitions", definitions.into()),
             ("--brokers", brokers.into()),
-            ("--seeds", seeds.into()),
-            ("--history-every", "off".into()),
             ("--feast", "off".into()),
             ("--metrics", "off".into()),
             ("--console", "off".into()),
-            ("--health-every", "5s".into()),
         ];
-        let url = store.iter().find(|given| given.name == "store.url").map(|given| StoreLocation::parse(&given.value));
-        let location = url.transpose()?.unwrap_or(StoreLocation::Folder(std::path::absolute(folder.join("store"))?));
-        let shared = if let StoreLocation::Folder(path) = &location { Some(LocalStore::open(path)?) } else { None };
-        flags.extend(store.is_empty().then(|| ("--store", location.to_string().into())));
         flags.extend(store.into_iter().map(|given| (given.flag, OsString::from(given.value))));
         if let Some(TlsSettings { ca, identity: Some(own), name }) = &tls {
             let files = [("--tls-ca", ca), ("--tls-certificate", &own.certificate), ("--tls-key", &own.key)];
             flags.extend(files.map(|(flag, file)| (flag, file.into())));
             flags.push(("--tls-name", name.into()));
         }
-        let launcher = NodeLauncher::new()?;
-        let environment = [
-            ("FEATUREGRID_GOSSIP__KEYS", ClusterKeyring::new_key()),
-            ("FEATUREGRID_STORE__SNAPSHOT_INTERVAL", "5s".to_owned()),
-        ];
-        let environment = environment.map(|(name, value)| (name.to_owned(), value)).into();
-        let folder = folder.to_owned();
-        let dial = NodeDialer::new(tls.map(TlsContext::load).transpose()?);
         Ok(Self {
-            launcher,
+            launcher: NodeLauncher::new()?,
             flags,
-            environment,
+            environment: BTreeMap::new(),
             ranges: RANGES,
             copies: REPLICAS,
-            log_folder: folder.clone(),
-            dial,
-            folder,
-            shared,
-            ports,
+            log_folder: folder.to_owned(),
+            dial: NodeDialer::new(tls.map(TlsContext::load).transpose()?),
+            folder: folder.to_owned(),
+            shared: None,
+            ports: BTreeMap::new(),
             running: BTreeMap::new(),
         })
     }
 
+    /// Prepares the folder for a cluster whose seeds are the first `nodes`. Nothing runs yet.
+    pub fn new(mut settings: LocalClusterSettings<'_>, nodes: usize) -> anyhow::Result<Self> {
+        let url = settings.store.iter().find(|it| it.name == "store.url").map(|it| StoreLocation::parse(&it.value));
+        let location = url.transpose()?.unwrap_or(StoreLocation::Folder(absolute(settings.folder.join("store"))?));
+        if settings.store.is_empty() {
+            settings.store.push(FlagValue { name: "store.url", flag: "--store", value: location.to_string() });
+        }
+        let mut cluster = Self::single(settings)?;
+        if let StoreLocation::Folder(path) = &location {
+            cluster.shared = Some(LocalStore::open(path)?);
+        }
+        let seeds = (1..=nodes).map(|node| Ok(cluster.ports_of(node)?.gossip.address.clone()));
+        let seeds = seeds.collect::<std::io::Result<Vec<_>>>()?.join(",");
+        let flags = [("--seeds", seeds.as_str()), ("--history-every", "off"), ("--health-every", "5s")];
+        cluster.flags.extend(flags.map(|(flag, value)| (flag, value.into())));
+        cluster.environment.insert("FEATUREGRID_GOSSIP__KEYS".to_owned(), ClusterKeyring::new_key());
+        cluster.environment.insert("FEATUREGRID_STORE__SNAPSHOT_INTERVAL".to_owned(), "5s".to_owned());
+        Ok(cluster)
+    }
+
+    fn ports_of(&mut self, node: usize) -> std::io::Result<&NodePorts> {
+        Ok(match self.ports.entry(node) {
+            Entry::Occupied(ports) => ports.into_mut(),
+            Entry::Vacant(free) => {
+                free.insert(NodePorts { listen: ReservedPort::reserve()?, gossip: ReservedPort::reserve()? })
+            }
+        })
+    }
+
+    /// Where a node listens for clients whenever it runs.
+    pub fn address(&mut self, node: usize) -> std::io::Result<String> {
+        Ok(self.ports_of(node)?.listen.address.clone())
+    }
+
     /// Starts or restarts a node.
     pub fn start(&mut self, node: usize) -> anyhow::Result<()> {
-        let node_ports = match self.ports.entry(node) {
-            Entry::Occupied(node_ports) => node_ports.into_mut(),
-            Entry::Vacant(free) => free.insert(NodePorts::reserve()?),
-        };
-        let own: [(&str, OsString); 6] = [
-            ("--ranges", self.ranges.to_string().into()),
-            ("--copies", self.copies.to_string().into()),
-            ("--name", name(node).into()),
-            ("--data", self.folder.join(name(node)).into()),
-            ("--listen", node_ports.listen.address.clone().into()),
-            ("--gossip", node_ports.gossip.address.clone().into()),
-        ];
-        let flags = self.flags.iter().cloned().chain(own).collect::<Vec<_>>();
-        let environment: Vec<_> = self.environment.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
-        let child = self.launcher.start(&flags, &environment, &self.log_file(node))?;
+        let mut flags = self.flags.clone();
+        flags.push(("--ranges", self.ranges.to_string().into()));
+        flags.push(("--data", self.data_folder(node).into()));
+        flags.push(("--listen", self.address(node)?.into()));
+        if node != SINGLE_NODE {
+            flags.push(("--copies", self.copies.to_string().into()));
+            flags.push(("--name", name(node).into()));
+            flags.push(("--gossip", self.ports_of(node)?.gossip.address.clone().into()));
+        }
+        let child = self.launcher.start(&flags, &self.environment, &self.log_file(node))?;
         self.running.insert(node, child);
         Ok(())
     }
@@ -177,19 +183,9 @@ impl LocalCluster {
         self.running.keys().filter_map(|node| Some(self.ports.get(node)?.listen.address.clone())).collect()
     }
 
-    /// Stops a node with SIGTERM and waits until it has transferred its ranges and exited.
-    pub async fn stop(&mut self, node: usize) -> anyhow::Result<()> {
-        self.signal(node, Signal::TERM)?;
-        let status = self.wait_for_exit(node).await?;
-        if !status.success() {
-            bail!("{} ended with {status}; its log is in {}", name(node), self.folder.display());
-        }
-        Ok(())
-    }
-
     pub async fn kill(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::KILL)?;
-        self.wait_for_exit(node).await.map(drop)
+        self.wait_for_exit(node, EXIT_TIMEOUT).await?.map(drop).with_context(|| format!("{} does not stop", name(node)))
     }
 
     /// Suspends a node with SIGSTOP. With a shared folder as the store, this happens between writes: otherwise the node
@@ -212,24 +208,19 @@ impl LocalCluster {
 
     fn process(&self, node: usize) -> anyhow::Result<Pid> {
         let process = self.running.get(&node).and_then(Child::id);
-        process.and_then(|id| Pid::from_raw(id as i32)).with_context(|| self.unexpected_exit_message(node))
+        process
+            .and_then(|id| Pid::from_raw(id as i32))
+            .with_context(|| format!("{} ended unexpectedly; its log is in {}", name(node), self.log_folder.display()))
     }
 
-    async fn wait_for_exit(&mut self, node: usize) -> anyhow::Result<ExitStatus> {
-        let mut child = self.running.remove(&node).with_context(|| self.unexpected_exit_message(node))?;
-        let ended = tokio::time::timeout(WAIT_TIMEOUT, child.wait()).await;
-        Ok(ended.with_context(|| format!("{} does not stop", name(node)))??)
+    /// Returns `None` if the node still runs after `timeout`.
+    pub async fn wait_for_exit(&mut self, node: usize, timeout: Duration) -> anyhow::Result<Option<ExitStatus>> {
+        let child = self.running.get_mut(&node).with_context(|| format!("{} does not run", name(node)))?;
+        let ended = tokio::time::timeout(timeout, child.wait()).await.ok().transpose()?;
+        Ok(ended.inspect(|_| _ = self.running.remove(&node)))
     }
 
-    fn unexpected_exit_message(&self, node: usize) -> String {
-        format!("{} ended unexpectedly; its log is in {}", name(node), self.folder.display())
-    }
-
-    /// Waits until all running nodes are members, and every range has an owner and all its replicas.
-    pub async fn settle(&self) -> anyhow::Result<OwnershipSummary> {
-        self.wait_until(None, |summary| self.is_whole(summary)).await.context("the cluster is not complete")
-    }
-
+    /// Whether all running nodes are members, and every range has an owner and all its replicas.
     pub fn is_whole(&self, summary: &OwnershipSummary) -> bool {
         let nodes = self.running.len();
         summary.owned.len() == nodes
@@ -237,61 +228,14 @@ impl LocalCluster {
             && summary.held >= self.ranges * self.copies.min(nodes as u32)
     }
 
-    /// Waits until all ranges are owned by nodes other than `node`.
-    pub async fn wait_for_takeover(&self, node: usize) -> anyhow::Result<OwnershipSummary> {
-        let without = |summary: &OwnershipSummary| summary.is_owned() && summary.owned_by(node).is_none();
-        self.wait_until(Some(node), without).await.context("no node takes over the ranges")
-    }
-
-    /// Waits until `node` is no longer reported as alive.
-    pub async fn wait_for_failure_detection(&self, node: usize) -> anyhow::Result<OwnershipSummary> {
-        self.wait_until(Some(node), |summary| summary.owned_by(node).is_none())
-            .await
-            .context("the lost node is not detected")
-    }
-
-    /// Waits until all owners match the placement.
-    pub async fn wait_for_placement(&self) -> anyhow::Result<OwnershipSummary> {
-        self.wait_until(None, |summary| summary.is_owned() && summary.misplaced == 0)
-            .await
-            .context("ranges are still moving")
-    }
-
     /// Total CPU time of the running nodes.
     pub fn cpu(&self) -> Duration {
         self.running.values().filter_map(Child::id).map(cpu::of).sum()
     }
-
-    /// Polls the running nodes except `excluded`, round-robin, until the condition holds.
-    async fn wait_until(
-        &self,
-        excluded: Option<usize>,
-        holds: impl Fn(&OwnershipSummary) -> bool,
-    ) -> anyhow::Result<OwnershipSummary> {
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        let targets = self.nodes().into_iter().filter(|node| Some(*node) != excluded);
-        let nodes = targets.map(|node| self.channel(node, Duration::from_secs(1))).collect::<Result<Vec<_>, _>>()?;
-        let mut last = None;
-        for turn in 0.. {
-            let turn = turn % nodes.len().max(1);
-            if let Some(summary) = OwnershipSummary::fetch(nodes[turn].clone()).await {
-                if holds(&summary) {
-                    return Ok(summary);
-                }
-                last = Some(summary);
-            }
-            if Instant::now() >= deadline {
-                break;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        let last = last.map_or_else(|| "no node answers".to_owned(), |summary| summary.to_string());
-        bail!("{last}; the logs of the nodes are in {}", self.folder.display())
-    }
 }
 
 pub fn name(node: usize) -> String {
-    format!("node-{node}")
+    if node == SINGLE_NODE { "node".to_owned() } else { format!("node-{node}") }
 }
 
 /// Range ownership as reported by one node.

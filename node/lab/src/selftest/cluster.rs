@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use anyhow::{Context, bail};
 use featuregrid_base::{clock, say};
+use featuregrid_files::definition_file;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, Token};
 use featuregrid_server::client::{self, all_ranges};
-use featuregrid_server::files;
 
 use super::record::{key_of, record};
 use crate::load::definitions;
@@ -67,7 +67,7 @@ pub async fn run(address: &str, push: Option<&str>, file: Option<&Path>, wait: D
 }
 
 fn check_definitions(served: &Plan, path: &Path) -> anyhow::Result<()> {
-    let text = files::definitions(path)?;
+    let text = definition_file::text(path)?;
     let file = path.display().to_string();
     if served.backfill().is_some_and(|backfill| backfill.request.definitions == text) {
         say!("the definitions of {file} answer after their backfill; `featuregrid status` shows its progress");

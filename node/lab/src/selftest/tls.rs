@@ -13,12 +13,13 @@ use tonic::transport::Endpoint;
 
 use crate::bench::cluster::{cpu_per_read, read_request};
 use crate::bench::formats::BenchFormat;
-use crate::bench::round;
 use crate::bench::topic::create_filled_topic;
 use crate::certificates::{NODE, TestAuthority};
-use crate::demo::workload::SimulatedWorkload;
+use crate::chaos::injector::FaultInjector;
+use crate::load::workload::SimulatedWorkload;
 use crate::outcome::CheckOutcome;
-use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings};
+use crate::processes::local_cluster::LocalClusterSettings;
+use crate::statistics::round;
 
 /// Number of W1 events in the topic.
 const EVENTS: u64 = 50_000;
@@ -59,13 +60,9 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
         .definitions_for_topic(&create_filled_topic(&brokers, EVENTS, BenchFormat::Json).await?);
     let begin = async |name: &str, tls: Option<TlsSettings>| {
         let folder = &folder.join(name);
-        let mut cluster = LocalCluster::new(
-            LocalClusterSettings { folder, definitions: &definitions, brokers: &brokers, store: Vec::new(), tls },
-            NODES,
-        )?;
-        (1..=NODES).try_for_each(|node| cluster.start(node))?;
-        cluster.settle().await?;
-        anyhow::Ok(cluster)
+        let settings =
+            LocalClusterSettings { folder, definitions: &definitions, brokers: &brokers, store: Vec::new(), tls };
+        anyhow::Ok(FaultInjector::start_cluster(settings, NODES).await?.cluster)
     };
     let cluster = begin("plain", None).await?;
     let plain = cpu_per_read(&cluster, &Client::connect(&cluster.addresses(), timeouts)?, duration).await?;
@@ -114,7 +111,7 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
             tracing::warn!(case, reason, "a client got an unexpected reason");
         }
     }
-    let (reads, failed) = rotate(&certificates, [&ours, &others], connect).await?;
+    let (reads, failed) = rotate(&certificates, &ours, &others, connect).await?;
     let report = json!({
         "workload": format!("{NODES} nodes, reads of 1 x 30 features"), "refused": refused, "unnamed": unnamed, "reads": reads,
         "failed_reads": failed, "read_cpu_us": { "plain": round(plain, 1), "tls": round(tls, 1) },
@@ -127,7 +124,8 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
 /// new one. Returns the numbers of all reads and of failed reads.
 async fn rotate(
     folder: &Path,
-    [old, new]: [&TestAuthority; 2],
+    old: &TestAuthority,
+    new: &TestAuthority,
     connect: impl Fn() -> anyhow::Result<Client>,
 ) -> anyhow::Result<(u64, u64)> {
     let steps: [(&TestAuthority, &[&TestAuthority]); 4] =

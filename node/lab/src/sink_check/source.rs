@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context;
-use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::decode::trigger::parse_input;
 use featuregrid_actors::feed::PartitionDecoder;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::sinks::SinkEvaluator;
 use featuregrid_kafka::{KafkaCluster, read_topic};
-use featuregrid_oracle::{ReferenceModel, ReferenceRecord};
+use featuregrid_oracle::ReferenceModel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::Timestamp;
+
+use crate::reference::{copy_of, with_definitions};
 
 /// Number of the partition, offset and row.
 pub(super) type EventPlace = (u32, Offset, u64);
@@ -38,8 +39,7 @@ pub(super) struct SourceEvents {
 
 impl SourceEvents {
     pub(super) fn read(cluster: &KafkaCluster, history: &ActivationHistory, sink: &SinkPlan) -> anyhow::Result<Self> {
-        let mut reference = ReferenceModel::new();
-        history.iter().for_each(|it| reference.activate(it.index, it.at.clone(), Arc::clone(&it.plan)));
+        let mut reference = with_definitions(history);
         let versions = history.iter().filter(|it| it.index >= sink.since);
         let versions = versions.filter_map(|it| {
             Some((it.index, SinkEvaluator::new(Arc::clone(&it.plan), Arc::clone(it.plan.sink(&sink.name)?))))
@@ -53,9 +53,8 @@ impl SourceEvents {
             &history.latest().plan.source(sink.source).context("no source")?.topic,
             |number, record| {
                 let Some(partition) = PartitionId::of(sink.source, number) else { return };
-                let RawRecord { offset, log_timestamp, admit, payload, .. } = *record;
-                let copy = ReferenceRecord { offset, log_timestamp, admit, payload: payload.map(<[u8]>::to_vec) };
-                pushed = pushed.clone().and(reference.push(partition, copy));
+                let offset = record.offset;
+                pushed = pushed.clone().and(reference.push(partition, copy_of(record)));
                 let new =
                     || PartitionDecoder::new(Arc::new(history.clone()), partition, PartitionPosition::start(offset));
                 let decoder: &mut PartitionDecoder = decoders.entry(partition).or_insert_with(new);
@@ -71,7 +70,7 @@ impl SourceEvents {
                     .filter(|row| Some(row.head.view.into()) == row_view)
                 {
                     let inputs = row.texts.skip(1).map(str::to_owned).collect();
-                    decoded.insert((number, offset, row.head.place.row().unwrap_or(0)), (log_timestamp, inputs));
+                    decoded.insert((number, offset, row.head.place.row().unwrap_or(0)), (record.log_timestamp, inputs));
                 }
             },
         )?;

@@ -23,7 +23,7 @@ use crate::suite::{StoreUnderTest, check_conformance};
 const BUCKET: &str = "grid";
 
 fn script(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/s3").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/servers/s3").join(name)
 }
 
 /// A server that ends with its test.

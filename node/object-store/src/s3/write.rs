@@ -61,6 +61,7 @@ impl S3Store {
                 body: self.body(body),
                 condition: Some(condition.clone()),
             };
+            #[expect(clippy::disallowed_methods, reason = "one request, which cleans up even if its caller has left")]
             return tokio::spawn(upload.run(until)).await.unwrap_or(PutOutcome::Unknown);
         }
         match self.put_whole(key, self.body(body), condition).await {

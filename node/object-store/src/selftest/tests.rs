@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use featuregrid_actors::ports::objects::InMemoryObjects;
-use featuregrid_actors::ports::{GetOutcome, ListOutcome, MonotonicTime, ObjectPrefix, PutOutcome};
+use featuregrid_actors::ports::{GetOutcome, MonotonicTime, ObjectPrefix, PutOutcome, StoreReply, StoreRequest};
 use parking_lot::Mutex;
 
 use super::*;
 use crate::memory::MemoryStore;
 use crate::object::BoxFuture;
+use crate::read::list;
 
 #[derive(Clone, Copy, Debug)]
 enum Flaw {
@@ -52,9 +53,7 @@ async fn correct_store_passes_and_is_left_empty() {
     let held = RoundTally { rounds: 20, held: 20, mismatched: 0, fewest: 1, most: 1 };
     assert_eq!((found.absent, found.etag, found.hold()), (held, held, true));
     check(&store).await.unwrap();
-    let id = RequestIdAllocator::new(1, 1).next_id();
-    let listed = store.perform(StoreRequest::List { id, prefix: ObjectPrefix::Parts }).await;
-    assert_eq!(listed, StoreReply::List { id, outcome: ListOutcome::Objects(Vec::new()) });
+    assert_eq!(list(&*store, ObjectPrefix::Parts).await, Ok(Vec::new()));
 }
 
 /// Returns the first version of an object that it has read.

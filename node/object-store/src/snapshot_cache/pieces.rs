@@ -57,7 +57,7 @@ pub(super) fn list(database: &Database) -> Result<Vec<(ObjectKey, CacheEntry)>, 
     for line in parts.iter().map_err(redb::Error::from)? {
         let (number, line) = line.map_err(redb::Error::from)?;
         let number = number.value();
-        let line = unseal(line.value(), "", (number, NO_PIECE))?;
+        let line = unseal(line.value(), "", number, NO_PIECE)?;
         let named = line.split_first_chunk().and_then(|(bytes, path)| {
             let key = ObjectKey::parse(std::str::from_utf8(path).ok()?)?;
             Some((key, CacheEntry { number, bytes: u64::from_le_bytes(*bytes) }))
@@ -85,7 +85,7 @@ pub(super) fn read(
         let place = (held.number, piece as u32);
         let found =
             pieces.get(place).map_err(redb::Error::from)?.ok_or(CacheFileError::Content("a piece is missing"))?;
-        let bytes = unseal(found.value(), &path, place)?;
+        let bytes = unseal(found.value(), &path, held.number, piece as u32)?;
         let first = piece * PIECE_BYTES;
         let within = |at: u64| (at.clamp(first, first + PIECE_BYTES) - first) as usize;
         let wanted = bytes.get(within(range.start)..within(range.end));
@@ -113,28 +113,27 @@ pub(super) fn write(
         for (held, key, body) in new {
             let path = key.path();
             for (piece, bytes) in (0..).zip(body.chunks(PIECE_BYTES as usize)) {
-                let place = (held.number, piece);
-                pieces.insert(place, &*seal(bytes.to_vec(), &path, place))?;
+                pieces.insert((held.number, piece), &*seal(bytes.to_vec(), &path, held.number, piece))?;
             }
             let line = [&held.bytes.to_le_bytes(), path.as_bytes()].concat();
-            parts.insert(held.number, &*seal(line, "", (held.number, NO_PIECE)))?;
+            parts.insert(held.number, &*seal(line, "", held.number, NO_PIECE))?;
         }
     }
     Ok(writing.commit()?)
 }
 
-fn checksum(bytes: &[u8], path: &str, (number, piece): (u64, u32)) -> [u8; CHECKSUM_BYTES] {
+fn checksum(bytes: &[u8], path: &str, number: u64, piece: u32) -> [u8; CHECKSUM_BYTES] {
     let place = [&number.to_le_bytes()[..], &piece.to_le_bytes(), path.as_bytes()].concat();
     crc32c::crc32c_append(crc32c::crc32c(&place), bytes).to_le_bytes()
 }
 
-fn seal(mut bytes: Vec<u8>, path: &str, place: (u64, u32)) -> Vec<u8> {
-    let checksum = checksum(&bytes, path, place);
+fn seal(mut bytes: Vec<u8>, path: &str, number: u64, piece: u32) -> Vec<u8> {
+    let checksum = checksum(&bytes, path, number, piece);
     bytes.extend_from_slice(&checksum);
     bytes
 }
 
-fn unseal<'a>(sealed: &'a [u8], path: &str, place: (u64, u32)) -> Result<&'a [u8], CacheFileError> {
-    let whole = sealed.split_last_chunk().filter(|(bytes, sum)| checksum(bytes, path, place) == **sum);
+fn unseal<'a>(sealed: &'a [u8], path: &str, number: u64, piece: u32) -> Result<&'a [u8], CacheFileError> {
+    let whole = sealed.split_last_chunk().filter(|(bytes, sum)| checksum(bytes, path, number, piece) == **sum);
     whole.map(|(bytes, _)| bytes).ok_or(CacheFileError::Content("a checksum is wrong"))
 }

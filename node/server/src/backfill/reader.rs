@@ -9,27 +9,27 @@ use std::sync::Arc;
 use anyhow::Context;
 use featuregrid_actors::backfill::{BackfillDecoder, BackfillStretch, StretchOrigin};
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::replicas::ReplicaState;
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_base::memory;
+use featuregrid_files::event_files::SharedSchemas;
+use featuregrid_files::import::StoredImport;
+use featuregrid_files::past::{HistoryListing, ListedHistoryFile, PartitionHistory, PastError};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::BackfillPlan;
 use featuregrid_protocol::position::{LogCursor, OffsetVector, RangePositions};
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
-use super::context::BackfillContext;
 use super::sender::{FrameSender, ReaderState};
-use crate::event_files::SharedSchemas;
-use crate::import::StoredImport;
-use crate::past::{HistoryListing, ListedHistoryFile, PartitionHistory, PastError, PastReader, PastRecord};
+use crate::past::{PastReader, PastRecord};
+use crate::services::NodeServices;
 
 /// The files of the event history that are fetched at a time, and the size after which no further one is.
 const FETCH_FILES_MAX: usize = 16;
 const FETCH_BYTES_MAX: usize = 16 << 20;
 
 struct BackfillReader<'a> {
-    context: &'a BackfillContext,
+    services: &'a NodeServices,
     history: &'a ActivationHistory,
     backfill: &'a BackfillPlan,
     sender: FrameSender<'a>,
@@ -40,11 +40,10 @@ struct BackfillReader<'a> {
 }
 
 /// The ranges that the node has or is restoring, and the positions of those that are in its shards.
-pub(super) async fn replicas(context: &BackfillContext) -> (RangeSet, RangePositions) {
-    let view = context.router.replicas().view();
-    let ranges = view.ranges_where(|state| !matches!(state, ReplicaState::Absent | ReplicaState::Draining));
-    let mut positions = context.router.positions(&ranges, &OffsetVector::default()).await;
-    let progress = &context.ingest.progress;
+pub(super) async fn replicas(services: &NodeServices) -> (RangeSet, RangePositions) {
+    let ranges = services.router.replicas().view().wanted();
+    let mut positions = services.router.positions(&ranges, &OffsetVector::default()).await;
+    let progress = &services.progress;
     for partition in progress.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
         let start = progress.start_position(partition);
@@ -55,24 +54,24 @@ pub(super) async fn replicas(context: &BackfillContext) -> (RangeSet, RangePosit
 
 /// Reads for the backfill of the latest activation. Returns when it is stopped, or when records cannot be read.
 pub(super) fn run(
-    context: &BackfillContext,
+    services: &NodeServices,
     history: &ActivationHistory,
     state: &Arc<ReaderState>,
 ) -> anyhow::Result<()> {
     let backfill = history.latest().plan.backfill().context("no backfill runs")?;
     let mut reader = BackfillReader {
-        context,
+        services,
         history,
         backfill,
-        sender: FrameSender::new(context, state),
-        schemas: schemas(context, Arc::clone(state)),
-        past: PastReader::new(&backfill.target, &context.ingest, &*context.objects, &state.stop),
+        sender: FrameSender::new(services, state),
+        schemas: schemas(services, Arc::clone(state)),
+        past: PastReader::new(&backfill.target, services, &state.stop),
         files: None,
         imports: BTreeMap::new(),
     };
     let mut earlier = Vec::new();
     loop {
-        let (ranges, positions) = context.ingest.runtime.block_on(replicas(context));
+        let (ranges, positions) = services.runtime.block_on(replicas(services));
         let partitions = reader.backfill.partitions.keys();
         let stretches: Vec<_> = partitions.filter_map(|it| BackfillStretch::next(history, *it, &positions)).collect();
         // Nothing is left, or the shards have not activated the backfill yet.
@@ -90,8 +89,8 @@ pub(super) fn run(
 }
 
 /// The node's schemas, as for live records. The reader waits for one that is missing.
-fn schemas(context: &BackfillContext, state: Arc<ReaderState>) -> SharedSchemas {
-    let catalog = Arc::clone(&context.ingest.schemas);
+fn schemas(services: &NodeServices, state: Arc<ReaderState>) -> SharedSchemas {
+    let catalog = Arc::clone(&services.schemas);
     SharedSchemas::new(move |needed| {
         // An imported record has no place in the log, and so cannot prove that a schema is unknown.
         let needed = NeededSchema { logged_at: needed.logged_at.filter(|at| *at < Timestamp::MAX), ..needed.clone() };
@@ -114,7 +113,7 @@ impl BackfillReader<'_> {
     }
 
     fn decoder(&self, stretch: BackfillStretch) -> BackfillDecoder {
-        stretch.decoder(self.history, self.backfill, self.context.ingest.progress.start_offset(stretch.partition))
+        stretch.decoder(self.history, self.backfill, self.services.progress.start_offset(stretch.partition))
     }
 
     fn read_log(&mut self, stretch: BackfillStretch) -> Result<(), PastError> {
@@ -127,11 +126,11 @@ impl BackfillReader<'_> {
     }
 
     fn read_history(&mut self, mut stretch: BackfillStretch) -> Result<(), PastError> {
-        let BackfillContext { ingest, objects, .. } = self.context;
+        let NodeServices { runtime, objects, progress, .. } = self.services;
         let partition = stretch.partition;
         let listing = match &mut self.files {
             Some(known) => &*known,
-            unknown => &*unknown.insert(ingest.runtime.block_on(HistoryListing::read(&**objects, None))?),
+            unknown => &*unknown.insert(runtime.block_on(HistoryListing::read(&**objects, None))?),
         };
         let source = &self.backfill.target.sources[usize::from(partition.source().0)].name;
         let no_files = PartitionHistory::empty(source, partition.number());
@@ -149,7 +148,7 @@ impl BackfillReader<'_> {
             if footer.to.next <= stretch.first_offset() {
                 continue;
             }
-            let mut decoder = stretch.decoder(self.history, self.backfill, ingest.progress.start_offset(partition));
+            let mut decoder = stretch.decoder(self.history, self.backfill, progress.start_offset(partition));
             let take = &mut |record: &PastRecord<'_>| take(record, &mut decoder, &self.schemas, &mut self.sender);
             let _ = self.past.read_history(partition.source(), file, take)?;
             decoder.records.skip_to(LogCursor { next: footer.to.next, max: footer.to.max });
@@ -166,7 +165,7 @@ impl BackfillReader<'_> {
     }
 
     fn read_import(&mut self, stretch: BackfillStretch) -> Result<(), PastError> {
-        let BackfillContext { ingest, objects, .. } = self.context;
+        let NodeServices { runtime, objects, .. } = self.services;
         let id = stretch.partition.source();
         let source = &self.backfill.target.sources[usize::from(id.0)];
         let lacks_rows = || PastError::Unreadable(format!("`{}` has no imported rows", source.name));
@@ -178,7 +177,7 @@ impl BackfillReader<'_> {
                 let intervals = source.past.import.as_ref().ok_or_else(lacks_rows)?.intervals();
                 let needed = intervals.filter(|interval| interval.end_row() > start).collect();
                 let opened = StoredImport::open_intervals(&**objects, &source.name, needed, None);
-                unknown.insert(ingest.runtime.block_on(opened).map_err(PastError::of)?)
+                unknown.insert(runtime.block_on(opened).map_err(PastError::of)?)
             }
         };
         let first = stretch.first_offset();

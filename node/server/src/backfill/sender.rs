@@ -14,8 +14,9 @@ use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 
-use super::context::BackfillContext;
+use crate::services::NodeServices;
 
+/// The pace of the progress that `apply` shows, and of the checks whether a held-up reader may go on.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// While live ingest is further behind, each frame is followed by a pause.
 const LIVE_LAG_MAX: Span = Span::seconds(1);
@@ -24,7 +25,9 @@ const FRAMES_PER_SECOND_MIN: u32 = 10;
 /// What a reading thread shares with its supervisor.
 #[derive(Debug, Default)]
 pub(super) struct ReaderState {
-    pub(super) stop: AtomicBool,
+    /// Records per second; `None` is unlimited.
+    pub(super) rate: Option<u32>,
+    pub(super) stop: Arc<AtomicBool>,
     pub(super) waiting_for: Mutex<String>,
     pub(super) rejected_rows: AtomicU64,
 }
@@ -43,7 +46,7 @@ impl ReaderState {
 }
 
 pub(super) struct FrameSender<'a> {
-    context: &'a BackfillContext,
+    services: &'a NodeServices,
     state: &'a ReaderState,
     shards: Vec<ShardHandle>,
     ranges: Arc<RangeSet>,
@@ -54,20 +57,20 @@ pub(super) struct FrameSender<'a> {
 }
 
 impl<'a> FrameSender<'a> {
-    pub(super) fn new(context: &'a BackfillContext, state: &'a ReaderState) -> Self {
-        Self { context, state, shards: Vec::new(), ranges: Arc::default(), records: 0, due: Instant::now() }
+    pub(super) fn new(services: &'a NodeServices, state: &'a ReaderState) -> Self {
+        Self { services, state, shards: Vec::new(), ranges: Arc::default(), records: 0, due: Instant::now() }
     }
 
     /// Shards may have restarted since the last round.
     pub(super) fn begin_round(&mut self, ranges: RangeSet) {
-        self.shards = self.context.router.handles().iter().map(ShardHandle::with_own_buffer).collect();
+        self.shards = self.services.router.handles().iter().map(ShardHandle::with_own_buffer).collect();
         self.ranges = Arc::new(ranges);
     }
 
     /// Counts a record, and sends a frame if one is due.
     pub(super) fn after_record(&mut self, decoder: &mut BackfillDecoder) -> anyhow::Result<()> {
         self.records += 1;
-        let is_due = self.context.rate.is_some_and(|rate| self.records >= rate / FRAMES_PER_SECOND_MIN);
+        let is_due = self.state.rate.is_some_and(|rate| self.records >= rate / FRAMES_PER_SECOND_MIN);
         if is_due || decoder.records.is_full() { self.send(decoder) } else { Ok(()) }
     }
 
@@ -75,11 +78,11 @@ impl<'a> FrameSender<'a> {
         self.wait_for_turn()?;
         let frame = &decoder.frame();
         self.state.rejected_rows.fetch_add(std::mem::take(&mut decoder.rejected_rows), Ordering::Relaxed);
-        let grouped = self.context.ingest.assignment.group(&frame.chunk.rows);
+        let grouped = self.services.assignment.group(&frame.chunk.rows);
         for (at, shard) in self.shards.iter().enumerate() {
             let share = FrameShare { frame, ranges: &self.ranges, rows: grouped.of_shard(at) };
             // The ranges of a stopped shard are restored, and a later round reads their records again.
-            let _ = self.context.ingest.runtime.block_on(shard.apply(share)).and_then(|()| shard.flush());
+            let _ = self.services.runtime.block_on(shard.apply(share)).and_then(|()| shard.flush());
         }
         crash::at(CrashPoint::InBackfill);
         Ok(())
@@ -87,14 +90,14 @@ impl<'a> FrameSender<'a> {
 
     fn wait_for_turn(&mut self) -> anyhow::Result<()> {
         let records = std::mem::take(&mut self.records);
-        if let Some(rate) = self.context.rate {
+        if let Some(rate) = self.state.rate {
             let unused = Instant::now().checked_sub(PAUSE).unwrap_or(self.due);
             self.due = self.due.max(unused) + Duration::from_secs(records.into()) / rate;
             while Instant::now() < self.due {
                 self.state.wait("backfill.rate")?;
             }
         }
-        while self.context.is_short_of_memory() {
+        while self.services.is_short_of_memory() {
             self.state.wait("memory; increase --memory-budget or add nodes")?;
         }
         if self.is_live_behind() {
@@ -105,11 +108,10 @@ impl<'a> FrameSender<'a> {
     }
 
     fn is_live_behind(&self) -> bool {
-        let ingest = &self.context.ingest;
-        let visible = ingest.visible.offsets();
-        let is_stale =
-            |source: SourceId| ingest.progress.staleness(source, &visible).is_some_and(|lag| lag > LIVE_LAG_MAX);
-        let running = ingest.progress.running_partitions().into_iter();
-        running.filter(|it| ingest.progress.log_end(*it) > visible.get(*it)).any(|it| is_stale(it.source()))
+        let NodeServices { visible, progress, .. } = self.services;
+        let visible = visible.offsets();
+        let is_stale = |source: SourceId| progress.staleness(source, &visible).is_some_and(|lag| lag > LIVE_LAG_MAX);
+        let running = progress.running_partitions().into_iter();
+        running.filter(|it| progress.log_end(*it) > visible.get(*it)).any(|it| is_stale(it.source()))
     }
 }

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::ownership::placement::MemberLiveness;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind, ThreadHandle};
 use featuregrid_protocol::ids::Nonce;
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
 
 pub use self::keyring::{ClusterKeyring, MessageLoss};
 pub use self::member_id::MemberId;
-use self::thread::GossipThread;
+use self::thread::GossipLoop;
 
 /// Seeds are resolved repeatedly, because the pods behind a name change.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -55,8 +55,8 @@ type Seeds = Arc<Mutex<Vec<SocketAddr>>>;
 
 /// Runs gossip until dropped, then announces departure.
 pub struct GossipService {
-    thread: Option<GossipThread>,
-    resolver: JoinHandle<()>,
+    thread: ThreadHandle,
+    _resolver: TaskHandle,
 }
 
 impl GossipService {
@@ -68,15 +68,16 @@ impl GossipService {
         let found = Seeds::default();
         let names = settings.seeds.clone();
         let own = settings.me.address;
-        let resolver = tokio::runtime::Handle::current().spawn(resolve_seeds(names, own, Arc::clone(&found)));
-        Ok(Self { thread: Some(GossipThread::start(settings, found)?), resolver })
+        let resolver =
+            tasks::spawn(TaskKind::Seeds, Arc::clone(&found), move |found| resolve_seeds(names.clone(), own, found));
+        let run = move |cancellation: &_| GossipLoop::new(settings, found).run(cancellation);
+        Ok(Self { thread: tasks::spawn_thread_once(TaskKind::Gossip, run)?, _resolver: resolver })
     }
 }
 
 impl Drop for GossipService {
     fn drop(&mut self) {
-        self.resolver.abort();
-        drop(self.thread.take());
+        self.thread.join();
     }
 }
 

@@ -9,22 +9,24 @@ use std::time::Duration;
 
 use featuregrid_actors::ownership::placement::AwaitedMembers;
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{StoreTimeoutError, get, try_get};
-use featuregrid_object_store::write_once::get_or_create;
+use featuregrid_object_store::read::{get, try_get};
+use featuregrid_object_store::record::get_or_create;
 use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::lease::NodeName;
 use futures_util::future::join_all;
-use tokio::task::JoinHandle;
 
 use self::leases::StoredLeases;
 use super::peers::{ClusterMembers, JoinedSeed};
 use crate::state::plans::PlanRegistry;
 
+/// Each check lists the leases and writes a question, while another process may hold this name for hours.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The holder of a lease is reported if it is unknown in two listings this far apart.
 const LISTING_INTERVAL: Duration = Duration::from_secs(5);
@@ -53,54 +55,45 @@ async fn refuse_second_cluster(members: &ClusterMembers, store: &dyn ObjectStore
     Ok(())
 }
 
-/// Watches the other users of the store while the node starts, and stores its name. Stops on drop.
-#[derive(Default)]
-pub struct JoiningTasks(Vec<JoinHandle<()>>);
-
-impl JoiningTasks {
-    /// Returns when the node may take its lease.
-    ///
-    /// # Errors
-    ///
-    /// The store does not answer.
-    pub async fn start(members: &Arc<ClusterMembers>, store: &Arc<dyn ObjectStore>) -> Result<Self, StoreTimeoutError> {
-        refuse_second_cluster(members, &**store).await?;
-        let tasks = Self(vec![tokio::spawn(report_unreachable(Arc::clone(members), Arc::clone(store)))]);
-        loop {
-            let leases = StoredLeases::load(&**store).await;
-            let (own, others): (Vec<_>, Vec<_>) =
-                leases.candidates().into_iter().partition(|it| it.node == members.node());
-            // A second installation with the same names would take the leases of the first, which would then stop.
-            let is_in_use = match own.last().filter(|_| !others.is_empty()) {
-                Some(own) => members.joined_seed().await.is_none() && leases.confirm(&**store, *own).await,
-                None => false,
-            };
-            if !is_in_use {
-                members
-                    .prepare_join(store.location(), AwaitedMembers::of(members.node(), &leases.listed, &leases.open));
-                return Ok(tasks);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+/// Returns when the node may take its lease, with the task that watches the other users of the store.
+///
+/// # Errors
+///
+/// The store does not answer.
+pub async fn prepare(
+    members: &Arc<ClusterMembers>,
+    store: &Arc<dyn ObjectStore>,
+) -> Result<TaskHandle, StoreTimeoutError> {
+    refuse_second_cluster(members, &**store).await?;
+    let watched = Arc::clone(store);
+    let task = tasks::spawn(TaskKind::Joining, Arc::clone(members), move |members| {
+        report_unreachable(members, Arc::clone(&watched))
+    });
+    loop {
+        let leases = StoredLeases::load(&**store).await;
+        let (own, others): (Vec<_>, Vec<_>) = leases.candidates().into_iter().partition(|it| it.node == members.node());
+        // A second installation with the same names would take the leases of the first, which would then stop.
+        let is_in_use = match own.last().filter(|_| !others.is_empty()) {
+            Some(own) => members.joined_seed().await.is_none() && leases.confirm(&**store, *own).await,
+            None => false,
+        };
+        if !is_in_use {
+            members.prepare_join(store.location(), AwaitedMembers::of(members.node(), &leases.listed, &leases.open));
+            return Ok(task);
         }
-    }
-
-    /// Stores the name as soon as the format level allows it.
-    pub fn store_name(&mut self, members: &ClusterMembers, store: Arc<dyn ObjectStore>, plans: Arc<PlanRegistry>) {
-        let key = ObjectKey::NodeName(members.node());
-        let name = NodeName(members.name().to_owned());
-        self.0.push(tokio::spawn(async move {
-            while plans.format_level() < FormatLevel::THREE || get_or_create(&*store, key.clone(), &name).await.is_err()
-            {
-                tokio::time::sleep(LISTING_INTERVAL).await;
-            }
-        }));
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-impl Drop for JoiningTasks {
-    fn drop(&mut self) {
-        self.0.iter().for_each(JoinHandle::abort);
-    }
+/// Stores the name of the node as soon as the format level allows it.
+pub fn store_name(members: &ClusterMembers, store: Arc<dyn ObjectStore>, plans: Arc<PlanRegistry>) -> TaskHandle {
+    let key = ObjectKey::NodeName(members.node());
+    let name = NodeName(members.name().to_owned());
+    tasks::spawn(TaskKind::Joining, (store, plans, key, name), |(store, plans, key, name)| async move {
+        while plans.format_level() < FormatLevel::THREE || get_or_create(&*store, key.clone(), &name).await.is_err() {
+            tokio::time::sleep(LISTING_INTERVAL).await;
+        }
+    })
 }
 
 /// Ends when the node serves and reaches all holders of leases.
@@ -121,7 +114,7 @@ async fn report_unreachable(members: Arc<ClusterMembers>, store: Arc<dyn ObjectS
                 silent.insert(*holder);
                 continue;
             }
-            let stored = try_get(&*store, &ObjectKey::NodeName(holder.node), None).await.flatten();
+            let stored = try_get(&*store, &ObjectKey::NodeName(holder.node), None).await.unwrap_or_default();
             let name = stored.and_then(|object| codec::decode(&object.bytes).ok());
             names.push(name.map_or_else(|| format!("the node with the id {}", holder.node.0), |NodeName(name)| name));
         }

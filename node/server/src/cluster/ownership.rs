@@ -18,7 +18,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -28,6 +27,7 @@ use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, LeaseLoss, Own
 use featuregrid_actors::ports::StoreReply;
 use featuregrid_actors::replicas::{ReplicaCommand, ReplicaEvent};
 use featuregrid_base::log::LogError;
+use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -421,7 +421,7 @@ impl OwnershipHandle {
 pub struct OwnershipTask {
     ownership: OwnershipHandle,
     liveness_check: Arc<OnceLock<LivenessCheck>>,
-    thread: Option<JoinHandle<()>>,
+    thread: ThreadHandle,
 }
 
 /// Starts an incarnation and its ownership thread. Must be called within a tokio runtime.
@@ -438,7 +438,7 @@ pub async fn start(
         OwnershipHandle { inputs: inputs.clone(), published: published.clone(), request_snapshots: Arc::default() };
     let store = StoreRequests::new(store, inputs, published.clone());
     settings.cluster_view.attach(ownership.clone());
-    let thread = std::thread::Builder::new().name("lease".to_owned()).spawn(move || {
+    let thread = tasks::spawn_thread_once(TaskKind::Lease, move |_| {
         let began = OwnershipEventLoop::start(store, received, published, &settings);
         let mut event_loop = match began {
             Ok((event_loop, started)) => {
@@ -454,10 +454,10 @@ pub async fn start(
         event_loop.run(&thread_check);
         event_loop.release_lease();
     })?;
-    let ownership_task = OwnershipTask { ownership, liveness_check, thread: Some(thread) };
+    let ownership_task = OwnershipTask { ownership, liveness_check, thread };
     match started.await {
         Ok(started) => Ok((started?, ownership_task)),
-        Err(_) => Err(OwnershipTaskError::Timeout("the lease thread ended".to_owned())),
+        Err(_) => Err(std::io::Error::other(tasks::fatal_failure().await).into()),
     }
 }
 
@@ -479,10 +479,6 @@ impl Drop for OwnershipTask {
     fn drop(&mut self) {
         // Fails only if the thread has already exited.
         let _ = self.ownership.inputs.send(TaskInput::Stop);
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the lease thread panicked");
-        }
+        self.thread.join();
     }
 }

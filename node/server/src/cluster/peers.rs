@@ -5,7 +5,7 @@
 //! gRPC (TCP, same port number)   heartbeats, ownership messages, feed frames, forwarded reads
 //! ```
 //! `membership` holds the membership state, `message` the message types, `links` the outgoing streams, `read_client`
-//! the client for forwarded reads, `seeds` the questions of a node that has not joined, and `server` the receiving side.
+//! the client for requests, `seeds` the questions of a node that has not joined, and `server` the receiving side.
 
 mod read_client;
 mod membership;
@@ -14,19 +14,17 @@ mod message;
 mod seeds;
 mod server;
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::{
     AnnouncedClaims, AwaitedMembers, MemberIntent, PlacementCandidate, PlacementMember,
 };
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_actors::sinks::SinkStatus;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
@@ -42,30 +40,27 @@ pub use self::membership::ClusterMember;
 use self::membership::Membership;
 use self::message::{Heartbeat, PeerMessage};
 pub use self::message::{SinkQuery, SupportedLevel};
+pub(crate) use self::read_client::PeerCalls;
 use self::read_client::PeerReadClient;
 pub use self::seeds::JoinedSeed;
 use self::seeds::SeedProbe;
-use self::server::{PeerServer, PeerService};
+pub use self::server::PeerRequests;
+use self::server::{AttachedNode, PeerServer, SealedCalls};
 use super::gossip;
 use super::gossip::{ClusterKeyring, GossipProfile, GossipService, MemberId};
 use super::ownership::{ClusterView, OwnershipHandle};
 use super::snapshots::offsets::durable;
 use crate::ingest::context::FeedPeers;
 use crate::listening::BoundPort;
-use crate::routing::{ReadRouter, RemoteFuture, RemoteReads, RemoteReply, RemoteRequest};
+use crate::routing::{RemoteFuture, RemoteReads, RemoteReply, RemoteRequest};
 use crate::state::replicas::PublishedReplicas;
 use crate::tls::{NodeDialer, TlsContext};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// A node that discovers no peer within this time starts alone, unless the store names some.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(1500);
-const SIZES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bind address of the probe socket that finds the local address towards a seed.
 const ANY: &str = "0.0.0.0:0";
-
-/// Handles feed messages from other nodes.
-pub type FeedHandler = Box<dyn Fn(FeedMessage) + Send + Sync>;
-pub type SinkHandler = Box<dyn Fn(&SinkQuery) -> Vec<SinkStatus> + Send + Sync>;
 
 /// Why a node cannot join a cluster.
 #[derive(Debug, Error)]
@@ -116,12 +111,8 @@ pub struct ClusterMembers {
     links: PeerLinks,
     /// Separate streams, so that other messages do not queue behind rows.
     feeds: PeerLinks,
-    feed_handler: Arc<OnceLock<FeedHandler>>,
-    sink_handler: Arc<OnceLock<SinkHandler>>,
-    backfill: Arc<Mutex<BackfillProgress>>,
     read_client: Arc<PeerReadClient>,
-    /// Set once the node has shards.
-    router: Arc<OnceLock<Weak<ReadRouter>>>,
+    requests: AttachedNode,
     serving: Arc<Mutex<ServingState>>,
     /// Taken when the incarnation joins.
     socket: Mutex<Option<UdpSocket>>,
@@ -150,18 +141,12 @@ impl ClusterMembers {
         let keyring = Arc::new(keyring);
         let membership = Arc::new(Membership::default());
         let ownership = Arc::new(OnceLock::new());
-        let router = Arc::new(OnceLock::new());
-        let feed_handler = Arc::new(OnceLock::new());
-        let sink_handler = Arc::new(OnceLock::new());
-        let backfill = Arc::default();
-        let service = PeerService {
-            backfill: Arc::clone(&backfill),
-            sink_handler: Arc::clone(&sink_handler),
+        let requests = AttachedNode::default();
+        let service = SealedCalls {
             keyring: Arc::clone(&keyring),
             membership: Arc::clone(&membership),
             ownership: Arc::clone(&ownership),
-            router: Arc::clone(&router),
-            feed_handler: Arc::clone(&feed_handler),
+            requests: requests.clone(),
         };
         let server = PeerServer::start(bound, service, tls);
         let name = settings.name.clone().unwrap_or_else(|| format!("{}:{}", host_name(), address.port()));
@@ -171,13 +156,10 @@ impl ClusterMembers {
         Ok(Arc::new(Self {
             links: PeerLinks::new(runtime.clone(), Arc::clone(&membership), Arc::clone(&keyring), dialer.clone()),
             feeds: PeerLinks::new(runtime.clone(), Arc::clone(&membership), Arc::clone(&keyring), dialer.clone()),
-            feed_handler,
-            sink_handler,
-            backfill,
             read_client: Arc::new(PeerReadClient::new(Arc::clone(&membership), Arc::clone(&keyring), dialer.clone())),
             dialer,
             awaited: Mutex::default(),
-            router,
+            requests,
             settings,
             name,
             address,
@@ -228,49 +210,16 @@ impl ClusterMembers {
         (own.serves, own.address) = (true, SocketAddr::new(ip, address.port()).to_string());
     }
 
-    /// Sets the router that answers forwarded reads.
-    pub fn set_router(&self, router: &Arc<ReadRouter>) {
-        if self.router.set(Arc::downgrade(router)).is_err() {
+    /// From now on, and while it lives, `node` gets the requests of other nodes. The port is bound earlier, because a
+    /// node needs heartbeats to start.
+    pub fn accept(&self, node: Weak<dyn PeerRequests>) {
+        if self.requests.0.set(node).is_err() {
             tracing::error!("two nodes use the same port");
         }
     }
 
-    pub fn set_feed_handler(&self, feed_handler: FeedHandler) {
-        if self.feed_handler.set(feed_handler).is_err() {
-            tracing::error!("two nodes use the same port");
-        }
-    }
-
-    pub fn set_sink_handler(&self, sink_handler: SinkHandler) {
-        self.sink_handler.get_or_init(|| sink_handler);
-    }
-
-    pub async fn query_sinks(&self, node: NodeId, query: &SinkQuery) -> anyhow::Result<Vec<SinkStatus>> {
-        Ok(self.read_client.sinks(node, query).await?.0)
-    }
-
-    /// What this node tells others about the running backfill.
-    #[must_use]
-    pub fn own_backfill(&self) -> Arc<Mutex<BackfillProgress>> {
-        Arc::clone(&self.backfill)
-    }
-
-    pub async fn query_backfill(&self, node: NodeId) -> anyhow::Result<BackfillProgress> {
-        self.read_client.backfill(node).await
-    }
-
-    /// The sizes of the snapshots of other nodes' ranges, without those of nodes that do not answer.
-    pub async fn snapshot_bytes(&self) -> BTreeMap<RangeId, u64> {
-        let owners = self.all().into_iter().filter(|it| it.is_up() && it.owned > 0 && it.member.node() != self.node());
-        let requests =
-            owners.map(|it| tokio::time::timeout(SIZES_TIMEOUT, self.read_client.snapshots(it.member.node())));
-        futures_util::future::join_all(requests)
-            .await
-            .into_iter()
-            .flatten()
-            .flatten()
-            .flat_map(|sizes| sizes.0)
-            .collect()
+    pub(crate) fn calls_to(&self, member: Incarnation) -> PeerCalls {
+        PeerCalls { client: Arc::clone(&self.read_client), member }
     }
 
     /// How many nodes are to hold each range.
@@ -380,11 +329,6 @@ impl ClusterMembers {
         }
     }
 
-    /// Asks a member for the newest format level that it reads.
-    pub async fn supported_level(&self, member: Incarnation) -> anyhow::Result<SupportedLevel> {
-        self.read_client.level(member).await
-    }
-
     /// Asks the owner of a range to move it.
     pub fn request_transfer(&self, owner: NodeId, range: RangeId, to: Incarnation) {
         self.links.send(owner, PeerMessage::Transfer { range, to });
@@ -394,9 +338,10 @@ impl ClusterMembers {
         let own = self.serving.lock().clone();
         let owned = self.ownership.get().map(|ownership| ownership.owned().all()).unwrap_or_default();
         let ServingState { serves, address } = own;
-        let router = self.router.get().and_then(Weak::upgrade);
-        let held = router.as_ref().map(|router| router.replicas().view().serving()).unwrap_or_default();
-        let index = router.as_ref().map_or(ControlIndex(0), |router| router.plan().index);
+        let node = self.requests.get();
+        let router = node.as_ref().map(|node| node.router());
+        let held = router.map(|router| router.replicas().view().serving()).unwrap_or_default();
+        let index = router.map_or(ControlIndex(0), |router| router.plan().index);
         let durable = router.map(|router| durable(&owned, router.progress())).unwrap_or_default();
         Heartbeat {
             from: me,
@@ -527,8 +472,12 @@ impl RemoteReads for ClusterMembers {
     }
 }
 
-/// Sends heartbeats periodically, and at once when the served ranges change, until the task is aborted.
-pub async fn send_heartbeats(cluster_members: Arc<ClusterMembers>, replicas: PublishedReplicas) {
+/// Sends heartbeats periodically, and at once when the served ranges change.
+pub fn start_heartbeats(cluster_members: Arc<ClusterMembers>, replicas: PublishedReplicas) -> TaskHandle {
+    tasks::spawn(TaskKind::Heartbeats, cluster_members, move |members| send_heartbeats(members, replicas.clone()))
+}
+
+async fn send_heartbeats(cluster_members: Arc<ClusterMembers>, replicas: PublishedReplicas) {
     loop {
         let advertised = replicas.view().serving();
         if let Some((me, _)) = cluster_members.joined.get() {

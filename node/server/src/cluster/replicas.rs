@@ -19,13 +19,14 @@ use std::sync::Arc;
 use featuregrid_actors::ownership::EncodedSnapshot;
 use featuregrid_actors::replicas::{ReplicaCommand, ReplicaEvent};
 use featuregrid_base::background;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Receiver;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::{JoinError, JoinSet};
 
 pub use self::pacing::InstallPacer;
 use super::ownership::OwnershipHandle;
@@ -43,23 +44,11 @@ pub struct ReplicaContext {
     pub last_failure: Mutex<Option<String>>,
 }
 
-/// Stops on drop.
-pub struct ReplicaTask(JoinHandle<()>);
-
-impl ReplicaTask {
-    #[must_use]
-    pub fn start(context: ReplicaContext, commands: Receiver<ReplicaCommand>) -> Self {
-        Self(tokio::spawn(run(Arc::new(context), commands)))
-    }
+pub fn start(context: ReplicaContext, commands: Receiver<ReplicaCommand>) -> TaskHandle {
+    tasks::spawn_once(TaskKind::Replicas, run(Arc::new(context), commands))
 }
 
-impl Drop for ReplicaTask {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-async fn run(context: Arc<ReplicaContext>, mut commands: Receiver<ReplicaCommand>) {
+async fn run(context: Arc<ReplicaContext>, mut commands: Receiver<ReplicaCommand>) -> Result<(), JoinError> {
     let mut views = context.router.replicas().subscribe();
     let mut running = JoinSet::new();
     running.spawn(Arc::clone(&context).report_stalls().map(|()| None));
@@ -67,7 +56,7 @@ async fn run(context: Arc<ReplicaContext>, mut commands: Receiver<ReplicaCommand
         tokio::select! {
             Some(command) = commands.recv() => Arc::clone(&context).begin(command, &mut running),
             Some(ended) = running.join_next() => {
-                if let Ok(Some(event)) = ended {
+                if let Some(event) = ended? {
                     context.ownership.report(event);
                 }
             }

@@ -22,6 +22,7 @@ use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::snapshot::compaction::next_delta_start;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_base::{background, clock};
 use featuregrid_protocol::limits::SNAPSHOT_SCANS_MAX;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
@@ -29,7 +30,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 use thiserror::Error;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use self::pending_uploads::PendingUploads;
 use super::ownership::{OwnershipHandle, SnapshotCommitError};
@@ -42,7 +43,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const WARN_INTERVAL: Span = Span::seconds(30);
 
 /// Returns the number of records applied since the node started.
-pub type AppliedRecordsFn = Box<dyn Fn() -> u64 + Send + Sync>;
+pub type AppliedRecordsFn = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// Why a snapshot attempt failed.
 #[derive(Debug, Error)]
@@ -129,6 +130,8 @@ impl SnapshotCounters {
 struct SnapshotContext {
     router: Arc<ReadRouter>,
     ownership: OwnershipHandle,
+    applied: AppliedRecordsFn,
+    scheduler: Arc<Mutex<SnapshotScheduler>>,
     durability: Arc<SnapshotCounters>,
     /// The offsets of idle ranges do not fit into the lease, so they are committed like other ranges.
     is_record_full: Arc<AtomicBool>,
@@ -141,14 +144,13 @@ enum AttemptOutcome {
     Idle,
 }
 
-/// The snapshot tasks. They stop on drop.
-pub struct SnapshotTasks {
-    scheduler: Arc<Mutex<SnapshotScheduler>>,
-    durability: Arc<SnapshotCounters>,
-    tasks: [tokio::task::JoinHandle<()>; 2],
+/// The snapshot task. It stops on drop.
+pub struct SnapshotTask {
+    context: SnapshotContext,
+    _task: TaskHandle,
 }
 
-impl SnapshotTasks {
+impl SnapshotTask {
     /// Snapshots each range once per `interval` after it is restored and owned. `applied` counts the records applied so
     /// far.
     #[must_use]
@@ -158,32 +160,36 @@ impl SnapshotTasks {
         interval: Span,
         applied: AppliedRecordsFn,
     ) -> Self {
-        let durability = Arc::new(SnapshotCounters::default());
-        let scheduler = Arc::new(Mutex::new(SnapshotScheduler::new(interval, SNAPSHOT_RECORDS)));
-        let context =
-            SnapshotContext { router, ownership, durability: Arc::clone(&durability), is_record_full: Arc::default() };
-        let recording = tokio::spawn(idle_ranges::run(context.clone(), Arc::clone(&scheduler)));
-        let task = tokio::spawn(run(context, Arc::clone(&scheduler), applied));
-        Self { scheduler, durability, tasks: [task, recording] }
+        let context = SnapshotContext {
+            router,
+            ownership,
+            applied,
+            scheduler: Arc::new(Mutex::new(SnapshotScheduler::new(interval, SNAPSHOT_RECORDS))),
+            durability: Arc::default(),
+            is_record_full: Arc::default(),
+        };
+        let task = tasks::spawn(TaskKind::Snapshots, context.clone(), async |context| {
+            context.scheduler.lock().abandon_attempts();
+            tokio::select! {
+                ended = run(&context) => ended,
+                () = idle_ranges::run(&context) => Ok(()),
+            }
+        });
+        Self { context, _task: task }
     }
 
     #[must_use]
     pub fn durability(&self) -> SnapshotStats {
-        self.durability.stats()
+        self.context.durability.stats()
     }
 
     pub fn set_interval(&self, interval: Span) {
-        self.scheduler.lock().set_interval(clock::monotonic(), interval);
+        self.context.scheduler.lock().set_interval(clock::monotonic(), interval);
     }
 }
 
-impl Drop for SnapshotTasks {
-    fn drop(&mut self) {
-        self.tasks.iter().for_each(tokio::task::JoinHandle::abort);
-    }
-}
-
-async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>, applied: AppliedRecordsFn) {
+async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
+    let SnapshotContext { scheduler, applied, .. } = context;
     let mut views = context.router.replicas().subscribe();
     let mut attempts: JoinSet<(RangeId, Result<AttemptOutcome, SnapshotAttemptError>)> = JoinSet::new();
     let mut last_warning = MonotonicTime::MIN;
@@ -196,7 +202,7 @@ async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>,
                 scheduler.lock().set_ranges(clock::monotonic(), applied(), &ranges);
             }
             Some(ended) = attempts.join_next() => {
-                let Ok((range, done)) = ended else { continue };
+                let (range, done) = ended?;
                 let now = clock::monotonic();
                 // A range that was or is being transferred is snapshotted by its new owner.
                 let is_gone = context.ownership.owned().of(range).is_none()

@@ -88,14 +88,14 @@ impl SettingSpec {
     }
 }
 
-/// What to tell a user who wrote an unknown name.
-pub(super) fn advice(name: &str) -> String {
+/// Advice for an unknown name. `spell` gives the name of a setting in the place where it was written.
+pub(super) fn advice(name: &str, spell: impl Fn(&SettingSpec) -> String) -> String {
     let key = name.rsplit('.').next().unwrap_or(name);
     // The right key under the wrong section, or under none, is more common than a typo.
-    let same_key = settings().find(|setting| setting.name.rsplit('.').next() == Some(key)).map(|it| it.name);
-    let near = same_key.or_else(|| suggest::closest(name, settings().map(|setting| setting.name)));
-    match near {
-        Some(near) => format!("did you mean `{near}`?"),
+    let same_key = settings().find(|setting| setting.name.rsplit('.').next() == Some(key));
+    let closest = || SettingSpec::of(suggest::closest(name, settings().map(|setting| setting.name))?);
+    match SettingSpec::of(name).or(same_key).or_else(closest) {
+        Some(near) => format!("did you mean `{}`?", spell(near)),
         None => "`featuregrid config show` prints all settings".to_owned(),
     }
 }

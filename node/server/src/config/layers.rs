@@ -181,7 +181,8 @@ impl SettingsMerger {
                 // An empty section is allowed.
                 None if value.is_none() && is_section(&key) => {}
                 None => {
-                    self.errors.push(format!("{place}there is no setting `{key}`; {}{}", advice(&key), display(line)))
+                    let meant = advice(&key, |setting| setting.name.to_owned());
+                    self.errors.push(format!("{place}there is no setting `{key}`; {meant}{}", display(line)))
                 }
                 Some(setting) => self.put_at(setting, value, origin(line), &place, &display(line)),
             }
@@ -210,12 +211,7 @@ impl SettingsMerger {
                     );
                 }
                 None => {
-                    let meant = SettingSpec::of(&key).map(|it| format!("did you mean `{}`?", it.variable()));
-                    let meant = meant.unwrap_or_else(|| {
-                        let advice = advice(&key);
-                        let near = settings().find(|setting| advice.contains(&format!("`{}`", setting.name)));
-                        near.map_or(advice, |near| format!("did you mean `{}`?", near.variable()))
-                    });
+                    let meant = advice(&key, SettingSpec::variable);
                     self.errors.push(format!("environment {name}: there is no setting `{key}`; {meant}"));
                 }
                 // Templates render unset values as empty variables.

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use featuregrid_base::http_client::HttpProxy;
+use featuregrid_files::schemas::{RegistryLogin, RegistrySettings};
 use url::Url;
 
 use super::{ConfigError, EffectiveSettings};
-use crate::schemas::{RegistryLogin, RegistrySettings};
 
 /// `None` without a registry.
 pub fn registry_settings(effective: &EffectiveSettings) -> Result<Option<RegistrySettings>, ConfigError> {

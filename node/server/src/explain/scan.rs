@@ -8,29 +8,30 @@ use std::sync::atomic::AtomicBool;
 use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::explain::EntityReplay;
 use featuregrid_actors::schemas::NeededSchema;
-use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_files::event_files::SharedSchemas;
+use featuregrid_files::past::PastError;
+use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 
 use super::stretches::{ScanStretch, StretchContent, limit_reason};
 use super::{ScanBounds, ScanReport};
-use crate::backfill::BackfillContext;
-use crate::event_files::SharedSchemas;
-use crate::past::{PastError, PastReader, PastRecord};
-use crate::schemas::OfflineSchemas;
+use crate::past::{PastReader, PastRecord};
+use crate::services::NodeServices;
 
 /// What is damaged or gone becomes the gap of the report.
 pub(super) fn read(
-    context: &BackfillContext,
+    services: &NodeServices,
     bounds: &ScanBounds,
     stretches: Vec<ScanStretch>,
     is_cancelled: &AtomicBool,
     replay: &mut EntityReplay,
     report: &mut ScanReport,
 ) -> Result<(), PastError> {
-    let schemas = schemas(context);
-    let mut past = PastReader::new(&bounds.plan, &context.ingest, &*context.objects, is_cancelled);
+    let schemas = schemas(services);
+    let mut past = PastReader::new(&bounds.plan, services, is_cancelled);
     let mut ended = BTreeSet::new();
     for stretch in stretches {
         if ended.contains(&stretch.partition) {
@@ -38,7 +39,7 @@ pub(super) fn read(
         }
         let decoder = replay.decoder_of_events(&bounds.plan, stretch.partition, stretch.cursors.start);
         let mut reader =
-            StretchReader { context, bounds, stretch: &stretch, schemas: &schemas, replay, report, decoder };
+            StretchReader { services, bounds, stretch: &stretch, schemas: &schemas, replay, report, decoder };
         let result = reader.read(&mut past);
         let StretchReader { mut decoder, .. } = reader;
         replay.take(&mut decoder);
@@ -52,9 +53,9 @@ pub(super) fn read(
 }
 
 /// The node's schemas; or those of the object store, for records that it has not seen since its start.
-fn schemas(context: &BackfillContext) -> SharedSchemas {
-    let catalog = Arc::clone(&context.ingest.schemas);
-    let mut stored = OfflineSchemas::new(Some(Arc::clone(&context.objects)), None);
+fn schemas(services: &NodeServices) -> SharedSchemas {
+    let catalog = Arc::clone(&services.schemas);
+    let mut stored = OfflineSchemas::new(Some(Arc::clone(&services.objects)), None);
     SharedSchemas::new(move |needed| {
         let needed = NeededSchema { logged_at: needed.logged_at.filter(|at| *at < Timestamp::MAX), ..needed.clone() };
         catalog.get(&needed).or_else(|_| stored.get(&needed))
@@ -62,7 +63,7 @@ fn schemas(context: &BackfillContext) -> SharedSchemas {
 }
 
 struct StretchReader<'a> {
-    context: &'a BackfillContext,
+    services: &'a NodeServices,
     bounds: &'a ScanBounds,
     stretch: &'a ScanStretch,
     schemas: &'a SharedSchemas,
@@ -90,7 +91,7 @@ impl StretchReader<'_> {
 
     /// Returns the offset from which other definitions are in force.
     fn start_decoder(&mut self, start: LogCursor, is_log: bool) -> Offset {
-        let history = self.context.ingest.plans.history();
+        let history = self.services.plans.history();
         let partition = self.stretch.partition;
         let in_force = history.plan_at(partition, start.next);
         self.report.has_other_plans |= in_force.index != self.bounds.plan.index;
@@ -103,11 +104,11 @@ impl StretchReader<'_> {
     }
 
     fn read_log(&mut self, past: &mut PastReader<'_>, first: Offset) -> Result<ControlFlow<()>, PastError> {
-        let log = &self.context.ingest.log;
+        let log = &self.services.log;
         let ScanStretch { partition, ref cursors, .. } = *self.stretch;
         let name = self.bounds.plan.partition_name(partition);
         let retained = OutagePolicy::Fail.request(|| log.bounds(partition));
-        let retained = retained.map_err(|error| PastError::Unreadable(error.to_string()))?;
+        let retained = retained.map_err(PastError::LogUnavailable)?;
         let end = cursors.end.next;
         if end > retained.end {
             let why = format!("{name} ends at offset {}, before the offset {end} of the value", retained.end);

@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use featuregrid_files::import::StoredImport;
+use featuregrid_files::past::{HistoryListing, ListedHistoryFile, PartitionHistory, PastError, open_import};
 use featuregrid_protocol::history::HistoryFileMetadata;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::import::ImportFile;
@@ -11,9 +13,7 @@ use featuregrid_protocol::time::Timestamp;
 use futures_util::StreamExt as _;
 
 use super::{ScanBounds, ScanReport};
-use crate::backfill::BackfillContext;
-use crate::import::StoredImport;
-use crate::past::{HistoryListing, ListedHistoryFile, PartitionHistory, PastError, open_import};
+use crate::services::NodeServices;
 
 pub(super) enum StretchContent {
     Import(Arc<StoredImport>, ImportFile),
@@ -47,20 +47,28 @@ pub(super) fn limit_reason(bounds: &ScanBounds) -> String {
 
 /// In order of offset within each partition.
 pub(super) async fn select(
-    context: &BackfillContext,
+    services: &NodeServices,
     bounds: &ScanBounds,
     report: &mut ScanReport,
 ) -> Result<Vec<ScanStretch>, PastError> {
     let source = &bounds.source().name;
-    let listing = HistoryListing::read(&*context.objects, None).await?;
-    let imported = of_import(context, bounds).await.or_else(|error| report.add_gap(error).map(|()| Vec::new()));
+    let listing = HistoryListing::read(&*services.objects, None).await?;
+    let imported = of_import(services, bounds).await.or_else(|error| report.add_gap(error).map(|()| Vec::new()));
     let mut partitions = vec![imported?];
     for (partition, end) in &bounds.ends {
         let no_files = PartitionHistory::empty(source, partition.number());
         let history = listing.of_partition(source, *partition).unwrap_or(&no_files);
-        partitions.push(of_partition(context, bounds, *partition, *end, history).await?);
+        partitions.push(of_partition(services, bounds, *partition, *end, history).await?);
     }
-    // Each gets an equal share of what the smaller ones have left.
+    Ok(within_limit(partitions, bounds, report))
+}
+
+/// Keeps the newest records of each partition. Each gets an equal share of what the smaller ones have left.
+fn within_limit(
+    mut partitions: Vec<Vec<ScanStretch>>,
+    bounds: &ScanBounds,
+    report: &mut ScanReport,
+) -> Vec<ScanStretch> {
     partitions.sort_by_key(|stretches| stretches.iter().map(ScanStretch::records).sum::<u64>());
     let mut left = bounds.records_max;
     for (shares, stretches) in (1..=partitions.len() as u64).rev().zip(&mut partitions) {
@@ -81,16 +89,16 @@ pub(super) async fn select(
             report.gap = Some(limit_reason(bounds));
         }
     }
-    Ok(partitions.into_iter().flatten().collect())
+    partitions.into_iter().flatten().collect()
 }
 
-async fn of_import(context: &BackfillContext, bounds: &ScanBounds) -> Result<Vec<ScanStretch>, PastError> {
+async fn of_import(services: &NodeServices, bounds: &ScanBounds) -> Result<Vec<ScanStretch>, PastError> {
     let source = bounds.source();
     let from = bounds.from - source.id_retention();
     if source.past.import.as_ref().is_none_or(|import| import.newest() < from) {
         return Ok(Vec::new());
     }
-    let Some(stored) = open_import(&*context.objects, source).await?.map(Arc::new) else { return Ok(Vec::new()) };
+    let Some(stored) = open_import(&*services.objects, source).await?.map(Arc::new) else { return Ok(Vec::new()) };
     let mut start = LogCursor::start(0);
     let files = stored.index.files.iter().map(|file| {
         let end = LogCursor { next: file.first_row + file.rows, max: file.newest };
@@ -104,48 +112,79 @@ async fn of_import(context: &BackfillContext, bounds: &ScanBounds) -> Result<Vec
     Ok(files.filter(|it| it.cursors.end.max >= from && it.cursors.start.max < bounds.to).collect())
 }
 
-/// The log takes the place of whatever the event history lacks.
 async fn of_partition(
-    context: &BackfillContext,
+    services: &NodeServices,
     bounds: &ScanBounds,
     partition: PartitionId,
     end: LogCursor,
     history: &PartitionHistory,
 ) -> Result<Vec<ScanStretch>, PastError> {
-    let mut older = history.footers_before(&*context.objects, end.next);
-    let mut stretches = Vec::new();
-    // Everything from here on is covered, or not needed.
-    let mut later = LogCursor { max: if end.max == Timestamp::MIN { Timestamp::MAX } else { end.max }, ..end };
-    let mut records = 0;
-    while later.max >= bounds.skip_before() || stretches.is_empty() {
-        let (file, HistoryFileMetadata { from, to, is_missing, .. }) = match older.next().await {
-            Some((file, Ok(footer))) if records <= bounds.records_max => (file, footer),
-            Some((_, Err(PastError::Damaged(_)))) => continue,
+    let mut older = history.footers_before(&*services.objects, end.next);
+    let mut walk = BackwardWalk::new(bounds, partition, end);
+    while walk.needs_more() {
+        match older.next().await {
+            Some((file, Ok(footer))) if walk.records <= bounds.records_max => walk.add_file(file, &footer),
+            Some((_, Err(PastError::Damaged(_)))) => {}
             Some((_, Err(error))) => return Err(error),
-            _ => {
-                stretches.push(ScanStretch::log(
-                    partition,
-                    LogCursor::start(context.ingest.progress.start_offset(partition))..later,
-                ));
-                break;
-            }
-        };
+            _ => return Ok(walk.finish_with_log(services.progress.start_offset(partition))),
+        }
+    }
+    Ok(walk.finish())
+}
+
+/// Goes back through the event history of a partition. The log takes the place of whatever that lacks.
+struct BackwardWalk<'b> {
+    bounds: &'b ScanBounds,
+    partition: PartitionId,
+    end: Offset,
+    /// Everything from here on is covered, or not needed.
+    later: LogCursor,
+    /// In the files that are needed.
+    records: u64,
+    /// Newest first.
+    stretches: Vec<ScanStretch>,
+}
+
+impl<'b> BackwardWalk<'b> {
+    fn new(bounds: &'b ScanBounds, partition: PartitionId, end: LogCursor) -> Self {
+        let later = LogCursor { max: if end.max == Timestamp::MIN { Timestamp::MAX } else { end.max }, ..end };
+        Self { bounds, partition, end: end.next, later, records: 0, stretches: Vec::new() }
+    }
+
+    fn needs_more(&self) -> bool {
+        self.later.max >= self.bounds.skip_before() || self.stretches.is_empty()
+    }
+
+    fn add_file(&mut self, file: &ListedHistoryFile, footer: &HistoryFileMetadata) {
+        let Self { bounds, partition, .. } = *self;
+        let HistoryFileMetadata { from, to, is_missing, .. } = *footer;
         let is_needed = |max, applied| max < bounds.stop_after() && applied <= bounds.known_at;
         let cursors =
-            LogCursor { next: from.next, max: from.max }..LogCursor { next: to.next.min(end.next), max: to.max };
-        if to.next < later.next && is_needed(to.max, to.applied) {
-            stretches.push(ScanStretch::log(partition, cursors.end..later));
+            LogCursor { next: from.next, max: from.max }..LogCursor { next: to.next.min(self.end), max: to.max };
+        if to.next < self.later.next && is_needed(to.max, to.applied) {
+            self.stretches.push(ScanStretch::log(partition, cursors.end..self.later));
         }
-        later = cursors.start;
+        self.later = cursors.start;
         if is_needed(from.max, from.applied) {
-            records += cursors.end.next - from.next;
-            stretches.push(match is_missing {
+            self.records += cursors.end.next - from.next;
+            self.stretches.push(match is_missing {
                 true => ScanStretch::log(partition, cursors),
                 false => ScanStretch { partition, cursors, content: StretchContent::History(file.clone()) },
             });
         }
     }
-    stretches.retain(|stretch| stretch.records() > 0);
-    stretches.reverse();
-    Ok(stretches)
+
+    /// Takes all that is older from the log, whose first offset for this cluster is `start`.
+    fn finish_with_log(mut self, start: Offset) -> Vec<ScanStretch> {
+        self.stretches.push(ScanStretch::log(self.partition, LogCursor::start(start)..self.later));
+        self.finish()
+    }
+
+    /// In order of offset.
+    fn finish(self) -> Vec<ScanStretch> {
+        self.stretches.into_iter().rev().filter(|stretch| stretch.records() > 0).collect()
+    }
 }
+
+#[cfg(test)]
+mod tests;

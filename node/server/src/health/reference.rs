@@ -7,16 +7,15 @@ use anyhow::{Context as _, bail, ensure};
 use featuregrid_actors::health::{FeatureProfile, ProfileMeasure, ReferenceProfiles, SCORED_ROWS_MIN, SampledValue};
 use featuregrid_base::clock;
 use featuregrid_base::terminal::escaped;
+use featuregrid_files::input::cell::TableCell;
+use featuregrid_files::input::{
+    self, ColumnKind, ExpectedRows, FileRows, JsonRows, ParquetTypes, RowLocation, TableBatch, TableNotation, names,
+};
 use featuregrid_protocol::diagnostics::suggest;
 use featuregrid_protocol::value::{ValueCounts, ValueStatus};
 use featuregrid_protocol::wire::v1::data_type::{Kind, Shape};
 use featuregrid_protocol::wire::v1::{DataType, Description};
 use serde_json::Value as Json;
-
-use crate::input::cell::TableCell;
-use crate::input::{
-    self, ColumnKind, ExpectedRows, FileRows, JsonRows, ParquetTypes, RowLocation, TableBatch, TableNotation, names,
-};
 
 struct KnownFeature<'d> {
     view: &'d str,

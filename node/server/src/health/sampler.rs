@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use featuregrid_actors::health::SampledValue;
 use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_actors::sinks::SinkBatch;
+use featuregrid_base::convert::encode;
 use featuregrid_base::{entropy, memory};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::value::{Value, ValueStatus};
 use parking_lot::Mutex;
 
-use crate::convert::encode;
 use crate::state::progress::IngestProgress;
 
 /// Views beyond this number share a counter.
@@ -121,7 +121,8 @@ impl ReadSampler {
     /// `answers` has a list for each of the `selections`. Of these, the caller receives only the `requested` results.
     pub(crate) fn sample_read(
         &self,
-        (plan, progress): (&Plan, &IngestProgress),
+        plan: &Plan,
+        progress: &IngestProgress,
         requested: &[ServiceResult],
         selections: &[ResultSelection],
         answers: &[Vec<ViewAnswer<'_>>],

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
 use featuregrid_actors::health::{HealthHour, HourProfiles, ReferenceProfiles};
-use featuregrid_actors::ports::{
-    DeleteOutcome, ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, RequestIdAllocator, StoreReply, StoreRequest,
-};
-use featuregrid_base::{clock, entropy};
-use featuregrid_object_store::drive_write::overwrite;
+use featuregrid_actors::ports::{ListedObject, ObjectEtag, ObjectKey, ObjectPrefix};
+use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_object_store::read::{try_get, try_list};
+use featuregrid_object_store::write::{overwrite, try_delete};
 use featuregrid_protocol::codec::{self, StoredRecord};
 use futures_util::future::try_join_all;
 
@@ -60,21 +58,17 @@ impl HealthMonitor {
                     .get_mut(&hour)
                     .into_iter()
                     .for_each(|(own, is_changed)| *is_changed = *own != profiles),
-                Err(error) => tracing::debug!(error = format!("{error:#}"), "the health profiles are stored later"),
+                Err(error) => tracing::debug!(%error, "the health profiles are stored later"),
             }
         }
     }
 
-    async fn replace(&self, key: ObjectKey, record: &impl StoredRecord) -> anyhow::Result<()> {
-        let body = codec::encode(record)?.into();
+    async fn replace(&self, key: ObjectKey, record: &impl StoredRecord) -> Result<(), ClassifiedError> {
+        let body = codec::encode(record).map_err(ClassifiedError::invalid)?.into();
         let known = self.exchange.lock().await.versions.remove(&key);
-        let written = overwrite(&*self.objects, (&key, known), body, Instant::now() + WRITE_TIMEOUT).await;
-        self.exchange.lock().await.versions = [(key, written.with_context(|| self.outage())?)].into();
+        let written = overwrite(&*self.objects, &key, body, known, WRITE_TIMEOUT).await?;
+        self.exchange.lock().await.versions = [(key, written)].into();
         Ok(())
-    }
-
-    fn outage(&self) -> String {
-        format!("{} does not answer", self.objects.location())
     }
 
     /// Reads the profiles of the other nodes, unless that was done within `max_age`. Returns whether they are that recent.
@@ -103,7 +97,7 @@ impl HealthMonitor {
             stored.hours.insert(hour, self.load_hour(&stored.listing, hour).await?);
         }
         if stored.listing.iter().any(|it| it.key == ObjectKey::HealthReference) {
-            stored.reference = self.get(&ObjectKey::HealthReference).await?;
+            stored.reference = self.get(&ObjectKey::HealthReference).await.ok()?;
         }
         Some(stored)
     }
@@ -115,32 +109,30 @@ impl HealthMonitor {
         let keys = keys.filter(
             |key| matches!(key, ObjectKey::Health(of, node) if *of == hour.0 && !(in_memory && *node == self.me)),
         );
-        let requests: Vec<_> = keys.map(|key| async move { self.get::<HourProfiles>(key).await.ok_or(()) }).collect();
+        let requests: Vec<_> = keys.map(|key| self.get::<HourProfiles>(key)).collect();
         let mut merged = HourProfiles::default();
         try_join_all(requests).await.ok()?.iter().flatten().for_each(|profiles| merged.merge(profiles));
         Some(merged)
     }
 
-    /// The inner `None` is for an object that is gone or damaged.
-    async fn get<T: StoredRecord>(&self, key: &ObjectKey) -> Option<Option<T>> {
+    /// `None` for an object that is gone or damaged.
+    async fn get<T: StoredRecord>(&self, key: &ObjectKey) -> Result<Option<T>, ClassifiedError> {
         let decoded = try_get(&*self.objects, key, None).await?.map(|object| codec::decode(&object.bytes));
-        Some(decoded.and_then(|it| {
+        Ok(decoded.and_then(|it| {
             it.inspect_err(|error| tracing::warn!(%key, %error, "feature health ignores an object")).ok()
         }))
     }
 
-    async fn delete(&self, key: ObjectKey) -> anyhow::Result<()> {
-        let id = RequestIdAllocator::new(entropy::number(), 0).next_id();
-        let reply = self.objects.perform(StoreRequest::Delete { id, key }).await;
-        ensure!(!matches!(reply, StoreReply::Delete { outcome: DeleteOutcome::Unknown, .. }), self.outage());
-        Ok(())
+    async fn delete(&self, key: ObjectKey) -> Result<(), ClassifiedError> {
+        let outage = || ClassifiedError::unavailable(format!("{} does not answer", self.objects.location()));
+        try_delete(&*self.objects, &key).await.then_some(()).ok_or_else(outage)
     }
 
     /// `None` removes the reference. The cluster must be at format level 3.
     ///
     /// # Errors
     /// The object store does not answer.
-    pub async fn set_reference(&self, reference: Option<ReferenceProfiles>) -> anyhow::Result<()> {
+    pub async fn set_reference(&self, reference: Option<ReferenceProfiles>) -> Result<(), ClassifiedError> {
         match reference {
             Some(reference) => {
                 self.replace(ObjectKey::HealthReference, &ReferenceProfiles { stored: clock::wall(), ..reference })

@@ -2,7 +2,7 @@
 
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::write_once::get_or_create;
+use featuregrid_object_store::record::get_or_create;
 use featuregrid_protocol::history::FirstBacklog;
 use featuregrid_protocol::plan::Plan;
 

@@ -7,25 +7,22 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use featuregrid_actors::ports::{
-    ObjectEtag, ObjectKey, PutCondition, PutOutcome, RequestIdAllocator, StoreReply, StoreRequest,
-};
-use featuregrid_base::entropy;
+use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition, PutOutcome};
+use featuregrid_files::past::checksums::check_footer;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_get;
+use featuregrid_object_store::write::try_put;
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryFileName, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::RecordFingerprint;
 
 use super::EventHistoryError;
-use super::checksums::check_footer;
 use super::file_builder::EncodedHistoryFile;
 
 #[derive(Debug)]
 pub struct HistoryChain {
     store: Arc<dyn ObjectStore>,
-    requests: RequestIdAllocator,
     source: String,
     partition: PartitionId,
     /// The end of the last known file.
@@ -53,20 +50,9 @@ impl HistoryChain {
         let Some((HistoryBookmark { link: end, last, .. }, etag)) = bookmark(&*store, partition).await? else {
             return Ok(None);
         };
-        let requests = RequestIdAllocator::new(entropy::number(), 0);
         let source = source.to_owned();
         let bookmark = Some(etag);
-        Ok(Some(Self {
-            store,
-            requests,
-            source,
-            partition,
-            end,
-            last,
-            is_end_known: false,
-            bookmark,
-            marked: end.next,
-        }))
+        Ok(Some(Self { store, source, partition, end, last, is_end_known: false, bookmark, marked: end.next }))
     }
 
     /// Opens the chain of a partition, creating it at `begin` if it does not exist.
@@ -79,11 +65,9 @@ impl HistoryChain {
         partition: PartitionId,
         begin: HistoryLink,
     ) -> Result<Self, EventHistoryError> {
-        let id = RequestIdAllocator::new(entropy::number(), 0).next_id();
-        let key = ObjectKey::Bookmark(partition);
         let body = encoded(partition, begin, None)?;
         // The outcome is irrelevant: the first bookmark that lands defines the start.
-        store.perform(StoreRequest::Put { id, key, body, condition: PutCondition::Absent }).await;
+        try_put(&*store, &ObjectKey::Bookmark(partition), body, PutCondition::Absent).await;
         let undecided = EventHistoryError::UnknownOutcome(store.location());
         Self::find(store, source, partition).await?.ok_or(undecided)
     }
@@ -102,9 +86,9 @@ impl HistoryChain {
         while !self.is_end_known {
             let key = self.key();
             match try_get(&*self.store, &key, None).await {
-                Some(None) => self.is_end_known = true,
-                None => return Err(EventHistoryError::UnknownOutcome(self.store.location())),
-                Some(Some(object)) => {
+                Ok(None) => self.is_end_known = true,
+                Err(_) => return Err(EventHistoryError::UnknownOutcome(self.store.location())),
+                Ok(Some(object)) => {
                     let damaged = |why| EventHistoryError::Damaged(key.path(), self.store.location(), why);
                     let contents = check_footer(&Bytes::from_owner(object.bytes)).map_err(damaged)?;
                     if ObjectKey::History(contents.to.file(&self.source, self.partition)) == key {
@@ -123,22 +107,19 @@ impl HistoryChain {
     /// The outcome of the write is unknown; a later [`Self::follow`] resolves it.
     pub async fn append(&mut self, file: EncodedHistoryFile) -> Result<bool, EventHistoryError> {
         debug_assert_eq!(file.contents.from, self.end, "a file begins where the one before ends");
-        let id = self.requests.next_id();
-        let key = self.key();
-        let request = StoreRequest::Put { id, key, body: file.bytes.into(), condition: PutCondition::Absent };
         self.is_end_known = false;
-        match self.store.perform(request).await {
-            StoreReply::Put { outcome: PutOutcome::Done(_), .. } => {
+        match try_put(&*self.store, &self.key(), file.bytes.into(), PutCondition::Absent).await {
+            PutOutcome::Done(_) => {
                 self.pass(&file.contents);
                 self.is_end_known = true;
                 self.advance_bookmark().await;
                 Ok(true)
             }
-            StoreReply::Put { outcome: PutOutcome::Lost, .. } => {
+            PutOutcome::Lost => {
                 self.follow().await?;
                 Ok(false)
             }
-            _ => Err(EventHistoryError::UnknownOutcome(self.store.location())),
+            PutOutcome::Retry | PutOutcome::Unknown => Err(EventHistoryError::UnknownOutcome(self.store.location())),
         }
     }
 
@@ -160,10 +141,8 @@ impl HistoryChain {
         let (Some(etag), Ok(body)) = (self.bookmark.take(), encoded(self.partition, self.end, self.last)) else {
             return;
         };
-        let id = self.requests.next_id();
         let key = ObjectKey::Bookmark(self.partition);
-        let request = StoreRequest::Put { id, key, body, condition: PutCondition::Matches(etag) };
-        if let StoreReply::Put { outcome: PutOutcome::Done(etag), .. } = self.store.perform(request).await {
+        if let PutOutcome::Done(etag) = try_put(&*self.store, &key, body, PutCondition::Matches(etag)).await {
             (self.bookmark, self.marked) = (Some(etag), self.end.next);
         }
     }
@@ -190,7 +169,7 @@ async fn bookmark(
     partition: PartitionId,
 ) -> Result<Option<(HistoryBookmark, ObjectEtag)>, EventHistoryError> {
     let key = ObjectKey::Bookmark(partition);
-    let found = try_get(store, &key, None).await.ok_or_else(|| EventHistoryError::UnknownOutcome(store.location()))?;
+    let found = try_get(store, &key, None).await.map_err(|_| EventHistoryError::UnknownOutcome(store.location()))?;
     let Some(object) = found else { return Ok(None) };
     let damaged = |error: CodecError| EventHistoryError::Damaged(key.path(), store.location(), error.to_string());
     Ok(Some((codec::decode(&object.bytes).map_err(damaged)?, object.etag)))

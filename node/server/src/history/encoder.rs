@@ -13,6 +13,7 @@ use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord};
 use featuregrid_base::memory;
+use featuregrid_files::past::checksums;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;
@@ -26,7 +27,6 @@ use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
-use super::checksums;
 use super::raw_columns::RawColumns;
 
 /// Rows handed to the writer at a time.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::{HistorySegment, SegmentStep};
+use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -12,7 +13,6 @@ use parquet::errors::ParquetError;
 
 use super::EventHistoryError;
 use super::encoder::EventEncoder;
-use crate::schemas::OfflineSchemas;
 
 /// A file being written, under one plan.
 pub struct HistoryFileBuilder {

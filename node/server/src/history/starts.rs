@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_files::past::checksums::check_footer;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{try_get, try_list};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::history::{HistoryFileName, HistoryStarts};
 
 use super::EventHistoryError;
-use super::checksums::check_footer;
 use super::shared_record::update;
 
 /// The files of all sources, in the order of each partition.
@@ -27,7 +27,7 @@ pub(super) async fn list_files(store: &dyn ObjectStore) -> Result<Vec<HistoryFil
 /// A history from below format level 4 begins with the oldest file that it has. One listing serves all its partitions.
 pub(super) async fn record(store: &dyn ObjectStore, next: &HistoryFileName) -> Result<(), EventHistoryError> {
     let key = ObjectKey::HistoryStarts;
-    let stored = try_get(store, &key, None).await.ok_or_else(|| EventHistoryError::UnknownOutcome(store.location()))?;
+    let stored = try_get(store, &key, None).await.map_err(|_| EventHistoryError::UnknownOutcome(store.location()))?;
     let stored: Option<HistoryStarts> = stored.and_then(|object| codec::decode(&object.bytes).ok());
     if stored.is_some_and(|starts| starts.get(&next.source, next.partition).is_some()) {
         return Ok(());
@@ -47,7 +47,7 @@ pub(super) async fn raise(
     let mut replays = Vec::new();
     for file in with_import {
         let stored = try_get(store, &ObjectKey::History(file.clone()), None).await;
-        let stored = stored.ok_or_else(|| EventHistoryError::UnknownOutcome(store.location()))?;
+        let stored = stored.map_err(|_| EventHistoryError::UnknownOutcome(store.location()))?;
         let footer = stored.and_then(|object| check_footer(&Bytes::from_owner(object.bytes)).ok());
         replays.extend(footer.and_then(|footer| Some((file, footer.replayed?))));
     }

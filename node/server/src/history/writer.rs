@@ -4,18 +4,20 @@
 //! is independent of log readers and shards.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
-use std::thread::JoinHandle;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::VisibilityTracker;
-use featuregrid_actors::ports::{ObjectKey, RequestIdAllocator, StoreRequest};
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, LogEvent, PartitionBounds};
 use featuregrid_base::memory;
-use featuregrid_base::{clock, entropy};
+use featuregrid_base::tasks::{self, Cancellation, TaskHandle, TaskKind, ThreadHandle};
+use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::write::try_delete;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryFileName, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -30,12 +32,12 @@ use super::chain::HistoryChain;
 use super::file_builder::HistoryFileBuilder;
 use super::{EncodedHistoryFile, EventHistoryError, coverage, starts};
 use crate::cluster::ownership::OwnershipHandle;
-use crate::schemas::OfflineSchemas;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 
 /// How often visible offsets are sampled. This is the precision of `applied_at`.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// A poll ends with the first record, so this only bounds how late its loop sees a deadline or a stop.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// If the log has more records but delivers none for this long, the partition is skipped until the next interval.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -100,10 +102,10 @@ type VisibilityByPartition = Arc<Mutex<BTreeMap<PartitionId, VisibilityTracker>>
 /// The handle of the writer thread, which runs until this is dropped.
 pub struct HistoryWriter {
     context: Arc<HistoryContext>,
-    stop: Arc<AtomicBool>,
     counters: Arc<WriteCounters>,
-    thread: Option<JoinHandle<()>>,
-    sampler: tokio::task::JoinHandle<()>,
+    /// Not joined: an upload to an unresponsive store may take long, and the next writer handles either outcome.
+    thread: ThreadHandle,
+    _sampler: TaskHandle,
 }
 
 impl HistoryWriter {
@@ -112,25 +114,31 @@ impl HistoryWriter {
     /// # Errors
     /// The thread cannot be spawned.
     pub fn start(context: HistoryContext, settings: HistorySettings) -> std::io::Result<Self> {
-        let stop = Arc::new(AtomicBool::new(false));
         let counters = Arc::new(WriteCounters::default());
         let visibility = VisibilityByPartition::default();
         let context = Arc::new(context);
-        let sampler = tokio::spawn(sample_visibility(Arc::clone(&context), Arc::clone(&visibility)));
-        let writer = WriterThread {
-            context: Arc::clone(&context),
-            settings,
-            visibility,
-            stop: Arc::clone(&stop),
-            counters: Arc::clone(&counters),
-            runtime: Handle::current(),
-            chains: BTreeMap::new(),
-            started: BTreeSet::new(),
-            last_warning: None,
-            last_cleanup: None,
-        };
-        let thread = std::thread::Builder::new().name("history".to_owned()).spawn(move || writer.run())?;
-        Ok(Self { context, stop, counters, thread: Some(thread), sampler })
+        let sampled = Arc::clone(&visibility);
+        let sampler = tasks::spawn(TaskKind::History, Arc::clone(&context), move |context| {
+            sample_visibility(context, Arc::clone(&sampled))
+        });
+        let (own_context, own_counters) = (Arc::clone(&context), Arc::clone(&counters));
+        let runtime = Handle::current();
+        let thread = tasks::spawn_thread(TaskKind::History, move |cancellation| {
+            let writer = WriterThread {
+                context: Arc::clone(&own_context),
+                settings,
+                visibility: Arc::clone(&visibility),
+                cancellation,
+                counters: Arc::clone(&own_counters),
+                runtime: runtime.clone(),
+                chains: BTreeMap::new(),
+                started: BTreeSet::new(),
+                last_warning: None,
+                last_cleanup: None,
+            };
+            writer.run();
+        })?;
+        Ok(Self { context, counters, thread, _sampler: sampler })
     }
 
     #[must_use]
@@ -149,10 +157,10 @@ impl HistoryWriter {
         }
     }
 
-    /// A reference that is alive until the thread exits, some time after this handle is dropped.
-    #[must_use]
-    pub fn thread(&self) -> Weak<AtomicBool> {
-        Arc::downgrade(&self.stop)
+    /// Returns the thread, which ends some time later.
+    pub fn stop(self) -> ThreadHandle {
+        self.thread.cancel();
+        self.thread
     }
 
     /// Writes the history without waiting for the interval to end, until it is complete up to the time of this call.
@@ -168,20 +176,7 @@ impl HistoryWriter {
 
     /// Writes pending events now, without waiting for the interval to end.
     pub fn flush_now(&self) {
-        if let Some(thread) = &self.thread {
-            thread.thread().unpark();
-        }
-    }
-}
-
-impl Drop for HistoryWriter {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        self.sampler.abort();
-        // Not joined: an upload to an unresponsive store may take long, and the next writer handles either outcome.
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-        }
+        self.thread.wake();
     }
 }
 
@@ -203,11 +198,11 @@ async fn sample_visibility(context: Arc<HistoryContext>, visibility: VisibilityB
     }
 }
 
-struct WriterThread {
+struct WriterThread<'a> {
     context: Arc<HistoryContext>,
     settings: HistorySettings,
     visibility: VisibilityByPartition,
-    stop: Arc<AtomicBool>,
+    cancellation: &'a Cancellation,
     counters: Arc<WriteCounters>,
     runtime: Handle,
     chains: BTreeMap<PartitionId, HistoryChain>,
@@ -223,11 +218,10 @@ enum ScanItem<'r, 'a> {
     SkipTo(Offset),
 }
 
-impl WriterThread {
+impl WriterThread<'_> {
     fn run(mut self) {
         let every = Duration::from_micros(self.settings.interval.0.unsigned_abs());
-        while !self.is_stopped() {
-            std::thread::park_timeout(every);
+        while self.cancellation.pause(every) {
             // A round ends at the offsets of its start. On a busy topic, it would otherwise never end.
             let goal = (self.context.visible_offsets)();
             // Round robin, one file each, so that a lagging partition does not delay the rest.
@@ -271,7 +265,7 @@ impl WriterThread {
     }
 
     fn is_stopped(&self) -> bool {
-        self.stop.load(Ordering::Relaxed)
+        self.cancellation.is_cancelled()
     }
 
     /// Writes the next file of a partition and returns whether more may be pending.
@@ -375,7 +369,7 @@ impl WriterThread {
         // These records have been applied, so their schemas are stored.
         let mut schemas = OfflineSchemas::new(Some(Arc::clone(&self.context.store)), None);
         let mut loaded = Ok(());
-        let is_whole = self.scan(partition, (from.next, chain.last), until, &mut |item| match item {
+        let is_whole = self.scan(partition, from.next, chain.last, until, &mut |item| match item {
             // All offsets below `until` have been sampled as visible.
             ScanItem::Record(record) => {
                 loaded = draft.load_schemas(record, &mut schemas);
@@ -408,7 +402,7 @@ impl WriterThread {
         let PartitionPosition { next, max, .. } =
             if earliest <= begin.next { begin } else { self.resume_position(partition, begin.next, earliest)? };
         let mut first = None;
-        let is_whole = self.scan(partition, (next, None), visibility.next(), &mut |item| {
+        let is_whole = self.scan(partition, next, None, visibility.next(), &mut |item| {
             if let ScanItem::Record(record) = item {
                 first = visibility.applied_at(record.offset).map(|applied| record.log_timestamp.min(applied));
             }
@@ -446,7 +440,8 @@ impl WriterThread {
     fn scan(
         &self,
         partition: PartitionId,
-        (from, last): (Offset, Option<RecordFingerprint>),
+        from: Offset,
+        last: Option<RecordFingerprint>,
         until: Offset,
         take: &mut dyn FnMut(ScanItem<'_, '_>) -> bool,
     ) -> Result<bool, EventHistoryError> {
@@ -551,9 +546,8 @@ impl WriterThread {
             let with_import = with_import.map(|(_, name)| name).collect();
             starts::raise(store, &oldest_kept.into_values().collect::<Vec<_>>(), with_import).await?;
         }
-        let mut requests = RequestIdAllocator::new(entropy::number(), 0);
         for (_, name) in expired.into_iter().rev() {
-            store.perform(StoreRequest::Delete { id: requests.next_id(), key: ObjectKey::History(name) }).await;
+            try_delete(store, &ObjectKey::History(name)).await;
         }
         Ok(())
     }

@@ -12,9 +12,10 @@ use featuregrid_protocol::limits::SOURCES_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
+use featuregrid_tables::log::TableLog;
 
 use super::segments::SegmentReader;
-use super::table_log::{TableLog, TableLogs};
+use super::table_logs::TableLogs;
 
 /// The name and the log of a table.
 type NamedLog = (String, Arc<TableLog>);

@@ -9,6 +9,7 @@ pub mod writer;
 use std::borrow::Cow;
 
 use featuregrid_actors::decode::{DeadReason, RecordHeaders};
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{LogError, NewRecord, RecordHeader};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -27,6 +28,16 @@ pub enum DeadLetterError {
     Damaged { path: String, error: redb::Error },
     #[error("dead letters: {0}")]
     Topic(#[from] LogError),
+}
+
+impl From<DeadLetterError> for ClassifiedError {
+    fn from(error: DeadLetterError) -> Self {
+        match error {
+            DeadLetterError::File { .. } => Self::unavailable(error),
+            DeadLetterError::Damaged { .. } => Self::damaged(error),
+            DeadLetterError::Topic(error) => Self::from(error).context("dead letters"),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

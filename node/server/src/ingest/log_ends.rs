@@ -2,24 +2,25 @@
 //! restores. Only the reported staleness depends on them.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::{MonotonicTime, ObjectEtag, ObjectKey};
 use featuregrid_base::clock;
-use featuregrid_object_store::drive_write::overwrite;
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_base::retry::wait_until;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{StoreTimeoutError, get};
+use featuregrid_object_store::read::get;
+use featuregrid_object_store::write::overwrite;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::log_ends::LogEnds;
 use featuregrid_protocol::time::{Span, Timestamp};
-use tokio::task::JoinHandle;
 
 use crate::state::progress::IngestProgress;
 
 /// Write interval. The age of restored state is overestimated by at most this much.
 const WRITE_INTERVAL: Duration = Duration::from_secs(60);
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// After this timeout, the write is left to the next interval.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -41,33 +42,19 @@ pub async fn load(store: &dyn ObjectStore) -> Result<Vec<LogEndSample>, StoreTim
     Ok(stored.samples.into_iter().map(sample).collect())
 }
 
-/// Writes the samples periodically until it is dropped.
-pub struct LogEndWriter(JoinHandle<()>);
-
-impl LogEndWriter {
-    /// Only one node of a cluster writes, as soon as `is_writer` holds for it.
-    #[must_use]
-    pub fn start(
-        store: Arc<dyn ObjectStore>,
-        progress: Arc<IngestProgress>,
-        is_writer: impl Fn() -> bool + Send + 'static,
-    ) -> Self {
-        Self(tokio::spawn(run(store, progress, is_writer)))
-    }
-}
-
-impl Drop for LogEndWriter {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
+/// Writes the samples periodically. Only one node of a cluster writes, as soon as `is_writer` holds for it.
+pub fn start_writer(
+    store: Arc<dyn ObjectStore>,
+    progress: Arc<IngestProgress>,
+    is_writer: impl Fn() -> bool + Clone + Send + Sync + 'static,
+) -> TaskHandle {
+    tasks::spawn(TaskKind::LogEnds, store, move |store| run(store, Arc::clone(&progress), is_writer.clone()))
 }
 
 async fn run(store: Arc<dyn ObjectStore>, progress: Arc<IngestProgress>, is_writer: impl Fn() -> bool) {
     let mut version: Option<ObjectEtag> = None;
     loop {
-        while !is_writer() {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
+        wait_until(&is_writer).await;
         let wall = clock::wall();
         let now = clock::monotonic();
         let samples = progress.log_end_samples().into_iter().map(|sample| (wall - (now - sample.at), sample.ends));
@@ -78,7 +65,7 @@ async fn run(store: Arc<dyn ObjectStore>, progress: Arc<IngestProgress>, is_writ
                 return;
             }
         };
-        version = overwrite(&*store, (&ObjectKey::LogEnds, version), body, Instant::now() + WRITE_TIMEOUT).await;
+        version = overwrite(&*store, &ObjectKey::LogEnds, body, version, WRITE_TIMEOUT).await.ok();
         tokio::time::sleep(WRITE_INTERVAL).await;
     }
 }
@@ -102,7 +89,7 @@ mod tests {
             let staleness = progress.staleness(SourceId(0), &at(10 * incarnation - 1)).map(|staleness| staleness.0);
             assert_eq!(staleness.is_some(), incarnation > 1, "nothing was seen before the first");
             progress.record_log_ends(LogEndSample { at: clock::monotonic(), ends: at(10 * incarnation) });
-            let _writer = LogEndWriter::start(Arc::clone(&store), Arc::clone(&progress), || true);
+            let _writer = start_writer(Arc::clone(&store), Arc::clone(&progress), || true);
             while load(&*store).await.unwrap().last().is_none_or(|sample| sample.ends != at(10 * incarnation)) {
                 tokio::task::yield_now().await;
             }

@@ -10,6 +10,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 
+/// A poll ends with the first record, so this only bounds how late its loop sees a deadline or a stop.
 const POLL_WAIT: Duration = Duration::from_millis(100);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -172,6 +172,7 @@ impl Actor for PartitionReader {
                 tracing::debug!(reader, "the reader actor stopped before its thread");
             }
         };
+        #[expect(clippy::disallowed_methods, reason = "the actor reports the end of its thread to the supervisor")]
         std::thread::Builder::new().name(format!("reader-{reader}")).spawn(run)?;
         Ok(())
     }

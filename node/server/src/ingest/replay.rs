@@ -15,6 +15,7 @@ use featuregrid_protocol::position::PartitionPosition;
 use super::context::IngestContext;
 use super::retrying_consumer::RetryingConsumer;
 use super::schema_wait::SchemaWait;
+use crate::schemas::SchemaCatalog;
 
 struct Replay {
     consumer: RetryingConsumer,
@@ -112,7 +113,7 @@ impl Replay {
             consumer.assign_positions((!schema_wait.is_waiting()).then(|| (partition, decoder.position())));
         }
         // The same thread reads the live log, and waits there.
-        consumer.poll(Duration::ZERO, &mut |event| decode_until(context, decoder, until, event))?;
+        consumer.poll(Duration::ZERO, &mut |event| decode_until(&context.schemas, decoder, until, event))?;
         context.metrics.unverified_starts.inc_by(consumer.take_unverified());
         decoder.cut();
         ready.extend(decoder.take());
@@ -120,15 +121,15 @@ impl Replay {
     }
 }
 
-pub(super) fn decode_until(
-    context: &IngestContext,
+pub(crate) fn decode_until(
+    schemas: &Arc<SchemaCatalog>,
     decoder: &mut PartitionDecoder,
     until: Offset,
     event: LogEvent<'_>,
 ) {
     match event {
         LogEvent::Record(_, record) if record.offset < until => {
-            decoder.record_with_schemas(&record, |needed| context.schemas.get(needed).ok());
+            decoder.record_with_schemas(&record, |needed| schemas.get(needed).ok());
         }
         // There are no records between the last one and `until`.
         LogEvent::Record(..) => decoder.advance_to(until),

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_base::log::backoff::RetryBackoff;
 use featuregrid_base::log::{EventLog, LastRecords, LogConsumer, LogError, LogEvent};
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::retry::{RetryBackoff, RetryPolicy};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
@@ -29,7 +29,7 @@ impl RetryingConsumer {
             consumer: None,
             pending_assignment: None,
             pending_pause: None,
-            backoff: RetryBackoff::default(),
+            backoff: RetryPolicy::OUTAGE.backoff(),
             retry_at: None,
             obstacle: ObstacleReporter::new(ObstacleCause::Log),
         }
@@ -109,6 +109,7 @@ impl Drop for RetryingConsumer {
     fn drop(&mut self) {
         let consumer = self.consumer.take();
         // If no thread can be spawned, the consumer is dropped here.
+        #[expect(clippy::disallowed_methods, reason = "one request, for which nobody waits")]
         drop(std::thread::Builder::new().name("log-end".to_owned()).spawn(move || drop(consumer)));
     }
 }

@@ -1,18 +1,16 @@
 //! Delivers the records of a table log. Segments are fetched on another thread, so that a poll never blocks.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_base::background;
 use featuregrid_base::log::{LogError, LogEvent, POLL_RECORDS_MAX, PartitionBounds};
+use featuregrid_base::retry::{RetryBackoff, RetryPolicy};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::table_log::TableSegment;
+use featuregrid_tables::log::TableLog;
 use tokio::sync::oneshot;
-
-use super::table_log::TableLog;
-
-const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) struct SegmentReader {
     log: Arc<TableLog>,
@@ -23,12 +21,22 @@ pub(super) struct SegmentReader {
     fetching: Option<oneshot::Receiver<Result<Option<TableSegment>, LogError>>>,
     /// Set from a failure until the next segment arrives.
     pub(super) retry_at: Option<Instant>,
+    backoff: RetryBackoff,
     reported_end: Option<Offset>,
 }
 
 impl SegmentReader {
     pub(super) fn new(log: Arc<TableLog>, name: &str, next: Offset) -> Self {
-        Self { log, name: name.to_owned(), next, segment: None, fetching: None, retry_at: None, reported_end: None }
+        Self {
+            log,
+            name: name.to_owned(),
+            next,
+            segment: None,
+            fetching: None,
+            backoff: RetryPolicy::OUTAGE.backoff(),
+            retry_at: None,
+            reported_end: None,
+        }
     }
 
     /// Returns whether it has moved on. The arrival of a segment unparks the thread.
@@ -36,9 +44,10 @@ impl SegmentReader {
         let partition = PartitionId::of_table(self.log.source);
         if let Some(fetched) = self.fetching.as_mut().and_then(|fetching| fetching.try_recv().ok()) {
             self.fetching = None;
-            self.retry_at = fetched.is_err().then(|| Instant::now() + RETRY_DELAY);
+            self.retry_at = fetched.is_err().then(|| Instant::now() + self.backoff.next_delay());
             let lost = || self.log.lost_segment(&self.name, self.next, self.log.segment_after(self.next));
             self.segment = Some(fetched?.ok_or_else(lost)?);
+            self.backoff.reset();
         }
         if let Some(TableSegment { head, records }) = &self.segment {
             let left = records.get((self.next - head.first) as usize..).unwrap_or_default();
@@ -67,6 +76,7 @@ impl SegmentReader {
         let log = Arc::clone(&self.log);
         let offset = self.next;
         let thread = std::thread::current();
+        #[expect(clippy::disallowed_methods, reason = "one request, which is repeated if it has no result")]
         background::handle().spawn(async move {
             let _ = sender.send(log.segment_with(offset).await);
             thread.unpark();

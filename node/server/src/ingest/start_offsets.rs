@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::write_once::{WriteOnceError, get_or_create, get_stored};
+use featuregrid_object_store::record::{RecordError, get_or_create, get_stored};
 use featuregrid_protocol::control::PartitionStart;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 
@@ -18,12 +18,12 @@ impl StartOffsets {
         Self(store)
     }
 
-    pub async fn get(&self, partition: PartitionId) -> Result<Option<Offset>, WriteOnceError> {
+    pub async fn get(&self, partition: PartitionId) -> Result<Option<Offset>, RecordError> {
         Ok(get_stored::<PartitionStart>(&*self.0, &ObjectKey::StartOffset(partition)).await?.map(|found| found.begin))
     }
 
     /// Returns the recorded start offset of a partition, recording `earliest` if there is none.
-    pub async fn get_or_record(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, WriteOnceError> {
+    pub async fn get_or_record(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, RecordError> {
         let record = PartitionStart { partition, begin: earliest };
         get_or_create(&*self.0, ObjectKey::StartOffset(partition), &record).await.map(|found| found.begin)
     }
@@ -45,6 +45,6 @@ mod tests {
         assert_eq!(later.get_or_record(PartitionId(3), 90).await.unwrap(), 70);
         assert_eq!(later.get_or_record(PartitionId(1 << 20), 90).await.unwrap(), 0);
         std::fs::write(folder.path().join(ObjectKey::StartOffset(PartitionId(3)).path()), b"nonsense").unwrap();
-        assert!(matches!(later.get_or_record(PartitionId(3), 90).await, Err(WriteOnceError::Damaged(..))));
+        assert!(matches!(later.get_or_record(PartitionId(3), 90).await, Err(RecordError::Damaged(..))));
     }
 }

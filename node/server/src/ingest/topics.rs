@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::write_once::{WriteOnceError, get_or_create};
+use featuregrid_object_store::record::{RecordError, get_or_create};
 use featuregrid_protocol::ids::TopicId;
 use featuregrid_protocol::topics::KnownTopic;
 
@@ -23,7 +23,7 @@ impl KnownTopics {
     }
 
     /// Returns the recorded id of the topic if it differs from `id`. Records `id` if the name is new.
-    pub async fn check_id(&mut self, name: &str, id: TopicId) -> Result<Option<TopicId>, WriteOnceError> {
+    pub async fn check_id(&mut self, name: &str, id: TopicId) -> Result<Option<TopicId>, RecordError> {
         let known = match self.known.get(name) {
             Some(known) => *known,
             None => {
@@ -56,6 +56,6 @@ mod tests {
         }
         assert_eq!(again.check_id("b", TopicId([2; 16])).await.unwrap(), None);
         std::fs::write(folder.path().join("topic/a"), b"nonsense").unwrap();
-        assert!(matches!(open().check_id("a", TopicId([1; 16])).await, Err(WriteOnceError::Damaged(..))));
+        assert!(matches!(open().check_id("a", TopicId([1; 16])).await, Err(RecordError::Damaged(..))));
     }
 }

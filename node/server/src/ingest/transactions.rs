@@ -2,24 +2,19 @@
 //!
 //! This needs a connection of its own, and so a thread on which the wait for it delays no sample of the log's end.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use featuregrid_base::log::EventLog;
+use featuregrid_base::tasks::Cancellation;
 use featuregrid_protocol::position::OffsetVector;
 
 use crate::state::progress::IngestProgress;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs until `stop` is set and the thread is unparked.
-pub(super) fn watch(log: &dyn EventLog, progress: &IngestProgress, stop: &AtomicBool) {
+pub(super) fn watch(log: &dyn EventLog, progress: &IngestProgress, cancellation: &Cancellation) {
     let mut uncommitted_ends = OffsetVector::default();
-    loop {
-        std::thread::park_timeout(CHECK_INTERVAL);
-        if stop.load(Ordering::Relaxed) {
-            return;
-        }
+    while cancellation.pause(CHECK_INTERVAL) {
         uncommitted_ends = check(log, progress, &uncommitted_ends);
     }
 }

@@ -5,16 +5,15 @@
 //! topic id, the Kafka consumer also detects the change before it delivers a new record.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_base::clock;
-use featuregrid_base::log::backoff::RetryBackoff;
 use featuregrid_base::log::{EventLog, LogError, TopicIdentity};
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
-use featuregrid_object_store::write_once::WriteOnceError;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_base::tasks::{self, Cancellation, TaskKind, ThreadHandle};
+use featuregrid_object_store::record::RecordError;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{LOG_POLL_INTERVAL_MAX, LOG_POLL_INTERVAL_MIN, LOG_POLL_INTERVAL_PER_PARTITION};
 use featuregrid_protocol::plan::Plan;
@@ -33,7 +32,7 @@ enum WatchError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
-    Store(#[from] WriteOnceError),
+    Store(#[from] RecordError),
 }
 
 impl WatchError {
@@ -55,7 +54,7 @@ pub async fn check_topic_ids(
     known: &mut KnownTopics,
     found: Vec<TopicIdentity>,
     progress: &IngestProgress,
-) -> Result<Vec<HaltedPartition>, WriteOnceError> {
+) -> Result<Vec<HaltedPartition>, RecordError> {
     let mut halted = Vec::new();
     for TopicIdentity { source, name, id, .. } in found {
         let Some(was) = known.check_id(&name, id).await? else { continue };
@@ -94,12 +93,6 @@ pub struct TopicWatcher {
     pub reader_channels: ReaderChannels,
     /// How many readers there are.
     pub readers: usize,
-}
-
-/// Stops the watcher's threads on drop.
-pub struct TopicWatcherHandle {
-    stop: Arc<AtomicBool>,
-    threads: Vec<JoinHandle<()>>,
 }
 
 impl TopicWatcher {
@@ -149,16 +142,12 @@ impl TopicWatcher {
         Ok(())
     }
 
-    fn run(mut self, runtime: &tokio::runtime::Handle, stop: &AtomicBool) {
+    fn run(&mut self, runtime: &tokio::runtime::Handle, cancellation: &Cancellation) {
         let obstacle = ObstacleReporter::new(ObstacleCause::Log);
-        let mut backoff = RetryBackoff::default();
+        let mut backoff = RetryPolicy::OUTAGE.backoff();
         // The last sample is from the beginning of the start, and bounds the staleness of the first replies.
         let mut delay = Duration::ZERO;
-        loop {
-            std::thread::park_timeout(delay);
-            if stop.load(Ordering::Relaxed) {
-                return;
-            }
+        while cancellation.pause(delay) {
             let began = Instant::now();
             delay = match runtime.block_on(self.poll(&obstacle)) {
                 Ok(()) => {
@@ -179,25 +168,14 @@ impl TopicWatcher {
     ///
     /// # Errors
     /// A thread cannot be spawned.
-    pub fn start(self) -> std::io::Result<TopicWatcherHandle> {
-        let mut handle = TopicWatcherHandle { stop: Arc::default(), threads: Vec::new() };
-        let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
+    pub fn start(mut self) -> std::io::Result<[ThreadHandle; 2]> {
         let log = Arc::clone(&self.log);
         let progress = Arc::clone(&self.progress);
-        let stop = Arc::clone(&handle.stop);
-        handle.threads.push(thread("transactions").spawn(move || transactions::watch(&*log, &progress, &stop))?);
         let runtime = tokio::runtime::Handle::current();
-        let stop = Arc::clone(&handle.stop);
-        handle.threads.push(thread("topics").spawn(move || self.run(&runtime, &stop))?);
-        Ok(handle)
-    }
-}
-
-impl Drop for TopicWatcherHandle {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        // Not joined: a request to unreachable brokers can take long, and the threads hold no needed resource.
-        self.threads.iter().for_each(|thread| thread.thread().unpark());
+        Ok([
+            tasks::spawn_thread(TaskKind::Transactions, move |until| transactions::watch(&*log, &progress, until))?,
+            tasks::spawn_thread(TaskKind::Topics, move |until| self.run(&runtime, until))?,
+        ])
     }
 }
 

@@ -24,6 +24,7 @@ use featuregrid_base::clock;
 use featuregrid_base::log::{LogEvent, POLL_RECORDS_MAX};
 use featuregrid_base::memory;
 use featuregrid_base::obstacles::ObstacleCause;
+use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
@@ -155,6 +156,7 @@ impl IngestWorker {
             WatchedLoop::of_this_thread(&[ObstacleCause::Log, ObstacleCause::DeadLetters, ObstacleCause::Store]);
         while !self.context.stop.load(Ordering::Relaxed) {
             watched.mark_iteration();
+            tasks::panic_if_requested(TaskKind::Reader);
             self.context.progress.mark_iteration();
             if self.is_stopped() {
                 continue;

@@ -65,3 +65,54 @@ pub(crate) async fn route(
     metrics.inspect(|metrics| metrics.record_stage(PipelineStage::Read, clock::monotonic() - started));
     Ok(answers)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use featuregrid_protocol::definition::compile;
+    use featuregrid_protocol::ids::ControlIndex;
+
+    use super::*;
+
+    /// Only the source of `visits` takes `NA` for null.
+    const DEFINITIONS: &str = "project: shop
+entities: { user: { join_keys: [user_id] }, shop: { join_keys: [shop_id] } }
+sources:
+  payments: { kafka: { topic: a }, format: json, fields: { user_id: u, shop_id: s }, event_timestamp: ts }
+  clicks: { kafka: { topic: b }, format: json, fields: { user_id: u }, event_timestamp: ts, nulls: [NA] }
+feature_views:
+  spend: { entity: user, source: payments, features: { n: { count: true, window: 1h } } }
+  sales: { entity: shop, source: payments, features: { n: { count: true, window: 1h } } }
+  visits: { entity: user, source: clicks, features: { n: { count: true, window: 1h } } }
+  refunds: { entity: user, source: payments, features: { n: { count: true, window: 1d } } }
+";
+
+    /// The groups of a read of all views with `key` for both join keys, and how often the keys were encoded.
+    fn groups(key: &str) -> (Vec<String>, usize) {
+        let plan = compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap_or_else(|mistakes| panic!("{mistakes}"));
+        let views = ["spend", "sales", "visits", "refunds"].map(|name| {
+            let selection = ResultSelection { view: plan.view_index(name).unwrap(), results: [0].into() };
+            (selection, TypedRequestColumns::default())
+        });
+        let mut encodings = 0;
+        let Ok(groups) = group_by_join_keys(&plan, views.into_iter(), |view, _| {
+            encodings += 1;
+            Ok::<_, Infallible>(vec![plan.encode_read_key(view, [key].into_iter()).into()])
+        });
+        let names = |group: &ViewGroup| {
+            group.selections.iter().map(|it| plan.views[it.view].name.as_str()).collect::<Vec<_>>().join(" ")
+        };
+        (groups.iter().map(names).collect(), encodings)
+    }
+
+    #[test]
+    fn views_of_one_entity_are_read_together_and_one_source_encodes_its_keys_once() {
+        assert_eq!(groups("u1"), (vec!["spend visits refunds".into(), "sales".into()], 3));
+    }
+
+    #[test]
+    fn a_view_that_spells_a_key_in_another_way_is_read_apart() {
+        assert_eq!(groups("NA").0, ["spend refunds", "sales", "visits"]);
+    }
+}

@@ -5,14 +5,14 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use featuregrid_actors::host::supervisor::SupervisorMessage;
-use featuregrid_actors::host::{ActorSupervisor, ShardActor, ShardArguments, ShardHandle, SupervisedChild};
+use featuregrid_actors::host::{ActorSupervisor, ShardActor, ShardArguments, ShardHandle};
 use featuregrid_actors::memory::eviction_threshold;
 use featuregrid_actors::replicas::ReplicaEvent;
 use featuregrid_actors::shard::{EvictionStore, MemoryBound, NoEvictionStore};
+use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
 use ractor::{ActorCell, ActorRef, SpawnErr};
-use tokio::sync::oneshot;
 
 use super::NodeStartError;
 use super::observer::{ShardObserver, fold_hook, slice_hook};
@@ -29,8 +29,6 @@ pub(super) struct RunningActors {
     /// How many readers there are.
     pub(super) readers: usize,
     pub(super) supervisor: ActorRef<SupervisorMessage>,
-    /// Receives the reason when the supervisor gives up.
-    pub(super) fatal_error: oneshot::Receiver<String>,
 }
 
 /// Everything needed to start or restart a shard or reader.
@@ -69,7 +67,7 @@ impl ActorDependencies {
                 let set = set.clone();
                 Box::pin(async move { dependencies.shard(at, set, supervisor, &initial).await }) as SpawnFuture
             };
-            children.push(SupervisedChild { name: format!("shard {at}"), start: Box::new(start) });
+            children.push(tasks::actor(TaskKind::Shard, at, Box::new(start)));
         }
         let context = &self.context;
         let readers = if context.sequential_partitions { 1 } else { cores.min(context.progress.partitions().len()) };
@@ -81,12 +79,12 @@ impl ActorDependencies {
                 let initial = initial.clone();
                 Box::pin(async move { dependencies.reader(reader, readers, supervisor, &initial).await }) as SpawnFuture
             };
-            children.push(SupervisedChild { name: format!("reader {reader}"), start: Box::new(start) });
+            children.push(tasks::actor(TaskKind::Reader, reader, Box::new(start)));
         }
-        let (supervisor, fatal_error) = ActorSupervisor::start(children).await?;
+        let supervisor = ActorSupervisor::start(children).await?;
         let no_partition = || NodeStartError::System("readers", std::io::Error::other("the log has no partition"));
         let router = initial.router.get().map(Arc::clone).ok_or_else(no_partition)?;
-        Ok(RunningActors { router, readers, supervisor, fatal_error })
+        Ok(RunningActors { router, readers, supervisor })
     }
 
     /// A shard's share of memory and disk.

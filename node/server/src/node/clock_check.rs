@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use featuregrid_base::clock;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::time::Span;
 use parking_lot::RwLock;
 use thiserror::Error;
-use tokio::task::JoinHandle;
 
-use crate::cluster::peers::ClusterMembers;
-use crate::state::plans::PlanRegistry;
+use crate::services::NodeServices;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A clock that is not further from the store's is right.
@@ -35,51 +34,39 @@ impl From<WrongClock> for tonic::Status {
     }
 }
 
-/// Stops on drop.
-pub struct ClockCheck {
-    verdict: Arc<RwLock<Option<WrongClock>>>,
-    task: JoinHandle<()>,
-}
+/// The result of the last comparison.
+#[derive(Clone, Default)]
+pub struct ClockCheck(Arc<RwLock<Option<WrongClock>>>);
 
 impl ClockCheck {
-    pub(super) fn start(
-        objects: Arc<dyn ObjectStore>,
-        members: Option<Arc<ClusterMembers>>,
-        plans: Arc<PlanRegistry>,
-    ) -> Self {
-        let verdict = Arc::<RwLock<Option<WrongClock>>>::default();
-        let published = Arc::clone(&verdict);
-        let task = tokio::spawn(async move {
-            let obstacle = ObstacleReporter::new(ObstacleCause::Clock);
-            loop {
-                if let Some(offset) = clock_offset(&*objects) {
-                    if offset.0.abs() > OFFSET_TOLERATED.0 {
-                        obstacle.report(format!("the clock, which is {} the object store", describe(offset)), HELP);
-                    } else {
-                        obstacle.clear();
-                        let peers = members.iter().filter(|_| plans.format_level() >= FormatLevel::THREE);
-                        peers.for_each(|peers| peers.announce_verified_time(clock::wall()));
-                    }
-                    let confirmation = members.as_ref().and_then(|members| members.ahead_of_verified_time());
-                    let recent = confirmation.filter(|(at, _)| clock::monotonic() - *at < CONFIRMATION_LIFETIME);
-                    let is_wrong = recent.is_some_and(|(_, ahead)| is_wrong(offset, ahead));
-                    *published.write() = is_wrong.then_some(WrongClock(offset));
+    pub(super) fn start(&self, services: Arc<NodeServices>) -> TaskHandle {
+        tasks::spawn(TaskKind::Clock, self.clone(), move |check| check.run(Arc::clone(&services)))
+    }
+
+    async fn run(self, services: Arc<NodeServices>) {
+        let NodeServices { objects, cluster_members: members, plans, .. } = &*services;
+        let obstacle = ObstacleReporter::new(ObstacleCause::Clock);
+        loop {
+            if let Some(offset) = clock_offset(&**objects) {
+                if offset.0.abs() > OFFSET_TOLERATED.0 {
+                    obstacle.report(format!("the clock, which is {} the object store", describe(offset)), HELP);
+                } else {
+                    obstacle.clear();
+                    let peers = members.iter().filter(|_| plans.format_level() >= FormatLevel::THREE);
+                    peers.for_each(|peers| peers.announce_verified_time(clock::wall()));
                 }
-                tokio::time::sleep(CHECK_INTERVAL).await;
+                let confirmation = members.as_ref().and_then(|members| members.ahead_of_verified_time());
+                let recent = confirmation.filter(|(at, _)| clock::monotonic() - *at < CONFIRMATION_LIFETIME);
+                let is_wrong = recent.is_some_and(|(_, ahead)| is_wrong(offset, ahead));
+                *self.0.write() = is_wrong.then_some(WrongClock(offset));
             }
-        });
-        Self { verdict, task }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
     }
 
     /// For a call that depends on the clock.
     pub fn require_right(&self) -> Result<(), WrongClock> {
-        self.verdict.read().map_or(Ok(()), Err)
-    }
-}
-
-impl Drop for ClockCheck {
-    fn drop(&mut self) {
-        self.task.abort();
+        self.0.read().map_or(Ok(()), Err)
     }
 }
 

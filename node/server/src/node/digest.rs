@@ -1,17 +1,15 @@
 //! Computes one digest of the whole cluster's state at a single offset vector.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use featuregrid_actors::shard::{DigestBuilder, PageBytes};
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 
 use super::Node;
-
-/// Delay before retrying if the state changed while it was read.
-const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The digest of a cluster's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,14 +31,14 @@ pub struct StateChangedError;
 /// # Errors
 /// [`StateChangedError`] if the offsets of the ranges keep differing or changing until the deadline.
 pub async fn digest(node: &Node, deadline: Instant) -> Result<NodeDigest, StateChangedError> {
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         if let Some(digest) = attempt(node).await {
             return Ok(digest);
         }
-        if Instant::now() >= deadline {
+        if !backoff.pause_before(deadline).await {
             return Err(StateChangedError);
         }
-        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 

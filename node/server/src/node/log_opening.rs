@@ -7,15 +7,15 @@ use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_base::clock;
 use featuregrid_base::log::EventLog;
-use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_kafka::{KafkaCluster, check_topics, ensure_topic, wait_for_topics};
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::write_once::WriteOnceError;
+use featuregrid_object_store::record::RecordError;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
-use tokio::task::JoinHandle;
 
 use super::actors::ActorDependencies;
 use super::{DeadLetterTopicName, NodeStartError, bounds};
@@ -24,7 +24,7 @@ use crate::ingest::log_ends;
 use crate::ingest::log_start::partitions_of;
 use crate::ingest::start_offsets::StartOffsets;
 use crate::ingest::topics::KnownTopics;
-use crate::ingest::watch::{self, TopicWatcher, TopicWatcherHandle};
+use crate::ingest::watch::{self, TopicWatcher};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 
@@ -36,20 +36,6 @@ pub(super) struct LogOpening {
     /// The start offsets in the control log.
     pub(super) v0: OffsetVector,
     pub(super) started_at: MonotonicTime,
-}
-
-/// Watches the topics, as soon as the log has answered. Stops on drop.
-pub(super) enum LogWatch {
-    Running { _watcher: TopicWatcherHandle },
-    Deferred(JoinHandle<()>),
-}
-
-impl Drop for LogWatch {
-    fn drop(&mut self) {
-        if let Self::Deferred(task) = self {
-            task.abort();
-        }
-    }
 }
 
 impl LogOpening {
@@ -64,7 +50,7 @@ impl LogOpening {
         }
     }
 
-    async fn add_stored_partitions(&self) -> Result<(), WriteOnceError> {
+    async fn add_stored_partitions(&self) -> Result<(), RecordError> {
         let stored = StartOffsets::of(Arc::clone(&self.objects));
         for source in (0..self.plans.latest().sources.len() as u16).map(SourceId) {
             for partition in (0..).map_while(|number| PartitionId::of(source, number)) {
@@ -109,13 +95,15 @@ impl LogOpening {
         Ok(())
     }
 
-    /// `kafka` and `dead_letters` are for the checks that a start without brokers has left out.
+    /// Watches the topics, as soon as the log has answered. `kafka` and `dead_letters` are for the checks that a
+    /// start without brokers has left out.
     pub(super) fn watch(
         self,
-        (parts, readers): (&ActorDependencies, usize),
+        parts: &ActorDependencies,
+        readers: usize,
         kafka: Option<KafkaCluster>,
         dead_letters: Option<DeadLetterTopicName>,
-    ) -> Result<LogWatch, NodeStartError> {
+    ) -> TaskHandle {
         let watcher = TopicWatcher {
             log: Arc::clone(&self.log),
             plans: Arc::clone(&self.plans),
@@ -126,17 +114,19 @@ impl LogOpening {
             reader_channels: parts.listeners.clone(),
             readers,
         };
-        let start = || watcher.start().map_err(|error| NodeStartError::System("topics", error));
-        let Some(kafka) = kafka.filter(|_| !self.progress.rebuild.has_begun()) else {
-            return Ok(LogWatch::Running { _watcher: start()? });
-        };
         let recovery = Arc::clone(&parts.recovery);
-        Ok(LogWatch::Deferred(tokio::spawn(async move {
-            match self.await_brokers(&kafka, dead_letters).await.and_then(|()| Ok(start()?)) {
-                Ok(_watcher) => std::future::pending().await,
-                Err(error) => _ = recovery.failure.set(format!("{error:#}")),
+        let kafka = kafka.filter(|_| !self.progress.rebuild.has_begun());
+        tasks::spawn_once(TaskKind::LogOpening, async move {
+            if let Some(kafka) = kafka
+                && let Err(error) = self.await_brokers(&kafka, dead_letters).await
+            {
+                // As at a start with brokers, the topics or the settings are wrong; the task is not.
+                let _ = recovery.failure.set(format!("{error:#}"));
+                return Ok(());
             }
-        })))
+            let _threads = watcher.start()?;
+            std::future::pending::<std::io::Result<()>>().await
+        })
     }
 
     async fn await_brokers(

@@ -7,7 +7,7 @@ use featuregrid_actors::host::ShardStatus;
 use featuregrid_actors::memory::{MemoryLoad, eviction_threshold};
 use featuregrid_base::memory;
 use featuregrid_base::obstacles::{self, ObstacleCause};
-use tokio::task::JoinHandle;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;
@@ -39,34 +39,25 @@ impl MemoryStatus {
     }
 }
 
-/// Stops on drop.
-pub(super) struct MemoryTask(JoinHandle<()>);
-
-impl MemoryTask {
-    pub(super) fn start(router: Arc<ReadRouter>, budget: usize) -> Self {
-        Self(tokio::spawn(async move {
-            let mut was_lowered = false;
-            loop {
-                let load =
-                    MemoryLoad { limit: memory::limit(), used: memory::measure(), budget, state: router.bytes() };
-                let allowed = load.state_allowed();
-                // Shards are left alone while the state is far from what is allowed.
-                let is_lowered = allowed < eviction_threshold(budget) && load.state >= allowed / 2;
-                if is_lowered || was_lowered {
-                    let allowed = if is_lowered { allowed } else { eviction_threshold(budget) };
-                    let shards = router.handles();
-                    // A stopped shard has no state.
-                    shards.iter().for_each(|shard| _ = shard.set_limit(allowed / shards.len()));
-                }
-                was_lowered = is_lowered;
-                tokio::time::sleep(MEASURE_INTERVAL).await;
-            }
-        }))
-    }
+pub(super) fn start(router: Arc<ReadRouter>, budget: usize) -> TaskHandle {
+    tasks::spawn(TaskKind::Memory, router, move |router| limit_shards(router, budget))
 }
 
-impl Drop for MemoryTask {
-    fn drop(&mut self) {
-        self.0.abort();
+async fn limit_shards(router: Arc<ReadRouter>, budget: usize) {
+    // An earlier run may have lowered them.
+    let mut was_lowered = true;
+    loop {
+        let load = MemoryLoad { limit: memory::limit(), used: memory::measure(), budget, state: router.bytes() };
+        let allowed = load.state_allowed();
+        // Shards are left alone while the state is far from what is allowed.
+        let is_lowered = allowed < eviction_threshold(budget) && load.state >= allowed / 2;
+        if is_lowered || was_lowered {
+            let allowed = if is_lowered { allowed } else { eviction_threshold(budget) };
+            let shards = router.handles();
+            // A stopped shard has no state.
+            shards.iter().for_each(|shard| _ = shard.set_limit(allowed / shards.len()));
+        }
+        was_lowered = is_lowered;
+        tokio::time::sleep(MEASURE_INTERVAL).await;
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use featuregrid_base::retry::wait_until;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 
 use super::observer::ShardObserver;
@@ -21,17 +22,14 @@ pub(super) fn stall_a_shard(router: &Arc<ReadRouter>, observer: &Arc<ShardObserv
     let router = Arc::clone(router);
     let observer = Arc::clone(observer);
     let progress = Arc::clone(progress);
+    #[expect(clippy::disallowed_methods, reason = "a fault for tests")]
     tokio::spawn(async move {
-        while observer.frames.load(Ordering::Relaxed) == 0 {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        wait_until(|| observer.frames.load(Ordering::Relaxed) > 0).await;
         let Some(first) = router.handles().into_iter().next() else { return };
         if let Ok(permits) = first.stall().await {
             tracing::info!(seconds = STALL.as_secs(), "fault injected: the first shard accepts no rows");
             tokio::time::sleep(STALL).await;
-            while progress.pauses() == 0 {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
+            wait_until(|| progress.pauses() > 0).await;
             drop(permits);
         }
     });

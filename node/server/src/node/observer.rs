@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use featuregrid_actors::host::{ApplyHook, ShardHandle, SliceHook};
 use featuregrid_base::clock;
+use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_protocol::frame::Frame;
 
 use crate::cluster::ownership::LivenessCheck;
@@ -32,6 +33,7 @@ pub(super) fn fold_hook(observer: &Arc<ShardObserver>) -> ApplyHook {
         if chunk.rows.is_empty() {
             return fold();
         }
+        tasks::panic_if_requested(TaskKind::Shard);
         let rows = chunk.rows.len();
         let _span = tracing::debug_span!("apply", %partition, from = chunk.from, to = chunk.to, rows).entered();
         let begin = clock::monotonic();

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_base::log::backoff::{OutagePolicy, RetryBackoff};
+use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::position::OffsetVector;
 
 use super::Node;
@@ -18,7 +19,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 pub async fn commit_durable_offsets(node: &Node) {
     let mut committed = OffsetVector::default();
     let mut committed_at = Instant::now();
-    let mut backoff = RetryBackoff::default();
+    let mut backoff = RetryPolicy::OUTAGE.backoff();
     let obstacle = ObstacleReporter::new(ObstacleCause::OffsetCommit);
     loop {
         tokio::time::sleep(COMMIT_INTERVAL).await;

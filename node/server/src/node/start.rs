@@ -7,6 +7,7 @@ use featuregrid_actors::replicas::ReplicaCommand;
 use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_base::clock;
 use featuregrid_base::memory;
+use featuregrid_base::tasks::TaskHandle;
 use featuregrid_object_store::local::LocalStore;
 use featuregrid_object_store::meter::MeteredStore;
 use featuregrid_object_store::object::ObjectStore;
@@ -14,28 +15,28 @@ use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
+use featuregrid_tables::sources::TableSources;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::actors::{ActorDependencies, RunningActors};
 use super::clock_check::ClockCheck;
-use super::edited_file::EditedFileTask;
 use super::log_opening::LogOpening;
-use super::memory::MemoryTask;
 use super::observer::{ShardObserver, liveness_check};
+use super::peer_service::PeerService;
 use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
-use crate::backfill::{BackfillContext, BackfillTask, ChangeRequest, truncation_warning};
-use crate::cluster::joining::JoiningTasks;
+use crate::backfill::NodeBackfills;
+use crate::changes::{ChangeRequest, truncation_warning};
 use crate::cluster::ownership::{
     ClusterView, LastStart, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode,
     StartedIncarnation,
 };
-use crate::cluster::peers::ClusterMembers;
-use crate::cluster::replicas::{InstallPacer, ReplicaContext, ReplicaTask};
-use crate::cluster::snapshots::SnapshotTasks;
-use crate::cluster::{ownership, peers};
+use crate::cluster::peers::PeerRequests;
+use crate::cluster::replicas::{self, InstallPacer, ReplicaContext};
+use crate::cluster::snapshots::SnapshotTask;
+use crate::cluster::{joining, ownership, peers};
 use crate::disk::eviction::EvictionFolder;
-use crate::health::{HealthMonitor, HealthTask};
+use crate::health::HealthMonitor;
 use crate::history::{self, HistorySettings, HistoryWriter};
 use crate::ingest::barrier::ReaderBarrier;
 use crate::ingest::combined::CombinedLog;
@@ -45,20 +46,20 @@ use crate::ingest::dead_letters::counted::CountedLetters;
 use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::ingest::dead_letters::topic::DeadLetterTopic;
 use crate::ingest::dead_letters::writer::DeadLetterWriter;
-use crate::ingest::log_ends::LogEndWriter;
+use crate::ingest::log_ends;
 use crate::ingest::log_start::{newest_deleted, partitions_of};
 use crate::ingest::reader::ReaderChannels;
 use crate::ingest::sink_gate::SinkGate;
-use crate::ingest::table_log::TableLogs;
+use crate::ingest::table_logs::TableLogs;
 use crate::machine::{affordable, cores};
 use crate::routing::{ReadRouter, RemoteReads};
-use crate::schemas::{SchemaAudit, SchemaCatalog};
-use crate::sinks::{NodeSinks, SinkContext, SinkTask, TableWaits};
+use crate::schemas::SchemaCatalog;
+use crate::services::NodeServices;
+use crate::sinks::{NodeSinks, SinkContext, TableWaits};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::store::require_restorable;
-use crate::table_sources::TableSources;
-use crate::tables::{NodeTables, TableTask};
+use crate::tables::NodeTables;
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
 
@@ -68,7 +69,7 @@ const TABLE_HISTORY: HistorySettings = HistorySettings { interval: Span::seconds
 
 impl Node {
     /// Starts a new incarnation. Ranges are restored in the background, requested ones first; then the log is replayed.
-    /// [`Self::reaches`] waits for that, and [`Self::take_fatal_error`] reports a failure.
+    /// [`Self::reaches`] waits for that, and [`Self::fatal_error`] reports a failure.
     pub async fn start(mut settings: NodeSettings) -> Result<Self, NodeStartError> {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
@@ -76,21 +77,20 @@ impl Node {
         let table_sources = table_sources(&settings);
         let table_logs = TableLogs::new(Arc::clone(&objects));
         settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&table_logs));
-        let mut joining = match &settings.cluster_members {
-            Some(members) => JoiningTasks::start(members, &objects).await?,
-            None => JoiningTasks::default(),
-        };
+        let (mut first_tasks, mut tasks) = (Vec::new(), Vec::new());
+        if let Some(members) = &settings.cluster_members {
+            tasks.push(joining::prepare(members, &objects).await?);
+        }
         let barrier = Arc::new(ReaderBarrier::default());
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
         let progress = Arc::new(IngestProgress::of_node(Arc::clone(&table_logs.first_loads), settings.outage.take()));
         let (started, ownership_task) =
-            acquire_lease(&settings, &objects, (&barrier, &progress), command_sender, is_known).await?;
+            acquire_lease(&settings, &objects, &barrier, &progress, command_sender, is_known).await?;
         if let Some(members) = &settings.cluster_members {
-            joining.store_name(members, Arc::clone(&objects), Arc::clone(&started.plans));
+            tasks.push(joining::store_name(members, Arc::clone(&objects), Arc::clone(&started.plans)));
+            first_tasks
+                .push(peers::start_heartbeats(Arc::clone(members), ownership_task.ownership().replicas().clone()));
         }
-        let heartbeat_task = settings.cluster_members.clone().map(|cluster_members| {
-            tokio::spawn(peers::send_heartbeats(cluster_members, ownership_task.ownership().replicas().clone()))
-        });
 
         let plan = started.plans.latest();
         let opened = LogOpening {
@@ -110,107 +110,101 @@ impl Node {
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 
         let parts = actor_parts(&settings, &context, ownership_task.ownership());
-        let RunningActors { router, readers, supervisor, fatal_error } = parts.clone().start().await?;
-        let watch = opened.watch((&parts, readers), settings.kafka.clone(), settings.dead_letters.clone())?;
+        let RunningActors { router, readers, supervisor } = parts.clone().start().await?;
+        tasks.push(opened.watch(&parts, readers, settings.kafka.clone(), settings.dead_letters.clone()));
         super::mutation::stall_a_shard(&router, &parts.observer, &context.progress);
         ownership_task.set_liveness_check(liveness_check(&router, &context.progress, &parts.observer));
-        if let Some(cluster_members) = &settings.cluster_members {
-            accept_peers(cluster_members, &router, &parts);
-        }
 
-        let has_effects = settings.sinks.is_enabled;
-        let health =
-            Arc::new(HealthMonitor::new(settings.health, started.me, Arc::clone(&context.plans), Arc::clone(&objects)));
-        let backfills = BackfillTask::start(BackfillContext {
-            ingest: IngestContext { dead_letters: None, ..context.clone() },
-            router: Arc::clone(&router),
+        let services = Arc::new(NodeServices {
+            me: started.me,
+            cluster_members: settings.cluster_members,
             ownership: parts.ownership.clone(),
-            members: settings.cluster_members.clone(),
-            objects: Arc::clone(&objects),
+            objects,
+            plans: context.plans,
+            log: context.log,
             open_log: settings.log,
-            kafka: settings.kafka.clone(),
+            kafka: settings.kafka,
+            progress: context.progress,
+            schemas: context.schemas,
             table_sources,
             table_logs,
-            has_read: Default::default(),
-            rate: settings.backfill_rate,
-            progress: settings.cluster_members.as_ref().map(|members| members.own_backfill()).unwrap_or_default(),
+            router,
+            assignment: context.assignment,
+            visible: context.visible,
+            memory_budget: settings.memory_budget,
+            runtime: context.runtime,
+            metrics: context.metrics,
         });
+        let NodeServices { router, objects, plans, cluster_members, .. } = &*services;
         plan.truncated_sources(clock::wall()).for_each(|source| tracing::warn!("{}", truncation_warning(&source.name)));
-        let tables = NodeTables::new(Arc::clone(&backfills.context));
-        let followed = Arc::clone(&tables);
+        let has_effects = settings.sinks.is_enabled;
+        let health = Arc::new(HealthMonitor::new(settings.health, started.me, Arc::clone(plans), Arc::clone(objects)));
+        let backfills = NodeBackfills::new(Arc::clone(&services), settings.backfill_rate);
+        let tables = NodeTables::new(Arc::clone(&services), Arc::clone(&backfills));
         let sinks = NodeSinks::new(SinkContext {
-            health: Arc::clone(&health),
+            services: Arc::clone(&services),
             settings: settings.sinks,
             cluster: started.cluster,
-            ingest: IngestContext { dead_letters: None, ..context.clone() },
-            router: Arc::clone(&router),
-            members: settings.cluster_members.clone(),
-            objects: Arc::clone(&objects),
-            kafka: settings.kafka,
+            gate: context.sinks,
+            health: Arc::clone(&health),
             registry: settings.schema_registry,
-            table_waits: TableWaits::new(Box::new(move |table, deadline| {
-                let tables = Arc::clone(&followed);
-                Box::pin(async move { tables.catch_up(table, deadline).await })
-            })),
+            table_waits: TableWaits::new(Arc::clone(&tables)),
             loading: Mutex::default(),
         });
-        let table_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &parts, &objects));
+        let peer_service: Arc<dyn PeerRequests> = Arc::new(PeerService {
+            router: Arc::clone(router),
+            readers: parts.listeners.clone(),
+            backfills: Arc::clone(&backfills),
+            tables: Arc::clone(&tables),
+            sinks: Arc::clone(&sinks),
+        });
+        if let Some(members) = cluster_members {
+            members.accept(Arc::downgrade(&peer_service));
+        }
+
+        if has_effects {
+            let ownership = parts.ownership.clone();
+            first_tasks.extend([health.start(move || ownership.is_leased()), tables.start()]);
+        }
+        let clock = ClockCheck::default();
+        tasks.extend([
+            clock.start(Arc::clone(&services)),
+            backfills.start(),
+            sinks.start(),
+            super::memory::start(Arc::clone(router), settings.memory_budget),
+            start_replicas(router, &parts, replica_commands),
+            start_log_end_writer(&services),
+            services.schemas.start_audit(),
+        ]);
+        let table_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &services));
         let record = settings.data.definitions_hash();
         let mut node = Self {
-            backfills,
-            health_task: has_effects.then(|| {
-                let ownership = parts.ownership.clone();
-                HealthTask::start(Arc::clone(&health), move || ownership.is_leased())
-            }),
-            health,
-            table_task: has_effects.then(|| TableTask::start(Arc::clone(&tables))),
-            tables,
             table_history: table_history.transpose()?,
-            edited_file: None,
-            sink_task: SinkTask::start(Arc::clone(&sinks)),
-            sinks,
-            _joining: joining,
-            clock: ClockCheck::start(
-                Arc::clone(&objects),
-                settings.cluster_members.clone(),
-                Arc::clone(&context.plans),
-            ),
-            _memory_task: MemoryTask::start(Arc::clone(&router), settings.memory_budget),
-            _replica_task: start_replicas(&router, &parts, replica_commands),
-            history_writer: settings
-                .history
-                .map(|history| start_history(Some(history), &parts, &objects))
-                .transpose()?,
-            snapshots: start_snapshots(settings.snapshot_interval, &router, &parts),
-            _log_end_writer: start_log_end_writer(&objects, &parts),
-            router,
-            log: context.log,
-            progress: context.progress,
-            plans: context.plans,
+            history_writer: settings.history.map(|history| start_history(Some(history), &services)).transpose()?,
+            snapshots: start_snapshots(settings.snapshot_interval, &services),
+            services,
             freshness: context.freshness,
-            me: started.me,
-            metrics: context.metrics,
-            memory_budget: settings.memory_budget,
-            objects,
             dead_letters,
             dead_letter_file,
-            fatal_error: Mutex::new(Some(fatal_error)),
+            recovery: parts.recovery,
+            clock,
+            backfills,
+            tables,
+            sinks,
+            health,
+            _peer_service: peer_service,
             stop: context.stop,
             running_readers: context.running_readers,
             supervisor,
-            _watch: watch,
-            _schema_audit: SchemaAudit::start(Arc::clone(&context.schemas)),
-            schemas: context.schemas,
-            recovery: parts.recovery,
-            ownership: parts.ownership,
-            cluster_members: settings.cluster_members,
-            heartbeat_task,
+            has_effects,
+            first_tasks,
+            _tasks: tasks,
             ownership_task: Some(ownership_task),
             _data: settings.data,
         };
         if started.must_backfill_file {
             let request = ChangeRequest { text: settings.definitions, file: settings.file, ..ChangeRequest::default() };
-            node.edited_file = Some(EditedFileTask::start(Arc::clone(&node.backfills.context), request, record).await);
+            node.first_tasks.push(super::edited_file::start(Arc::clone(&node.services), request, record).await);
         }
         Ok(node)
     }
@@ -241,7 +235,8 @@ fn object_store(settings: &NodeSettings) -> Result<Arc<dyn ObjectStore>, NodeSta
 async fn acquire_lease(
     settings: &NodeSettings,
     objects: &Arc<dyn ObjectStore>,
-    (barrier, progress): (&Arc<ReaderBarrier>, &Arc<IngestProgress>),
+    barrier: &Arc<ReaderBarrier>,
+    progress: &Arc<IngestProgress>,
     replica_commands: mpsc::Sender<ReplicaCommand>,
     is_known: bool,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
@@ -345,45 +340,29 @@ fn actor_parts(settings: &NodeSettings, context: &IngestContext, ownership: &Own
     }
 }
 
-/// Accepts reads and rows from other nodes.
-fn accept_peers(cluster_members: &ClusterMembers, router: &Arc<ReadRouter>, parts: &ActorDependencies) {
-    cluster_members.set_router(router);
-    let readers = parts.listeners.clone();
-    let progress = Arc::clone(&parts.context.progress);
-    cluster_members.set_feed_handler(Box::new(move |message| {
-        if let Some(place) = progress.discovery_index(message.partition()) {
-            readers.route_message(place, message);
-        }
-    }));
-}
-
 fn start_replicas(
     router: &Arc<ReadRouter>,
     parts: &ActorDependencies,
     commands: mpsc::Receiver<ReplicaCommand>,
-) -> ReplicaTask {
+) -> TaskHandle {
     let ActorDependencies { context: ingest, ownership, listeners: readers, .. } = parts.clone();
     let pacer = InstallPacer::new(tokio::runtime::Handle::current().metrics().num_workers());
     let router = Arc::clone(router);
-    ReplicaTask::start(
+    replicas::start(
         ReplicaContext { router, ingest, ownership, readers, pacer, last_failure: Mutex::default() },
         commands,
     )
 }
 
 /// Without settings, it is written for tables alone.
-fn start_history(
-    settings: Option<HistorySettings>,
-    parts: &ActorDependencies,
-    objects: &Arc<dyn ObjectStore>,
-) -> Result<HistoryWriter, NodeStartError> {
-    let visible = Arc::clone(&parts.context.visible);
+fn start_history(settings: Option<HistorySettings>, services: &NodeServices) -> Result<HistoryWriter, NodeStartError> {
+    let visible = Arc::clone(&services.visible);
     let context = history::HistoryContext {
-        log: Arc::clone(&parts.context.log),
-        plans: Arc::clone(&parts.context.plans),
-        progress: Arc::clone(&parts.context.progress),
-        ownership: parts.ownership.clone(),
-        store: Arc::clone(objects),
+        log: Arc::clone(&services.log),
+        plans: Arc::clone(&services.plans),
+        progress: Arc::clone(&services.progress),
+        ownership: services.ownership.clone(),
+        store: Arc::clone(&services.objects),
         visible_offsets: Box::new(move || visible.offsets()),
         has_only_tables: settings.is_none(),
     };
@@ -392,15 +371,15 @@ fn start_history(
 }
 
 /// The owner of the first range writes for the cluster.
-fn start_log_end_writer(objects: &Arc<dyn ObjectStore>, parts: &ActorDependencies) -> LogEndWriter {
-    let ownership = parts.ownership.clone();
+fn start_log_end_writer(services: &NodeServices) -> TaskHandle {
+    let ownership = services.ownership.clone();
 
     let is_writer = move || ownership.is_leased() && ownership.replicas().view().owned.contains_hash(KeyHash(0));
-    LogEndWriter::start(Arc::clone(objects), Arc::clone(&parts.context.progress), is_writer)
+    log_ends::start_writer(Arc::clone(&services.objects), Arc::clone(&services.progress), is_writer)
 }
 
-fn start_snapshots(interval: Span, router: &Arc<ReadRouter>, parts: &ActorDependencies) -> SnapshotTasks {
-    let visible = Arc::clone(&parts.context.visible);
-    let applied = Box::new(move || visible.records());
-    SnapshotTasks::start(Arc::clone(router), parts.ownership.clone(), interval, applied)
+fn start_snapshots(interval: Span, services: &NodeServices) -> SnapshotTask {
+    let visible = Arc::clone(&services.visible);
+    let applied = Arc::new(move || visible.records());
+    SnapshotTask::start(Arc::clone(&services.router), services.ownership.clone(), interval, applied)
 }

@@ -8,7 +8,12 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
 use featuregrid_base::background;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{LogError, LogEvent};
+use featuregrid_files::event_files::{EventFeed, InputPiece, SharedSchemas};
+use featuregrid_files::import::StoredImport;
+use featuregrid_files::input::TableNotation;
+use featuregrid_files::past::{CheckedHistoryFile, ListedHistoryFile, PastError, fetch_import_file};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportFile;
@@ -16,13 +21,10 @@ use featuregrid_protocol::plan::Plan;
 use futures_util::future::join_all;
 use tokio::runtime::Handle;
 
+use super::PastRecord;
 use super::record::{StoredRows, TakeRecord};
-use super::{CheckedHistoryFile, ListedHistoryFile, PastError, PastRecord, fetch_import_file};
-use crate::event_files::{EventFeed, InputPiece, SharedSchemas};
-use crate::import::StoredImport;
-use crate::ingest::context::IngestContext;
 use crate::ingest::retrying_consumer::RetryingConsumer;
-use crate::input::TableNotation;
+use crate::services::NodeServices;
 
 /// Bounds the time in which a cancellation goes unnoticed.
 const POLL_WAIT: Duration = Duration::from_millis(50);
@@ -42,17 +44,7 @@ pub(crate) struct PastReader<'a> {
 pub(crate) async fn read_in_background<T: Send + 'static>(
     work: impl FnOnce(&AtomicBool) -> Result<T, PastError> + Send + 'static,
 ) -> Result<T, PastError> {
-    let guard = CancelOnDrop(Arc::default());
-    let is_cancelled = Arc::clone(&guard.0);
-    background::run(move || work(&is_cancelled)).await.map_err(|panic| PastError::Unreadable(panic.to_string()))?
-}
-
-struct CancelOnDrop(Arc<AtomicBool>);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
+    background::run_cancellable(work).await.map_err(ClassifiedError::internal)?
 }
 
 fn check(is_cancelled: &AtomicBool) -> Result<(), PastError> {
@@ -61,14 +53,9 @@ fn check(is_cancelled: &AtomicBool) -> Result<(), PastError> {
 
 impl<'a> PastReader<'a> {
     /// `plan` decides how the columns of files are read.
-    pub(crate) fn new(
-        plan: &'a Plan,
-        ingest: &'a IngestContext,
-        store: &'a dyn ObjectStore,
-        is_cancelled: &'a AtomicBool,
-    ) -> Self {
-        let consumer = RetryingConsumer::new(Arc::clone(&ingest.log));
-        Self { plan, store, runtime: &ingest.runtime, consumer, is_cancelled }
+    pub(crate) fn new(plan: &'a Plan, services: &'a NodeServices, is_cancelled: &'a AtomicBool) -> Self {
+        let consumer = RetryingConsumer::new(Arc::clone(&services.log));
+        Self { plan, store: &*services.objects, runtime: &services.runtime, consumer, is_cancelled }
     }
 
     pub(crate) fn fetch(&self, file: &ListedHistoryFile) -> Result<CheckedHistoryFile, PastError> {
@@ -98,7 +85,9 @@ impl<'a> PastReader<'a> {
             send: &mut |piece| {
                 check(self.is_cancelled)?;
                 match piece {
-                    InputPiece::Records(block) if rows.flow.is_continue() => block.read(0..block.len(), &mut rows),
+                    InputPiece::Records(block) if rows.flow.is_continue() => {
+                        block.read(0..block.row_count(), &mut rows)
+                    }
                     _ => Ok(()),
                 }
             },
@@ -119,7 +108,7 @@ impl<'a> PastReader<'a> {
         check(self.is_cancelled)?;
         let block = self.runtime.block_on(fetch_import_file(self.store, self.plan, source, import, file))?;
         let mut rows = StoredRows { plan: self.plan, take, flow: ControlFlow::Continue(()) };
-        block.read((first - file.first_row) as usize..block.len(), &mut rows).map_err(PastError::of)?;
+        block.read((first - file.first_row) as usize..block.row_count(), &mut rows).map_err(PastError::of)?;
         Ok(rows.flow)
     }
 

@@ -3,11 +3,10 @@
 use std::ops::ControlFlow;
 
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordDecoder};
+use featuregrid_files::event_files::{FileRecord, RecordVisitor, RowOfBlock, SharedSchemas};
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
-
-use crate::event_files::{FileRecord, RecordVisitor, RowOfBlock, SharedSchemas};
 
 /// Receives records in order of offset, until it breaks.
 pub(super) type TakeRecord<'a> = dyn FnMut(&PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> + 'a;

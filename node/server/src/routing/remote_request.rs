@@ -169,10 +169,8 @@ impl ReadRouter {
             RemoteRequest::TableKeys { view, range, end, skip } => {
                 self.some_keys(TableSection { view, range, end }, skip).await
             }
-            RemoteRequest::Table(request) => match self.table_handler.get() {
-                Some(handler) => Ok(RemoteReply::Table(handler(request).await)),
-                None => Err(ReadError::Rebuilding),
-            },
+            // The router has no loaders.
+            RemoteRequest::Table(_) => Ok(RemoteReply::Table(super::TableReply::Unable)),
         };
         answered.unwrap_or_else(RemoteReply::Refused)
     }

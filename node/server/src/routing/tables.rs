@@ -12,7 +12,7 @@ use featuregrid_protocol::time::Span;
 use serde::{Deserialize, Serialize};
 
 use super::remote_reads::{holders, send_request};
-use super::{ReadError, ReadRouter, RemoteFuture, RemoteReply, RemoteRequest, RoutedRead};
+use super::{ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead};
 
 /// The keys of one reply.
 const KEYS_BYTES_MAX: usize = 1 << 20;
@@ -25,8 +25,6 @@ pub(super) struct UnsentKeys {
     skip: usize,
     keys: VecDeque<StoredKey>,
 }
-
-pub type TableHandler = Box<dyn Fn(TableRequest) -> RemoteFuture<TableReply> + Send + Sync>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableRequest {
@@ -72,10 +70,6 @@ impl LoaderStatus {
 }
 
 impl ReadRouter {
-    pub fn set_table_handler(&self, handler: TableHandler) {
-        self.table_handler.get_or_init(|| handler);
-    }
-
     /// Raises `at_least` to the first load of each table of the read (PROTOCOLS T R4). Returns the error for a read that
     /// then does not get there, unless its caller has asked for offsets too.
     pub(super) fn require_first_loads(&self, read: &mut RoutedRead) -> Result<Option<ReadError>, ReadError> {

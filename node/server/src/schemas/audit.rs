@@ -8,17 +8,18 @@ use std::time::Duration;
 use anyhow::anyhow;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_actors::schemas::StoredSchema;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use featuregrid_files::schemas::{RegistryClient, read_stored};
 use featuregrid_object_store::read::list;
 use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
 use featuregrid_protocol::schema::SchemaId;
-use tokio::task::JoinHandle;
 
-use super::offline::read_stored;
-use super::{RegistryClient, SchemaCatalog};
+use super::SchemaCatalog;
 
 const INTERVAL: Duration = Duration::from_secs(3600);
-/// The first delay after a failure. It doubles up to the interval.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Nobody waits for the result, and each attempt may ask the registry for hundreds of schemas.
+const RETRIES: RetryPolicy = RetryPolicy { first: Duration::from_secs(1), max: INTERVAL };
 
 /// The stored ids that this node has used or audited, at most [`SCHEMAS_CACHED_MAX`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,30 +44,19 @@ impl SchemaCensus {
     }
 }
 
-/// The task runs until this is dropped.
-pub struct SchemaAudit(JoinHandle<()>);
-
-impl SchemaAudit {
-    #[must_use]
-    pub fn start(catalog: Arc<SchemaCatalog>) -> Self {
-        Self(tokio::spawn(async move {
+impl SchemaCatalog {
+    pub fn start_audit(self: &Arc<Self>) -> TaskHandle {
+        tasks::spawn(TaskKind::SchemaAudit, Arc::clone(self), async |catalog| {
             let Some(registry) = &catalog.registry else { return };
             loop {
-                let mut delay = RETRY_DELAY;
+                let mut backoff = RETRIES.backoff();
                 while let Err(error) = compare(&catalog, registry).await {
                     tracing::warn!(%error, "cannot compare the stored schemas with the registry; trying again");
-                    tokio::time::sleep(delay).await;
-                    delay = INTERVAL.min(2 * delay);
+                    backoff.pause().await;
                 }
                 tokio::time::sleep(INTERVAL).await;
             }
-        }))
-    }
-}
-
-impl Drop for SchemaAudit {
-    fn drop(&mut self) {
-        self.0.abort();
+        })
     }
 }
 

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ports::RequestIdAllocator;
 use featuregrid_actors::schemas::{LookupDelay, LookupRequest, NeededSchema, SchemaLookup};
-use featuregrid_base::{clock, entropy};
-use featuregrid_object_store::object::ObjectStore;
+use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::tasks::{self, TaskKind};
+use featuregrid_files::schemas::RegistryClient;
+use featuregrid_object_store::object::{ObjectStore, request_ids};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
@@ -15,8 +17,9 @@ use featuregrid_protocol::schema::{ParsedSchema, SchemaId};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::{RegistryClient, SchemaCensus};
+use super::SchemaCensus;
 
+/// How often a lookup and its callers look at its state. It sends no request: `SchemaLookup` times those.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A lookup ends when its schema has not been requested for this long.
 const ABANDON_AFTER: Duration = Duration::from_secs(2);
@@ -90,7 +93,10 @@ impl SchemaCatalog {
         }
         if !key.is_for_client || state.lookups.keys().filter(|key| key.is_for_client).count() < CLIENT_LOOKUPS_MAX {
             state.lookups.insert(key, (PendingSchema::default(), Instant::now()));
-            self.runtime.spawn(Arc::clone(self).look_up(key, SchemaLookup::new(needed.clone())));
+            let _context = self.runtime.enter();
+            let needed = needed.clone();
+            let look_up = move |catalog: Arc<Self>| catalog.look_up(key, SchemaLookup::new(needed.clone()));
+            tasks::spawn(TaskKind::SchemaLookup, Arc::clone(self), look_up).detach();
         }
         Err(PendingSchema::default())
     }
@@ -100,19 +106,31 @@ impl SchemaCatalog {
         self: &Arc<Self>,
         needed: &NeededSchema,
         deadline: Instant,
-    ) -> Result<Arc<ParsedSchema>, PendingSchema> {
+    ) -> Result<Arc<ParsedSchema>, ClassifiedError> {
         loop {
             match self.get(&NeededSchema { logged_at: None, ..needed.clone() }) {
                 Err(pending) if pending.delay.is_none() && Instant::now() + POLL_INTERVAL < deadline => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                result => return result,
+                result => return result.map_err(|pending| self.classify(&pending)),
             }
         }
     }
 
+    fn classify(&self, pending: &PendingSchema) -> ClassifiedError {
+        use LookupDelay::*;
+        match pending.delay {
+            None | Some(Store) => ClassifiedError::unavailable(pending.reason()),
+            Some(Registry(_)) if self.registry.is_some() => ClassifiedError::unavailable(pending.reason()),
+            Some(Registry(_) | NotFound | UnprovenRegistry | Unusable(_) | Level(_)) => {
+                ClassifiedError::refused(pending.reason())
+            }
+            Some(Damaged(_)) => ClassifiedError::damaged(pending.reason()),
+        }
+    }
+
     async fn look_up(self: Arc<Self>, key: LookupKey, mut lookup: SchemaLookup) {
-        let mut requests = RequestIdAllocator::new(entropy::number(), 0);
+        let mut requests = request_ids();
         while self.publish(key, &lookup) {
             match lookup.poll(clock::monotonic(), &mut requests) {
                 None => tokio::time::sleep(POLL_INTERVAL).await,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use featuregrid_actors::shard::{ActorFacts, PageFacts};
+use featuregrid_base::convert::encode;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
@@ -11,7 +12,6 @@ use tonic::Status;
 
 use super::requested::find_view;
 use super::service::{event_micros, read_status};
-use crate::convert::encode;
 use crate::node::Node;
 
 pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v1::GetActorResponse, Status> {

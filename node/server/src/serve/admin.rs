@@ -5,9 +5,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use featuregrid_access::{AccessRole, CallerIdentity};
-use featuregrid_base::log::LogError;
-use featuregrid_base::log::backoff::OutagePolicy;
+use featuregrid_base::convert::encode;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::{clock, obstacles};
+use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
@@ -26,16 +28,14 @@ use super::service::{deadline, event_micros, read_status};
 use super::{actor, apply, explain, health, members, split, upgrade};
 use super::{backfill, import};
 use crate::cluster::snapshots::SnapshotStats;
-use crate::convert::encode;
 use crate::history;
-use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
+use crate::ingest::dead_letters::DeadLetter;
 use crate::machine::pending_upload_bytes_max;
 use crate::node::Node;
 use crate::node::digest::digest;
 use crate::node::memory::MemoryStatus;
 use crate::node::status::{RecoveryStatus, StoreStatus, status};
 use crate::routing::ReadError;
-use crate::schemas::OfflineSchemas;
 use crate::telemetry::names::MEMORY_USES;
 
 /// The number of dead letters buffered for a slow client.
@@ -55,10 +55,9 @@ impl AdminService {
     }
 
     /// On another thread, because absent brokers would block one that serves reads.
-    async fn log_ends(&self) -> Result<OffsetVector, Status> {
+    async fn log_ends(&self) -> Result<OffsetVector, ClassifiedError> {
         let node = Arc::clone(&self.node);
-        let ends = OutagePolicy::Fail.spawn_request(move || node.log_ends()).await;
-        ends.map_err(|error| Status::unavailable(error.to_string()))
+        Ok(OutagePolicy::Fail.spawn_request(move || node.log_ends()).await?)
     }
 }
 
@@ -219,13 +218,13 @@ impl Admin for AdminService {
             let reached = self.node.reaches(&ends, deadline).await;
             // If the topic was re-created, the offsets that were reached are those of a different log.
             if let Some(why) = self.node.progress.any_halted() {
-                return Err(Status::failed_precondition(why));
+                return Err(ClassifiedError::damaged(why).into());
             }
             if !reached {
                 return Err(read_status(ReadError::Behind));
             }
         }
-        let digest = digest(&self.node, deadline).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let digest = digest(&self.node, deadline).await.map_err(ClassifiedError::unavailable)?;
         Ok(Response::new(v1::GetDigestResponse {
             sha256: digest.sha256,
             pages: digest.pages,
@@ -243,7 +242,7 @@ impl Admin for AdminService {
         // Wait until the offsets are applied: a range that is snapshotted earlier would need a second snapshot.
         let reached = self.node.reaches(&ends, deadline).await;
         if let Some(why) = self.node.progress.any_halted() {
-            return Err(Status::failed_precondition(why));
+            return Err(ClassifiedError::damaged(why).into());
         }
         if request.get_ref().history {
             write_history(&self.node, deadline).await?;
@@ -300,7 +299,7 @@ impl Admin for AdminService {
             let mut send = |dead_letter: DeadLetter| {
                 shown += 1;
                 let explanation = examiner.explain(&dead_letter);
-                let wire = wire(&node, DeadLetter { explanation, ..dead_letter }).map_err(dead_letter_status);
+                let wire = wire(&node, DeadLetter { explanation, ..dead_letter }).map_err(Status::from);
                 sender.blocking_send(wire).is_ok() && (limit == 0 || shown < limit)
             };
             let mut newest = BTreeMap::new();
@@ -321,7 +320,7 @@ impl Admin for AdminService {
             let _ = listed.is_ok() && newest.into_values().rev().all(send);
             if let Err(error) = listed {
                 // The client may have disconnected.
-                let _ = sender.blocking_send(Err(dead_letter_status(error)));
+                let _ = sender.blocking_send(Err(ClassifiedError::from(error).into()));
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
@@ -341,7 +340,8 @@ impl Admin for AdminService {
             ));
         }
         let done = tokio::task::spawn_blocking(move || replay(&node, &filter, dry_run)).await;
-        done.map_err(|_| Status::internal("the replay panicked"))?.map(Response::new).map_err(dead_letter_status)
+        let replayed = done.map_err(|_| Status::internal("the replay panicked"))?;
+        Ok(Response::new(replayed.map_err(ClassifiedError::from)?))
     }
 
     async fn get_members(&self, _: Request<v1::GetMembersRequest>) -> Result<Response<v1::GetMembersResponse>, Status> {
@@ -377,7 +377,7 @@ impl Admin for AdminService {
         // Planning a backfill takes longer than the default deadline.
         let has_deadline = request.metadata().contains_key("grpc-timeout") || !request.get_ref().backfill;
         let deadline = has_deadline.then(|| deadline(&request));
-        apply::apply(&self.node, request.into_inner(), deadline).await.map(Response::new)
+        Ok(Response::new(apply::apply(&self.node, request.into_inner(), deadline).await?))
     }
 
     async fn get_backfill(
@@ -389,14 +389,15 @@ impl Admin for AdminService {
     }
 
     async fn import(&self, request: Request<v1::ImportRequest>) -> Result<Response<v1::ImportResponse>, Status> {
-        import::import(&self.node, request.into_inner()).await.map(Response::new)
+        Ok(Response::new(import::import(&self.node, request.into_inner()).await?))
     }
 
     async fn put_import_file(
         &self,
         request: Request<v1::PutImportFileRequest>,
     ) -> Result<Response<v1::PutImportFileResponse>, Status> {
-        import::put(&self.node, request.into_inner()).await.map(|()| Response::new(v1::PutImportFileResponse {}))
+        import::put(&self.node, request.into_inner()).await?;
+        Ok(Response::new(v1::PutImportFileResponse {}))
     }
 
     async fn upgrade(&self, request: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeResponse>, Status> {
@@ -422,7 +423,7 @@ pub(super) fn matches(node: &Node, filter: &v1::DeadLetterFilter, dead_letter: &
         && filter.offset.is_none_or(|offset| offset == dead_letter.offset)
 }
 
-fn wire(node: &Node, dead_letter: DeadLetter) -> Result<v1::DeadLetter, DeadLetterError> {
+fn wire(node: &Node, dead_letter: DeadLetter) -> Result<v1::DeadLetter, ClassifiedError> {
     Ok(v1::DeadLetter {
         source: source_name(node, dead_letter.partition),
         partition: dead_letter.partition.number(),
@@ -435,11 +436,4 @@ fn wire(node: &Node, dead_letter: DeadLetter) -> Result<v1::DeadLetter, DeadLett
         payload: dead_letter.payload,
         replayed: node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset)?,
     })
-}
-
-fn dead_letter_status(error: DeadLetterError) -> Status {
-    match error {
-        DeadLetterError::Topic(LogError::Unconfirmed(_)) => Status::deadline_exceeded(error.to_string()),
-        _ => Status::unavailable(error.to_string()),
-    }
 }

@@ -2,14 +2,14 @@
 //! after `UNAVAILABLE` the event is not in the log, after `DEADLINE_EXCEEDED` it may be.
 
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{EventLog, LogError, NewRecord};
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::row::Position;
-use parking_lot::Mutex;
+use featuregrid_protocol::time::Span;
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 use tonic::Status;
 
@@ -17,9 +17,8 @@ use tonic::Status;
 static APPENDS: Semaphore = Semaphore::const_new(256);
 
 /// Only clients retry a push, so without further pushes the obstacle ends after this time.
-const OBSTACLE_LIFETIME: Duration = Duration::from_secs(120);
+const OBSTACLE_LIFETIME: Span = Span::seconds(120);
 static OBSTACLE: LazyLock<ObstacleReporter> = LazyLock::new(|| ObstacleReporter::new(ObstacleCause::Append));
-static OBSTACLE_EXPIRY: Mutex<Option<JoinHandle<()>>> = Mutex::new(None);
 
 pub(super) async fn append(log: Arc<dyn EventLog>, record: NewRecord, deadline: Instant) -> Result<Position, Status> {
     let Ok(Ok(permit)) = timeout_at(deadline.into(), APPENDS.acquire()).await else {
@@ -39,10 +38,7 @@ pub(super) async fn append(log: Arc<dyn EventLog>, record: NewRecord, deadline: 
     match appended.map_err(|_| Status::internal("the append panicked"))? {
         Ok(positions) => positions.first().copied().ok_or_else(|| Status::internal("the log returned no offset")),
         Err(LogError::Unconfirmed(cause)) => Err(unknown_outcome(&cause.to_string())),
-        Err(error @ LogError::Refused { .. }) => {
-            Err(Status::failed_precondition(format!("the event was not appended: {error}")))
-        }
-        Err(error) => Err(Status::unavailable(format!("the event was not appended: {error}"))),
+        Err(error) => Err(ClassifiedError::from(error).context("the event was not appended").into()),
     }
 }
 
@@ -53,18 +49,11 @@ fn unknown_outcome(why: &str) -> Status {
 }
 
 fn update_obstacle(error: Option<&LogError>) {
-    let mut expiry = OBSTACLE_EXPIRY.lock();
-    if let Some(earlier) = expiry.take() {
-        earlier.abort();
-    }
     match error {
         None | Some(LogError::Refused { .. }) => OBSTACLE.clear(),
         Some(error) => {
             error.report(&OBSTACLE);
-            *expiry = Some(tokio::spawn(async {
-                tokio::time::sleep(OBSTACLE_LIFETIME).await;
-                OBSTACLE.clear();
-            }));
+            OBSTACLE.expire_after(OBSTACLE_LIFETIME);
         }
     }
 }

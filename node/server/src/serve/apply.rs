@@ -5,21 +5,22 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::control::PlanActivation;
 use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::control::ControlChange;
-use featuregrid_protocol::definition::{self, ChangeRefusal};
+use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::{CoverageStart, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
-use tonic::Status;
 
 use super::service::event_micros;
-use crate::backfill::{ACTIVATION_TIMEOUT, ChangeError, ChangeRequest, PlannedChange};
-use crate::cluster::ownership::{AppliedDefinitions, ApplyError};
+use crate::changes::{ChangePlanner, ChangeRequest, PlannedChange};
+use crate::cluster::ownership::AppliedDefinitions;
 use crate::node::Node;
+use crate::services::ACTIVATION_TIMEOUT;
 
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -27,20 +28,22 @@ pub(super) async fn apply(
     node: &Node,
     request: v1::ApplyRequest,
     deadline: Option<Instant>,
-) -> Result<v1::ApplyResponse, Status> {
+) -> Result<v1::ApplyResponse, ClassifiedError> {
     let waited = tokio::time::timeout(LOG_TIMEOUT, node.progress.rebuild.begun()).await;
-    waited.map_err(|_| Status::unavailable("the node has started without its brokers; try again when they answer"))?;
+    waited.map_err(|_| {
+        ClassifiedError::unavailable("the node has started without its brokers; try again when they answer")
+    })?;
     let v1::ApplyRequest { definitions: text, file, backfill, dry_run, rebuild, allow_gap, cancel } = request;
     let served = node.plans.latest();
     let served_text = node.plans.text(served.index);
     if cancel {
-        served.backfill().ok_or_else(|| Status::failed_precondition("no backfill is running"))?;
+        served.backfill().ok_or_else(|| ClassifiedError::refused("no backfill is running"))?;
         let change = ControlChange::EndBackfill { definitions: served_text.to_string(), end: BackfillEnd::Cancelled };
         let planned = PlannedChange::new(Arc::clone(&served), Plan::clone(&served), change);
         return carry_out(node, planned, false, deadline).await;
     }
     if !backfill && (allow_gap || !rebuild.is_empty()) {
-        return Err(Status::invalid_argument("`rebuild` and `allow_gap` need `backfill`"));
+        return Err(ClassifiedError::invalid("`rebuild` and `allow_gap` need `backfill`"));
     }
     let request = ChangeRequest { text, file, rebuild: rebuild.into_iter().collect(), allow_gap, import: None };
     let is_served = *served_text == *request.text && request.rebuild.is_empty();
@@ -57,14 +60,10 @@ pub(super) async fn apply(
         _ => {}
     }
     if backfill {
-        let planned = node.backfills.context.plan(served, &request).await.map_err(change_status)?;
+        let planned = ChangePlanner::new(&node.services).plan(served, &request).await?;
         return carry_out(node, planned, dry_run, deadline).await;
     }
-    let target = match definition::compile_change(&request.text, &request.file, &served, node.plans.format_level()) {
-        Ok(target) => target,
-        Err(ChangeRefusal::Invalid(errors)) => return Err(Status::invalid_argument(errors.to_string())),
-        Err(refusal) => return Err(Status::failed_precondition(refusal.to_string())),
-    };
+    let target = definition::compile_change(&request.text, &request.file, &served, node.plans.format_level())?;
     let change = ControlChange::Definitions { definitions: request.text, start_offsets: OffsetVector::default() };
     carry_out(node, PlannedChange::new(served, target, change), dry_run, deadline).await
 }
@@ -75,7 +74,7 @@ pub(super) async fn carry_out(
     PlannedChange { served, target, change, mut warnings, mut losses }: PlannedChange,
     dry_run: bool,
     deadline: Option<Instant>,
-) -> Result<v1::ApplyResponse, Status> {
+) -> Result<v1::ApplyResponse, ClassifiedError> {
     let backfills = change.starts_backfill();
     if let Some(source) = served.running_import().filter(|_| !matches!(change, ControlChange::EndBackfill { .. })) {
         losses.push(format!(
@@ -91,8 +90,7 @@ pub(super) async fn carry_out(
         return Ok(response);
     }
     let deadline = deadline.unwrap_or_else(|| Instant::now() + ACTIVATION_TIMEOUT);
-    let AppliedDefinitions { index, at, paused } =
-        node.backfills.context.activate(&change, served.index, deadline).await.map_err(to_status)?;
+    let AppliedDefinitions { index, at, paused } = node.activate(&change, served.index, deadline).await?;
     Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: paused.0, ..response })
 }
 
@@ -158,23 +156,4 @@ pub(super) fn offsets(node: &Node, at: &OffsetVector) -> Vec<v1::ActivationOffse
         offset: at.get(partition),
     };
     node.partitions().into_iter().map(offset).collect()
-}
-
-pub(super) fn change_status(error: ChangeError) -> Status {
-    match error {
-        ChangeError::Invalid(_) => Status::invalid_argument(error.to_string()),
-        ChangeError::Refused(why) => Status::failed_precondition(why),
-        ChangeError::Unavailable(_) | ChangeError::Log(_) | ChangeError::Store(_) | ChangeError::NoReplica => {
-            Status::unavailable(error.to_string())
-        }
-        ChangeError::Activation(error) => to_status(error),
-    }
-}
-
-fn to_status(error: ApplyError) -> Status {
-    match error {
-        ApplyError::Refused(_) | ApplyError::Ended => Status::unavailable(error.to_string()),
-        ApplyError::Superseded => Status::aborted(error.to_string()),
-        ApplyError::Timeout(_) => Status::deadline_exceeded(error.to_string()),
-    }
 }

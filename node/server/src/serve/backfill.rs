@@ -44,7 +44,7 @@ pub(super) async fn status(node: &Node, index: Option<ControlIndex>) -> Option<v
         imported_source: began.plan.running_import().map(|source| source.name.clone()).unwrap_or_default(),
         end_index: ended.map_or(0, |ended| ended.index.0),
         at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),
-        nodes: node.backfills.context.progress_of_all().await.into_iter().filter_map(of_node).collect(),
+        nodes: node.backfills.progress_of_all().await.into_iter().filter_map(of_node).collect(),
     })
 }
 

@@ -38,7 +38,8 @@ impl ConsoleServer {
     pub async fn start(
         listen: &str,
         options: ConsoleOptions,
-        (node, dial): (ConsoleChannel, NodeDialer),
+        node: ConsoleChannel,
+        dial: NodeDialer,
         security: &PortSecurity,
     ) -> Result<Self, ServeError> {
         let port = BoundPort::bind(listen).await.map_err(|error| ServeError::Console(listen.to_owned(), error))?;

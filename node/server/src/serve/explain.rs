@@ -14,6 +14,9 @@ use featuregrid_actors::explain::{EntityReplay, EventListing};
 use featuregrid_actors::shard::{EntityExplanation, ExplainQuery, TileFacts};
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
+use featuregrid_base::convert::json::is_same_json;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::definition::WrittenDefinitions;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
@@ -29,10 +32,8 @@ use tonic::{Code, Status};
 
 use super::requested::find_with_advice;
 use super::service::{read_status, sent};
-use crate::convert::json::is_same_json;
 use crate::explain::{ScanBounds, ScanReport, scan};
 use crate::node::Node;
-use crate::routing::RETRY_INTERVAL;
 
 const SCAN_RECORDS: u64 = 5_000_000;
 
@@ -46,6 +47,7 @@ pub(super) async fn explain(
     if request.as_of_micros.is_none() && request.served.is_none() {
         node.clock.require_right()?;
     }
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let plan = match &request.served {
             None => node.router.plan(),
@@ -58,9 +60,7 @@ pub(super) async fn explain(
         let mut explainer =
             Explainer { node, scans, request, plan, result, deadline, clock: clock::wall(), report: None };
         match explainer.explain(view).await {
-            Err(status) if status.code() == Code::Aborted && Instant::now() + RETRY_INTERVAL < deadline => {
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
+            Err(status) if status.code() == Code::Aborted && backoff.pause_before(deadline).await => {}
             answer => return answer,
         }
     }
@@ -229,11 +229,11 @@ impl Explainer<'_> {
     async fn scan(&mut self, bounds: ScanBounds, replay: EntityReplay) -> Result<EntityReplay, Status> {
         let scanning = async {
             let _permit = self.scans.acquire().await;
-            scan(&self.node.backfills.context, bounds, replay).await
+            scan(&self.node.services, bounds, replay).await
         };
         let late = |_| Status::deadline_exceeded("the scan did not end in time; lower --scan, or list one tile");
         let scanned = tokio::time::timeout_at(self.deadline.into(), scanning).await.map_err(late)?;
-        let (replay, report) = scanned.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (replay, report) = scanned.map_err(ClassifiedError::from)?;
         let sum = self.report.get_or_insert_default();
         sum.records += report.records;
         sum.has_other_plans |= report.has_other_plans;

@@ -1,6 +1,7 @@
 //! The calls of feature health.
 
 use featuregrid_actors::health::ReferenceProfiles;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::wire::v1;
@@ -21,13 +22,12 @@ pub(super) async fn get(
 }
 
 pub(super) async fn set_reference(node: &Node, request: &v1::SetHealthReferenceRequest) -> Result<(), Status> {
-    let level = node.plans.format_level().require(FormatLevel::THREE, "a health reference");
-    level.map_err(|too_low| Status::failed_precondition(too_low.to_string()))?;
+    node.plans.format_level().require(FormatLevel::THREE, "a health reference").map_err(ClassifiedError::from)?;
     let reference = (!request.clear).then(|| {
         let decoded = codec::decode::<ReferenceProfiles>(&request.profiles).ok();
         let valid =
             decoded.filter(|it| !it.features.is_empty() && it.features.values().all(|(_, it)| it.is_consistent()));
         valid.ok_or_else(|| Status::invalid_argument("the profiles are damaged; use `featuregrid health reference`"))
     });
-    node.health.set_reference(reference.transpose()?).await.map_err(|error| Status::unavailable(format!("{error:#}")))
+    Ok(node.health.set_reference(reference.transpose()?).await?)
 }

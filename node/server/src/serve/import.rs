@@ -6,6 +6,8 @@ use std::sync::Arc;
 use featuregrid_actors::backfill::ImportProposal;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_files::import::{put_file, stored_rows};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
@@ -13,38 +15,35 @@ use featuregrid_protocol::import::{ImportId, ImportIndex, ImportInterval, Import
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
-use tonic::Status;
 
-use super::apply::{carry_out, change_status, in_force};
+use super::apply::{carry_out, in_force};
 use super::service::event_micros;
-use crate::backfill::{ChangeError, PlannedImport};
-use crate::import::{put_file, stored_rows};
+use crate::changes::{ChangePlanner, PlannedImport};
 use crate::node::Node;
 
-fn find_source(node: &Node, plan: &Plan, name: &str) -> Result<SourceId, Status> {
-    let level = node.plans.format_level().require(FormatLevel::THREE, "an import");
-    level.map_err(|too_low| Status::failed_precondition(too_low.to_string()))?;
+fn find_source(node: &Node, plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
+    node.plans.format_level().require(FormatLevel::THREE, "an import")?;
     if plan.source_id(name).is_some_and(|source| plan.is_table(source)) {
-        return Err(Status::invalid_argument(format!(
+        return Err(ClassifiedError::invalid(format!(
             "`{name}` is a table, which gets its rows from its topic or its files"
         )));
     }
-    plan.source_id(name)
-        .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))
+    plan.source_id(name).ok_or_else(|| {
+        ClassifiedError::not_found(format!("there is no source `{name}`; available: {}", plan.source_names()))
+    })
 }
 
-pub(super) async fn put(node: &Node, request: v1::PutImportFileRequest) -> Result<(), Status> {
+pub(super) async fn put(node: &Node, request: v1::PutImportFileRequest) -> Result<(), ClassifiedError> {
     let v1::PutImportFileRequest { source, import, first_row, content } = request;
     find_source(node, &node.plans.latest(), &source)?;
     let key = ObjectKey::Import(source, ImportId(import), Some(first_row));
-    put_file(&*node.objects, key, content).await.map_err(|error| Status::unavailable(error.to_string()))
+    Ok(put_file(&*node.objects, key, content).await?)
 }
 
-pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1::ImportResponse, Status> {
+pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1::ImportResponse, ClassifiedError> {
     let served = node.plans.latest();
     let source = find_source(node, &served, &request.source)?;
-    let index: ImportIndex =
-        codec::decode(&request.index).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let index: ImportIndex = codec::decode(&request.index).map_err(ClassifiedError::invalid)?;
     let proposal = proposal(node, &request, &index)?;
     let id = proposal.id;
     let earlier = served.sources[usize::from(source.0)].past.import.as_ref();
@@ -54,42 +53,39 @@ pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1
     if !has_it(earlier) && served.backfill().is_none() {
         check_interval(&request, &proposal, earlier)?;
     }
-    let stored = stored_rows(&*node.objects, &request.source, id)
-        .await
-        .map_err(|error| Status::unavailable(error.to_string()))?;
+    let stored = stored_rows(&*node.objects, &request.source, id).await?;
     let absent = index.files.iter().find(|file| !stored.contains(&file.first_row)).map(|file| file.first_row);
     let mut response =
         v1::ImportResponse { stored_files: stored.into_iter().collect(), ..v1::ImportResponse::default() };
     if let Some(row) = absent.filter(|_| !request.dry_run) {
-        return Err(Status::failed_precondition(format!("the file with row {row} is not stored; repeat the import")));
+        return Err(ClassifiedError::refused(format!("the file with row {row} is not stored; repeat the import")));
     }
     if !request.dry_run {
         let key = ObjectKey::Import(request.source.clone(), id, None);
-        let stored = put_file(&*node.objects, key, request.index.clone()).await;
-        stored.map_err(|error| Status::unavailable(error.to_string()))?;
+        put_file(&*node.objects, key, request.index.clone()).await?;
     }
     if let Some(running) = served.backfill() {
         let is_same = running.request.import.as_ref().is_some_and(|it| (it.source, it.id) == (source, id));
         if !is_same || !has_it(running.target.sources[usize::from(source.0)].past.import.as_ref()) {
-            return Err(Status::failed_precondition(
+            return Err(ClassifiedError::refused(
                 "a backfill is running; wait for it (`featuregrid status`), or end it with `featuregrid apply --cancel`",
             ));
         }
         response.change = Some(v1::ApplyResponse { backfills: true, ..in_force(node, &served, &running.target) });
         return Ok(response);
     }
-    let context = &node.backfills.context;
+    let planner = ChangePlanner::new(&node.services);
     // The same rows replace the events that were replayed since, unless they are appended.
     let replayed = match request.append {
         true => 0,
-        false => context.count_replayed(&served, source, proposal.from..proposal.until).await.map_err(change_status)?,
+        false => planner.count_replayed(&served, source, proposal.from..proposal.until).await?,
     };
     if has_it(earlier) && replayed == 0 {
         let change = Some(in_force(node, &served, &served));
         return Ok(v1::ImportResponse { is_in_force: true, change, ..response });
     }
-    let planned = context.plan_import(Arc::clone(&served), source, proposal, index, request.allow_gap);
-    let PlannedImport { seam, replaced_rows, mut change } = planned.await.map_err(change_status)?;
+    let planned = planner.plan_import(Arc::clone(&served), source, proposal, index, request.allow_gap);
+    let PlannedImport { seam, replaced_rows, mut change } = planned.await?;
     if let Some(change) = change.as_mut().ok().filter(|_| replayed > 0) {
         change.warnings.push(format!(
             "the files also replace {replayed} events that were replayed since the last import of their time; those that they lack no longer count"
@@ -100,16 +96,15 @@ pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1
     response.last_hour_events = seam.last_hour_events;
     response.replaced_rows = replaced_rows;
     match change {
-        Err(ChangeError::Refused(why)) if request.dry_run => response.refusal = why,
-        change => response.change = Some(carry_out(node, change.map_err(change_status)?, request.dry_run, None).await?),
+        Err(error) if request.dry_run && error.is_permanent() => response.refusal = error.to_string(),
+        change => response.change = Some(carry_out(node, change?, request.dry_run, None).await?),
     }
     Ok(response)
 }
 
-fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Result<ImportProposal, Status> {
+fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Result<ImportProposal, ClassifiedError> {
     if request.append || request.from_micros.is_some() {
-        let level = node.plans.format_level().require(FormatLevel::FOUR, "an import with --append or --from");
-        level.map_err(|too_low| Status::failed_precondition(too_low.to_string()))?;
+        node.plans.format_level().require(FormatLevel::FOUR, "an import with --append or --from")?;
     }
     let time = |micros: Option<i64>| micros.map_or(Timestamp::MIN, Timestamp);
     let proposal = ImportProposal {
@@ -133,7 +128,7 @@ fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Re
     } else {
         return Ok(proposal);
     };
-    Err(Status::invalid_argument(problem))
+    Err(ClassifiedError::invalid(problem))
 }
 
 /// The intervals of a source have no gap, and an append replaces none.
@@ -141,7 +136,7 @@ fn check_interval(
     request: &v1::ImportRequest,
     &ImportProposal { from, until, .. }: &ImportProposal,
     earlier: Option<&ImportedPast>,
-) -> Result<(), Status> {
+) -> Result<(), ClassifiedError> {
     let source = &request.source;
     let problem = match earlier.map(ImportedPast::until) {
         None if from > Timestamp::MIN => format!("`{source}` has no import yet; omit --from"),
@@ -153,7 +148,7 @@ fn check_interval(
         ),
         _ => return Ok(()),
     };
-    Err(Status::failed_precondition(problem))
+    Err(ClassifiedError::refused(problem))
 }
 
 /// The intervals of all sources.

@@ -1,7 +1,9 @@
 //! Admin calls for cluster members and range ownership. Move and drain requests are forwarded to the responsible node.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
+use featuregrid_actors::ownership::TransferError;
 use featuregrid_actors::ownership::placement::MemberIntent;
 use featuregrid_actors::shard::HotKey;
 use featuregrid_protocol::ids::NodeId;
@@ -10,8 +12,12 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
+use crate::cluster::peers::PeerCalls;
 use crate::cluster::peers::{ClusterMember, ClusterMembers};
 use crate::node::Node;
+
+/// The sizes are an extra of the listing, which must not wait long for a node that hangs.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn all(node: &Node) -> Vec<ClusterMember> {
     node.cluster_members.as_ref().map_or_else(Vec::new, |cluster_members| cluster_members.all())
@@ -71,13 +77,11 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
     v1::GetRangesResponse { ranges: RangeId::split_evenly(node.router.ranges()).into_iter().map(range).collect() }
 }
 
+/// Without those of nodes that do not answer.
 async fn snapshot_bytes(node: &Node) -> BTreeMap<RangeId, u64> {
-    let mut sizes = match &node.cluster_members {
-        Some(members) => members.snapshot_bytes().await,
-        None => BTreeMap::new(),
-    };
-    sizes.extend(node.ownership.owned().snapshot_bytes());
-    sizes
+    let deadline = Instant::now() + SIZES_TIMEOUT;
+    let replies = node.ask_members(node.ownership.owned().snapshot_bytes(), deadline, PeerCalls::snapshot_bytes).await;
+    replies.into_iter().filter_map(|it| it.reply.ok()).flatten().collect()
 }
 
 fn require_cluster(node: &Node) -> Result<&ClusterMembers, Status> {
@@ -107,7 +111,10 @@ pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> R
     let to = find(cluster_members, &request.node)?.member.incarnation;
     if node.ownership.owned().of(range).is_some() {
         let transferred = node.ownership.transfer(range, to).await;
-        transferred.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        transferred.map_err(|error| match error {
+            TransferError::NotOwner(_) | TransferError::InProgress(_) => Status::unavailable(error.to_string()),
+            TransferError::TargetIsSelf(_) => Status::failed_precondition(error.to_string()),
+        })?;
     } else {
         let no_owner = || Status::unavailable(format!("{range} has no owner at the moment; try again"));
         cluster_members.request_transfer(

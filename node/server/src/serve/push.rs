@@ -16,6 +16,8 @@ use featuregrid_actors::joins::JoinedRead;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
+use featuregrid_base::convert::encode;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::NewRecord;
 use featuregrid_kafka::ADMIT_HEADER;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -34,7 +36,6 @@ use super::requested::RequestedResults;
 use super::response::with_plain_vectors;
 use super::response::{response, with_types};
 use super::service::{read_status, sent};
-use crate::convert::encode;
 use crate::joins::ReadConditions;
 use crate::joins::ViewGroup;
 use crate::node::Node;
@@ -89,8 +90,7 @@ async fn push_in_stages(
         views.iter().zip(sent(&plan, &views, 1, &request.request)?).map(|(view, sent)| (*view, sent.repeated(2)));
     let sent: BTreeMap<usize, TypedRequestColumns> = sent.collect();
     if !request.headers.is_empty() {
-        let level = node.plans.format_level().require(FormatLevel::TWO, "a record with headers");
-        level.map_err(|too_low| Status::failed_precondition(too_low.to_string()))?;
+        node.plans.format_level().require(FormatLevel::TWO, "a record with headers").map_err(ClassifiedError::from)?;
     }
     let reads = |part| plan.source(source).is_some_and(|source| source.slots().any(|field| field.from == part));
     let now = clock::wall();
@@ -123,7 +123,11 @@ async fn push_in_stages(
     let source = &plan.sources[usize::from(source.0)];
     let lateness =
         PushLateness::of_import(history.plan_at(at.partition, at.offset), at, decoded.oldest, times.is_none())
-            .or_else(|| Some(PushLateness::of(source, times?, at, [&positions_before, &positions_after])))
+            .or_else(|| {
+                times.map(|(oldest, logged)| {
+                    PushLateness::of(source, oldest, logged, at, &positions_before, &positions_after)
+                })
+            })
             .unwrap_or(PushLateness::InTime);
     let warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warnings).collect();
     Ok(v1::PushResponse {
@@ -166,10 +170,8 @@ async fn decoder_for(
     let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
     loop {
         let Some(needed) = decoder.missing_schema(&as_raw(new)) else { return Ok(decoder) };
-        let schema =
-            node.schemas.wait_for(&needed, deadline).await.map_err(|pending| {
-                Status::failed_precondition(format!("schema {}: {}", needed.id, pending.reason()))
-            })?;
+        let schema = node.schemas.wait_for(&needed, deadline).await;
+        let schema = schema.map_err(|error| error.context(format!("schema {}", needed.id)))?;
         decoder.add_schema(needed.id, schema);
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
+use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 
 use crate::ingest::dead_letters::DeadLetter;
-use crate::schemas::OfflineSchemas;
 
 pub(super) struct DeadLetterExaminer {
     plan: Arc<Plan>,

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use featuregrid_base::clock;
+use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::wire::v1;
 
 use super::admin::matches;
 use super::reexamine::{DeadLetterExaminer, ImportOverlap};
 use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
 use crate::node::Node;
-use crate::schemas::OfflineSchemas;
 
 /// The number of dead letters replayed per batch.
 const REPLAY_RECORDS: usize = 256;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
+use featuregrid_base::convert::encode;
 use featuregrid_protocol::plan::{JoinPlan, ReadableView};
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::position::OffsetVector;
@@ -13,7 +14,6 @@ use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_column::Values;
 
 use super::requested::RequestedResults;
-use crate::convert::encode;
 use crate::node::Node;
 use crate::telemetry::feature_status;
 
@@ -35,7 +35,7 @@ pub(super) fn response(
         let selection = selections.iter().position(|selection| selection.view == *view)?;
         Some((selection, selections[selection].index_of(*result)?, *names[selection].1.get(*result)?))
     });
-    node.health.sampler.sample_read((plan, &node.progress), &requested.results, selections, answers);
+    node.health.sampler.sample_read(plan, &node.progress, &requested.results, selections, answers);
     let counters = node.metrics.feature_status(plan);
     // The contexts are scattered in memory, so the pointers to them are followed once and not for every feature.
     let edges: Vec<Vec<_>> = answers.iter().map(|all| all.iter().map(|it| it.context.edge).collect()).collect();

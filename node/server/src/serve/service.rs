@@ -7,6 +7,8 @@ use featuregrid_access::CallerIdentity;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
+use featuregrid_base::convert::encode;
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
@@ -22,10 +24,9 @@ use super::response::response;
 use super::response::with_plain_vectors;
 use super::response::with_types;
 use super::{members, named_keys, push};
-use crate::convert::encode;
 use crate::joins::route;
 use crate::node::Node;
-use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead};
+use crate::routing::{EntityLookup, ReadError, RoutedRead};
 use crate::sinks::ServedViews;
 use crate::telemetry::{ClientLibrary, RequestOutcome, traceparent, traces};
 
@@ -108,13 +109,12 @@ impl FeatureGridService {
         if request.as_of_micros.is_none() && !has_times {
             self.node.clock.require_right()?;
         }
+        let mut backoff = RetryPolicy::TRANSITION.backoff();
         loop {
             let plan = self.node.router.plan();
             match self.get_with_plan(&plan, &request, deadline).await {
                 // The definitions changed during the read: resolve the names again.
-                Err(status) if status.code() == Code::Aborted && Instant::now() + RETRY_INTERVAL < deadline => {
-                    tokio::time::sleep(RETRY_INTERVAL).await;
-                }
+                Err(status) if status.code() == Code::Aborted && backoff.pause_before(deadline).await => {}
                 // Only tables have vectors.
                 answer if request.packed_vectors || plan.tables().next().is_none() => return answer,
                 answer => return answer.map(with_plain_vectors),

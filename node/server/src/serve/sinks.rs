@@ -8,6 +8,7 @@ use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::sinks::SinkEvaluator;
 use featuregrid_actors::sinks::encode::json;
 use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::sinks::SinkFailure;
 use featuregrid_protocol::value::Value;
@@ -63,8 +64,7 @@ impl Sinks for SinkService {
             return Err(Status::invalid_argument(format!("sink `{name}` logs reads, which cannot be sent again")));
         }
         if self.0.sinks.stores_resends() {
-            let failed = |error| Status::unavailable(format!("the request may not be stored: {error:#}; try again"));
-            self.0.sinks.store_resend(&sink).await.map_err(failed)?;
+            self.0.sinks.store_resend(&sink).await.map_err(|error| error.context("the request may not be stored"))?;
             // Any query makes the other nodes read the request.
             self.0.sinks.summarize(&SinkQuery::default()).await;
             return Ok(Response::new(v1::ResendSinkResponse {}));
@@ -90,18 +90,21 @@ impl Sinks for SinkService {
         }
         let sinks = Arc::clone(&self.0.sinks);
         let (sender, receiver) = mpsc::channel(256);
+        #[expect(clippy::disallowed_methods, reason = "the stream of one call")]
         tokio::spawn(async move {
             let forward = async {
                 let mut objects = pin!(sinks.dead_letters(&filter).await?);
                 while let Some(object) = objects.try_next().await? {
                     for dead in object {
-                        sender.send(Ok(dead)).await?;
+                        if sender.send(Ok(dead)).await.is_err() {
+                            return Ok(());
+                        }
                     }
                 }
-                anyhow::Ok(())
+                Ok::<_, ClassifiedError>(())
             };
             if let Err(error) = forward.await {
-                let _ = sender.send(Err(Status::unavailable(format!("{error:#}")))).await;
+                let _ = sender.send(Err(error.into())).await;
             }
         });
         Ok(Response::new(receiver.into()))
@@ -112,8 +115,7 @@ impl Sinks for SinkService {
         request: Request<v1::SinkDeadLetterFilter>,
     ) -> Reply<v1::ReplaySinkDeadLettersResponse> {
         let filter = checked(request)?;
-        let replayed = self.0.sinks.replay(&self.evaluator(&filter.sink)?, &filter).await;
-        replayed.map(Response::new).map_err(|error| Status::unavailable(format!("{error:#}")))
+        Ok(Response::new(self.0.sinks.replay(&self.evaluator(&filter.sink)?, &filter).await?))
     }
 }
 

@@ -1,7 +1,8 @@
 //! The `SplitRanges` call: proposes the split, and waits until its ranges have owners (PROTOCOLS H).
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::{RANGES_MAX, SNAPSHOT_BYTES_ADVISED};
@@ -11,8 +12,6 @@ use tonic::Status;
 
 use crate::cluster::ownership::{ApplyError, RequestedChange};
 use crate::node::Node;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result<v1::SplitRangesResponse, Status> {
     // In this order: a split in between supersedes the proposal.
@@ -38,12 +37,12 @@ pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result
         let applied = node.ownership.apply(change, deadline.saturating_duration_since(Instant::now())).await;
         paused_micros = applied.map_err(refusal)?.paused.0;
     }
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let unowned_ranges = unowned(node);
-        if unowned_ranges == 0 || Instant::now() + POLL_INTERVAL >= deadline {
+        if unowned_ranges == 0 || !backoff.pause_before(deadline).await {
             return Ok(v1::SplitRangesResponse { ranges, previous_ranges, paused_micros, unowned_ranges });
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -10,7 +10,6 @@ use tonic::{Request, Response, Status};
 
 use super::service::deadline;
 use crate::node::Node;
-use crate::tables::SyncError;
 
 pub(super) struct TableService(pub(super) Arc<Node>);
 
@@ -30,12 +29,6 @@ impl Tables for TableService {
             (false, true) => sync(LoadMode::Prune).await,
             (false, false) => sync(if compare { LoadMode::Compare } else { LoadMode::Requested }).await,
         };
-        synced.map(Response::new).map_err(|error| match error {
-            SyncError::Unknown { .. } => Status::not_found(error.to_string()),
-            SyncError::Refused(_) | SyncError::Halted(_) | SyncError::Level(_) => {
-                Status::failed_precondition(error.to_string())
-            }
-            SyncError::Timeout(_) => Status::deadline_exceeded(error.to_string()),
-        })
+        Ok(Response::new(synced?))
     }
 }

@@ -23,7 +23,7 @@ use crate::ingest::embedded::EmbeddedLog;
 use crate::node::NodeSettings;
 
 pub(super) static DEFINITIONS: LazyLock<String> = LazyLock::new(|| {
-    let spend = include_str!("../../../../tests/accept/spend.yaml");
+    let spend = include_str!("../../../../tests/data/definitions/spend.yaml");
     spend.replace("[5m, 1h]", "[5m]").replace("timestamp: ts\n", "timestamp: ts\n    event_id: id\n") + ADDITIONS
 });
 const ADDITIONS: &str = "      mean: { mean: amount, windows: [1h] }

@@ -4,21 +4,21 @@
 //! and aborts if one is missing (PROTOCOLS B7).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::control::LevelUpgrade;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_object_store::selftest;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::wire::v1;
-use tokio::task::JoinSet;
 use tonic::Status;
 
 use crate::cluster::ownership::{ApplyError, RequestedChange};
+use crate::cluster::peers::{PeerCalls, SupportedLevel};
 use crate::node::Node;
+use crate::services::{MemberReply, REPLY_TIMEOUT};
 
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lets ingest continue between two attempts, each of which may pause it.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -33,7 +33,7 @@ pub(super) async fn upgrade(node: &Node, deadline: Instant) -> Result<v1::Upgrad
             ));
         }
         // From format level 3 on, leases depend on reads.
-        selftest::check(&node.objects).await.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        selftest::check(&node.objects).await.map_err(ClassifiedError::from)?;
     }
     loop {
         // Also after the activation: an old node may have started while the decision was being written.
@@ -79,26 +79,17 @@ struct MemberLevels {
 
 impl MemberLevels {
     async fn ask(node: &Node, deadline: Instant) -> Self {
-        let mut levels = Self { confirmed: [node.me].into(), too_old: Vec::new(), unreachable: Vec::new() };
-        let Some(members) = &node.cluster_members else { return levels };
+        let mut levels = Self { confirmed: BTreeSet::new(), too_old: Vec::new(), unreachable: Vec::new() };
+        let own = SupportedLevel { incarnation: node.me, newest: FormatLevel::NEWEST };
         let deadline = deadline.min(Instant::now() + REPLY_TIMEOUT);
-        let mut requests = JoinSet::new();
-        for peer in members.all().into_iter().filter(|it| it.is_up() && it.member.node() != node.me.node) {
-            let members = Arc::clone(members);
-            requests.spawn(async move {
-                let reply = members.supported_level(peer.member.incarnation);
-                (peer.name, tokio::time::timeout_at(deadline.into(), reply).await)
-            });
-        }
-        for (name, reply) in requests.join_all().await {
+        for MemberReply { name, reply } in node.ask_members(own, deadline, PeerCalls::level).await {
             match reply {
-                Ok(Ok(level)) if level.newest >= FormatLevel::NEWEST => levels.confirmed.extend([level.incarnation]),
-                Ok(Ok(_)) => levels.too_old.push(name),
-                Ok(Err(error)) => levels.unreachable.push(format!("{name} ({error})")),
-                Err(_) => levels.unreachable.push(name),
+                Ok(level) if level.newest >= FormatLevel::NEWEST => levels.confirmed.extend([level.incarnation]),
+                Ok(_) => levels.too_old.push(name),
+                Err(Some(error)) => levels.unreachable.push(format!("{name} ({error})")),
+                Err(None) => levels.unreachable.push(name),
             }
         }
-        levels.too_old.sort();
         levels
     }
 }

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
-use featuregrid_actors::ports::{DeleteOutcome, ObjectKey, ObjectPrefix, RequestIdAllocator, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_actors::sinks::encode::json;
 use featuregrid_actors::sinks::{SinkEvaluator, TriggerOutcome};
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::{clock, entropy};
-use featuregrid_object_store::{read, write_once};
+use featuregrid_object_store::read;
+use featuregrid_object_store::record::get_or_create;
+use featuregrid_object_store::write::try_delete;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkRecord};
 use featuregrid_protocol::wire::v1;
@@ -26,7 +28,7 @@ impl NodeSinks {
     pub async fn dead_letters(
         &self,
         filter: &v1::SinkDeadLetterFilter,
-    ) -> anyhow::Result<impl Stream<Item = anyhow::Result<Vec<v1::UndeliveredRecord>>>> {
+    ) -> Result<impl Stream<Item = Result<Vec<v1::UndeliveredRecord>, ClassifiedError>>, ClassifiedError> {
         let matching = move |key| async move {
             let all = self.load(&key).await?.into_iter().map(|dead| self.describe(&filter.sink, &dead));
             Ok(all.filter(|dead| matches(filter, dead)).collect())
@@ -38,7 +40,7 @@ impl NodeSinks {
         &self,
         evaluator: &SinkEvaluator,
         filter: &v1::SinkDeadLetterFilter,
-    ) -> anyhow::Result<v1::ReplaySinkDeadLettersResponse> {
+    ) -> Result<v1::ReplaySinkDeadLettersResponse, ClassifiedError> {
         let objects = stream::iter(self.objects_of(&filter.sink).await?);
         let counts: Vec<_> = objects
             .map(|key| self.replay_object(evaluator, filter, key))
@@ -55,7 +57,7 @@ impl NodeSinks {
         evaluator: &SinkEvaluator,
         filter: &v1::SinkDeadLetterFilter,
         key: ObjectKey,
-    ) -> anyhow::Result<(u64, u64)> {
+    ) -> Result<(u64, u64), ClassifiedError> {
         let sink = &evaluator.sink;
         let mut remaining = self.load(&key).await?;
         let mut matched = 0;
@@ -73,36 +75,34 @@ impl NodeSinks {
         let (done, delivered) = oneshot::channel();
         {
             let mut engine = self.engine.lock();
-            ensure!(
-                engine.submit(clock::monotonic(), sink, records),
-                "the buffer of the sink is full; try again when it runs"
-            );
+            if !engine.submit(clock::monotonic(), sink, records) {
+                return Err(ClassifiedError::unavailable("the buffer of the sink is full; try again when it runs"));
+            }
             self.receipts.lock().insert(engine.request_receipt(&sink.name), done);
         }
         let timeout = REPLAY_TIMEOUT + sink.model.as_ref().map_or(Duration::ZERO, |model| duration(model.retry_for));
-        tokio::time::timeout(timeout, delivered)
-            .await
-            .context("the records were not delivered in time; see `featuregrid sinks`")??;
+        if !matches!(tokio::time::timeout(timeout, delivered).await, Ok(Ok(_))) {
+            return Err(ClassifiedError::unavailable(
+                "the records were not delivered in time; see `featuregrid sinks`",
+            ));
+        }
         if let ObjectKey::SinkDeadLetters(_, name) = &key
             && !remaining.is_empty()
         {
             let name = format!("{}-{:016x}", name.split('-').next().unwrap_or_default(), entropy::number());
             let rest = ObjectKey::SinkDeadLetters(sink.name.clone(), name);
-            write_once::get_or_create(&*self.context.objects, rest, &SinkDeadLetters(remaining)).await?;
+            get_or_create(&*self.context.services.objects, rest, &SinkDeadLetters(remaining)).await?;
         }
-        let id = RequestIdAllocator::new(entropy::number(), 0).next_id();
-        let reply = self.context.objects.perform(StoreRequest::Delete { id, key: key.clone() }).await;
-        ensure!(
-            matches!(reply, StoreReply::Delete { outcome: DeleteOutcome::Done, .. }),
-            "{key} was replayed, but not deleted; delete it"
-        );
+        if !try_delete(&*self.context.services.objects, &key).await {
+            return Err(ClassifiedError::unavailable(format!("{key} was replayed, but not deleted; delete it")));
+        }
         Ok((matched, replayed))
     }
 
     /// `None` without values, or if the sink has gained a slot since.
     fn with_current_slots(&self, evaluator: &SinkEvaluator, dead: &SinkDeadLetter) -> Option<SinkRecord> {
         let DeadLetterContent::Record(record) = &dead.content else { return None };
-        let history = self.context.ingest.plans.history();
+        let history = self.context.services.plans.history();
         let slots = &history.plan(record.index)?.sink(&evaluator.sink.name)?.slots;
         let value = |slot| record.values.get(slots.iter().position(|known| known == slot)?).cloned();
         let values = evaluator.sink.slots.iter().map(value).collect::<Option<_>>()?;
@@ -110,15 +110,18 @@ impl NodeSinks {
         Some(SinkRecord { values, index, ..SinkRecord::clone(record) })
     }
 
-    async fn objects_of(&self, sink: &str) -> anyhow::Result<Vec<ObjectKey>> {
-        let keys =
-            read::list(&*self.context.objects, ObjectPrefix::SinkDeadLetters).await?.into_iter().map(|it| it.key);
+    async fn objects_of(&self, sink: &str) -> Result<Vec<ObjectKey>, ClassifiedError> {
+        let keys = read::list(&*self.context.services.objects, ObjectPrefix::SinkDeadLetters)
+            .await?
+            .into_iter()
+            .map(|it| it.key);
         Ok(keys.filter(|key| matches!(key, ObjectKey::SinkDeadLetters(name, _) if name == sink)).collect())
     }
 
-    async fn load(&self, key: &ObjectKey) -> anyhow::Result<Vec<SinkDeadLetter>> {
-        let Some(object) = read::get(&*self.context.objects, key, None).await? else { return Ok(Vec::new()) };
-        Ok(codec::decode::<SinkDeadLetters>(&object.bytes).with_context(|| key.to_string())?.0)
+    async fn load(&self, key: &ObjectKey) -> Result<Vec<SinkDeadLetter>, ClassifiedError> {
+        let Some(object) = read::get(&*self.context.services.objects, key, None).await? else { return Ok(Vec::new()) };
+        let damaged = |error| ClassifiedError::damaged(error).context(key);
+        Ok(codec::decode::<SinkDeadLetters>(&object.bytes).map_err(damaged)?.0)
     }
 
     fn describe(&self, sink: &str, dead: &SinkDeadLetter) -> v1::UndeliveredRecord {
@@ -137,7 +140,7 @@ impl NodeSinks {
             DeadLetterContent::Record(record) => {
                 described.id = format!("{sink}/{}", record.id);
                 if let Some(sink) =
-                    self.context.ingest.plans.history().plan(record.index).and_then(|plan| plan.sink(sink))
+                    self.context.services.plans.history().plan(record.index).and_then(|plan| plan.sink(sink))
                 {
                     described.record = json::to_string(sink.columns(), &record.values);
                 }

@@ -40,7 +40,7 @@ pub(super) async fn evaluate(
     evaluator: &Arc<SinkEvaluator>,
     mut tasks: Vec<RangeTask>,
 ) -> Vec<RangeEvaluation> {
-    let SinkContext { router, loading, .. } = context;
+    let (router, loading) = (&context.services.router, &context.loading);
     let shards = router.by_shard(&tasks.iter().map(|task| task.grant.range).collect());
     let requests = shards.into_iter().map(|(shard, ranges)| {
         let mut own: Vec<_> = tasks.extract_if(.., |task| ranges.contains(&task.grant.range)).collect();
@@ -82,16 +82,16 @@ pub(super) async fn evaluate(
 
 /// Fills one view of the records, when its tables have what came before their events.
 async fn look_up(
-    SinkContext { router, table_waits, .. }: &SinkContext,
+    SinkContext { services, table_waits, .. }: &SinkContext,
     evaluator: &SinkEvaluator,
     view: &SinkView,
     outcomes: &mut [&mut TriggerOutcome],
 ) -> Result<(), ReadError> {
     let events = ends_of_events(outcomes.iter().filter_map(|outcome| with_keys(view, outcome)));
-    match table_waits.offsets(router.progress(), &evaluator.plan, view.view, &events).await {
+    match table_waits.offsets(&services.progress, &evaluator.plan, view.view, &events).await {
         Ok(tables) => {
             for outcomes in outcomes.chunks_mut(JOINED_ENTITIES) {
-                join(router, evaluator, view, &tables, outcomes).await?;
+                join(&services.router, evaluator, view, &tables, outcomes).await?;
             }
         }
         Err(LookupError::Read(error)) => return Err(error),
@@ -230,7 +230,9 @@ impl NodeSinks {
         for view in &evaluator.sink.views {
             if has_keys(view, record) {
                 let now = [AsOf::Now { clock: record.at }];
-                for it in read(&self.context.router, evaluator, view, &OffsetVector::default(), &[record], &now).await?
+                for it in
+                    read(&self.context.services.router, evaluator, view, &OffsetVector::default(), &[record], &now)
+                        .await?
                 {
                     SinkEvaluator::fill(record, &view.current, it.reading);
                 }

@@ -44,7 +44,7 @@ impl ModelClient {
             unavailable("the answer of the model has no output of numbers; check `protocol` and `output`")
         })?;
         let predictions = select(&numbers, batch.records.len(), model.index)?;
-        context.health.sampler.sample_model_inputs(&context.router.plan(), batch);
+        context.health.sampler.sample_model_inputs(&context.services.router.plan(), batch);
         Ok(predictions)
     }
 

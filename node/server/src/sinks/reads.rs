@@ -74,7 +74,7 @@ impl NodeSinks {
         let read = entropy::number();
         for evaluator in self.reads.evaluators(plan) {
             let rows = 0..served.first().map_or(0, |views| views.keys.len());
-            let outcomes = rows.filter_map(|row| record(&evaluator, (&served, joined), read, row)).map(|record| {
+            let outcomes = rows.filter_map(|row| record(&evaluator, &served, joined, read, row)).map(|record| {
                 let passes = [ConditionStage::Event, ConditionStage::Features]
                     .into_iter()
                     .all(|it| evaluator.passes(&record, it));
@@ -89,7 +89,8 @@ impl NodeSinks {
 /// `None` if the read has none of the sink's features. Those that it lacks, or whose key is null, are null.
 fn record(
     evaluator: &SinkEvaluator,
-    (served, joined): (&[ServedViews<'_>], &[(ResultSelection, AnswerTable)]),
+    served: &[ServedViews<'_>],
+    joined: &[(ResultSelection, AnswerTable)],
     read: u64,
     row: usize,
 ) -> Option<SinkRecord> {

@@ -2,15 +2,13 @@
 //! only when its records are delivered. So the owner of a range after a crash or a move finds the request.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::Context as _;
-use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
-use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::entropy;
-use featuregrid_object_store::drive_write::drive_write;
-use featuregrid_object_store::read::try_get;
-use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_object_store::record::{self, RecordError};
+use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::sink::SinkPlan;
@@ -54,19 +52,19 @@ pub(super) struct KnownResends {
 impl NodeSinks {
     #[must_use]
     pub fn stores_resends(&self) -> bool {
-        self.context.ingest.plans.format_level() >= FormatLevel::THREE
+        self.context.services.plans.format_level() >= FormatLevel::THREE
     }
 
     /// Replaces an earlier request.
-    pub async fn store_resend(&self, sink: &SinkPlan) -> anyhow::Result<()> {
-        let left = RangeId::split_evenly(self.context.router.ranges()).into_iter().collect();
+    pub async fn store_resend(&self, sink: &SinkPlan) -> Result<(), ClassifiedError> {
+        let left = RangeId::split_evenly(self.context.services.router.ranges()).into_iter().collect();
         let request = ResendRequest { since: sink.since, number: entropy::number(), left };
         self.update_resend(sink, |_| Some(request.clone())).await
     }
 
     /// Reads the stored requests. Returns the ranges that are left, by sink; without the store, the last known numbers.
     pub async fn ranges_left_to_resend(&self) -> BTreeMap<String, usize> {
-        let plan = self.context.router.plan();
+        let plan = self.context.services.router.plan();
         let sinks = plan.sinks.iter().filter(|sink| sink.follows_log() && self.stores_resends());
         let _ =
             tokio::time::timeout(READ_TIMEOUT, join_all(sinks.map(|sink| self.update_resend(sink, |_| None)))).await;
@@ -76,7 +74,7 @@ impl NodeSinks {
     /// Starts the stored requests in this node's ranges, and removes the ranges that are done.
     pub(super) async fn follow_resends(&self) {
         loop {
-            let plan = self.context.router.plan();
+            let plan = self.context.services.router.plan();
             self.resends.left.lock().retain(|name, _| plan.sink(name).is_some());
             let is_active = self.context.settings.is_enabled && self.stores_resends();
             for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && is_active) {
@@ -102,33 +100,19 @@ impl NodeSinks {
         &self,
         sink: &SinkPlan,
         change: impl Fn(Option<&ResendRequest>) -> Option<ResendRequest>,
-    ) -> anyhow::Result<()> {
-        let objects = &*self.context.objects;
+    ) -> Result<(), ClassifiedError> {
         let key = ObjectKey::SinkResend(sink.name.clone());
-        let outage = || format!("{} does not answer", objects.location());
-        let remember = |request: Option<&ResendRequest>| {
-            self.resends.left.lock().insert(sink.name.clone(), request.map_or(0, |request| request.left.len()));
-        };
-        let deadline = Instant::now() + WRITE_TIMEOUT;
-        let mut found = try_get(objects, &key, None).await.with_context(outage)?;
-        loop {
-            let stored = found.as_ref().map(|object| codec::decode::<ResendRequest>(&object.bytes)).transpose();
-            let stored = stored.with_context(|| format!("{key} is damaged; delete it"))?;
-            let stored = stored.filter(|request| request.since == sink.since);
-            let Some(changed) = change(stored.as_ref()) else {
-                remember(stored.as_ref());
-                return Ok(());
-            };
-            let condition = found.map_or(PutCondition::Absent, |object| PutCondition::Matches(object.etag));
-            let write = ConditionalWrite::new(key.clone(), codec::encode(&changed)?.into(), condition);
-            let requests = &mut RequestIdAllocator::new(entropy::number(), 0);
-            match drive_write(objects, requests, write, deadline).await.with_context(outage)? {
-                WriteVerdict::Lost { found: other } => found = other,
-                WriteVerdict::Done { .. } => {
-                    remember(Some(&changed));
-                    return Ok(());
-                }
+        let is_current = |request: &ResendRequest| request.since == sink.since;
+        let updated = record::update(&*self.context.services.objects, &key, WRITE_TIMEOUT, |stored| {
+            Ok(change(stored?.filter(is_current).as_ref()))
+        });
+        let stored = match updated.await {
+            Err(RecordError::Damaged(_, _, why)) => {
+                return Err(ClassifiedError::damaged(format!("{key} is damaged; delete it: {why}")));
             }
-        }
+            stored => stored?.filter(is_current),
+        };
+        self.resends.left.lock().insert(sink.name.clone(), stored.map_or(0, |request| request.left.len()));
+        Ok(())
     }
 }

@@ -1,44 +1,42 @@
 //! The state of the sinks over all nodes.
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::Instant;
 
 use featuregrid_actors::sinks::{SinkCounts, SinkStatus};
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::wire::v1;
-use futures_util::future::join_all;
 
 use super::NodeSinks;
 use crate::cluster::peers::SinkQuery;
-
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::services::{MemberReply, REPLY_TIMEOUT};
 
 impl NodeSinks {
     /// Passes the query to every node that is up, and sums their answers.
     pub async fn summarize(&self, query: &SinkQuery) -> v1::ListSinksResponse {
-        let plan = self.context.router.plan();
-        let mut statuses = self.answer(query);
-        let mut unreachable = Vec::new();
-        if let Some(members) = self.context.members.as_ref().filter(|_| !plan.sinks.is_empty()) {
-            let peers = members.all().into_iter().filter(|peer| peer.is_up() && peer.member.node() != members.node());
-            let requests = peers.map(async |peer| {
-                (tokio::time::timeout(REPLY_TIMEOUT, members.query_sinks(peer.member.node(), query)).await, peer.name)
-            });
-            for (reply, name) in join_all(requests).await {
+        let plan = self.context.services.router.plan();
+        let own = self.answer(query);
+        let (mut statuses, mut unreachable) = (Vec::new(), Vec::new());
+        if !plan.sinks.is_empty() {
+            let deadline = Instant::now() + REPLY_TIMEOUT;
+            for MemberReply { name, reply } in
+                self.context.services.ask_members(own, deadline, |it| it.sinks(query)).await
+            {
                 match reply {
-                    Ok(Ok(theirs)) => statuses.extend(theirs),
-                    _ => unreachable.push(name),
+                    Ok(theirs) => statuses.extend(theirs),
+                    Err(_) => unreachable.push(name),
                 }
             }
         }
-        let sinks = plan.sinks.iter().map(|sink| summary(sink, &statuses, self.context.router.ranges())).collect();
+        let sinks =
+            plan.sinks.iter().map(|sink| summary(sink, &statuses, self.context.services.router.ranges())).collect();
         v1::ListSinksResponse { sinks, unreachable }
     }
 
     /// Lowers `durable` to what all sinks have delivered, and omits the partitions for which that is unknown.
     pub async fn limit_to_delivered(&self, durable: &mut OffsetVector) {
-        let plan = self.context.router.plan();
+        let plan = self.context.services.router.plan();
         for summary in self.summarize(&SinkQuery::default()).await.sinks {
             let Some(sink) = plan.sink(&summary.name).filter(|sink| sink.follows_log()) else { continue };
             durable.0.retain(|partition, next| {

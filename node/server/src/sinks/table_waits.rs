@@ -2,6 +2,7 @@
 //! (PROTOCOLS J R5).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
@@ -9,19 +10,17 @@ use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use parking_lot::Mutex;
 
-use crate::routing::{ReadError, RemoteFuture};
+use crate::routing::ReadError;
 use crate::state::progress::IngestProgress;
+use crate::tables::NodeTables;
 
 /// Several times what a takeover of the loader needs.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// After a failure, so that the sink does not fall further behind with each batch.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Returns the end of a table's log after a load that began after the call, or at the deadline why there is none.
-pub type TableCatchUp = Box<dyn Fn(SourceId, Instant) -> RemoteFuture<Result<Offset, String>> + Send + Sync>;
-
 pub struct TableWaits {
-    catch_up: TableCatchUp,
+    tables: Arc<NodeTables>,
     barriers: Mutex<BTreeMap<SourceId, LoadBarrier>>,
 }
 
@@ -45,8 +44,8 @@ pub(super) enum LookupError {
 
 impl TableWaits {
     #[must_use]
-    pub fn new(catch_up: TableCatchUp) -> Self {
-        Self { catch_up, barriers: Mutex::default() }
+    pub fn new(tables: Arc<NodeTables>) -> Self {
+        Self { tables, barriers: Mutex::default() }
     }
 
     /// The offsets that the tables of a read must have reached for the events before `events`.
@@ -84,7 +83,7 @@ impl TableWaits {
         let mut arrived = events.clone();
         progress.last_log_end_sample().inspect(|sample| arrived.raise(&sample.ends));
         let patience = if known.has_failed { RETRY_WAIT_MAX } else { WAIT_MAX };
-        let loaded = (self.catch_up)(table.source, Instant::now() + patience).await;
+        let loaded = self.tables.catch_up(table.source, Instant::now() + patience).await;
         let mut barriers = self.barriers.lock();
         let barrier = barriers.entry(table.source).or_default();
         barrier.has_failed = loaded.is_err();

@@ -1,76 +1,53 @@
 //! Ticks the engine, and runs each of its commands as a task.
 
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::sinks::{SinkCommand, SinkEnvironment, SinkReply, SourcePartition};
 use featuregrid_base::clock;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::retry::wait_until;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::time::Timestamp;
-use futures_util::FutureExt;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::{JoinError, JoinSet};
 
 use super::destination::DestinationClient;
 use super::model::ModelClient;
+use super::reread::LogRereader;
 use super::{NodeSinks, evaluation};
-use crate::ingest::context::IngestContext;
-use crate::ingest::reread::LogRereader;
+use crate::services::NodeServices;
 
 const TICK: Duration = Duration::from_millis(10);
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// What is not delivered by then is sent again from the position, except logged reads.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Ends the task on drop.
-pub struct SinkTask(Arc<NodeSinks>, JoinHandle<()>);
-
-impl SinkTask {
-    /// A panic ends the node, so that others take over its ranges and their sinks.
-    #[must_use]
-    pub fn start(sinks: Arc<NodeSinks>) -> Self {
-        let router = Arc::clone(&sinks.context.router);
+impl NodeSinks {
+    pub fn start(self: &Arc<Self>) -> TaskHandle {
+        let sinks = Arc::clone(self);
         let driver = Driver {
-            sinks: Arc::clone(&sinks),
+            sinks: Arc::clone(self),
             clients: BTreeMap::new(),
             skipped: BTreeMap::new(),
             rereader: Arc::default(),
             running: JoinSet::new(),
         };
-        let own = Arc::clone(&sinks);
-        let work = async move {
+        tasks::spawn_once(TaskKind::Sinks, async move {
             tokio::select! {
-                () = driver.run() => {}
-                () = own.follow_resends() => {}
+                ended = driver.run() => ended,
+                () = sinks.follow_resends() => Ok(()),
             }
-        };
-        let supervised = async move {
-            let _ = AssertUnwindSafe(work).catch_unwind().await;
-            let _ =
-                router.recovery().failure.set("the task of the sinks has panicked; report this as a bug".to_owned());
-        };
-        Self(sinks, tokio::spawn(supervised))
+        })
     }
 
     /// Delivers what is buffered, and stores the positions.
     pub async fn flush(&self) {
-        let deadline = Instant::now() + FLUSH_TIMEOUT;
-        self.0.reads.submit(&mut self.0.engine.lock());
-        while !self.0.context.router.plan().sinks.is_empty()
-            && !self.0.engine.lock().stop()
-            && Instant::now() < deadline
-        {
-            tokio::time::sleep(TICK).await;
-        }
-    }
-}
-
-impl Drop for SinkTask {
-    fn drop(&mut self) {
-        self.1.abort();
+        self.reads.submit(&mut self.engine.lock());
+        let is_flushed = || self.context.services.router.plan().sinks.is_empty() || self.engine.lock().stop();
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, wait_until(is_flushed)).await;
     }
 }
 
@@ -92,50 +69,46 @@ struct Driver {
 }
 
 impl Driver {
-    async fn run(mut self) {
+    async fn run(mut self) -> Result<(), JoinError> {
         let context = Arc::clone(&self.sinks.context);
-        context.router.replicas().wait_until(|view| view.has_started && context.settings.is_enabled).await;
+        context.services.router.replicas().wait_until(|view| view.has_started && context.settings.is_enabled).await;
         let mut reported = Instant::now();
         loop {
-            let plan = context.ingest.plans.latest();
+            let plan = context.services.plans.latest();
             self.tick().into_iter().for_each(|command| self.perform(command));
-            context.ingest.sinks.wake_readers();
+            context.gate.wake_readers();
             self.clients.retain(|name, _| plan.sink(name).is_some());
             if plan.sinks.is_empty() {
                 self.rereader = Arc::default();
-                context.ingest.plans.wait_for(ControlIndex(plan.index.0 + 1)).await;
+                context.services.plans.wait_for(ControlIndex(plan.index.0 + 1)).await;
             } else if reported.elapsed() >= REPORT_EVERY {
                 reported = Instant::now();
                 self.report();
             }
             let first = tokio::select! {
                 Some(reply) = self.running.join_next() => Some(reply),
-                () = context.ingest.sinks.backlog.notified() => None,
+                () = context.gate.backlog.notified() => None,
                 () = tokio::time::sleep(TICK) => None,
             };
             for reply in first.into_iter().chain(std::iter::from_fn(|| self.running.try_join_next())) {
-                let Ok(reply) = reply else { return };
-                self.sinks.engine.lock().reply(clock::monotonic(), reply);
+                self.sinks.engine.lock().reply(clock::monotonic(), reply?);
             }
         }
     }
 
     fn tick(&self) -> Vec<SinkCommand> {
         let NodeSinks { context, engine, reads, receipts, .. } = &*self.sinks;
-        let partitions = partitions(&context.ingest);
+        let partitions = partitions(&context.services);
         let mut engine = engine.lock();
         reads.submit(&mut engine);
         for receipt in engine.take_receipts() {
             receipts.lock().remove(&receipt).map(|waiting| waiting.send(()));
         }
-        let mut feed = context.ingest.sinks.feed.lock();
+        let mut feed = context.gate.feed.lock();
         feed.partitions = partitions;
-        if feed.is_holding() {
-            engine.hurry();
-        }
         // Read under the lock, so that the feed has no rows of later definitions.
-        let history = context.ingest.plans.history();
-        let view = context.router.replicas().view();
+        let history = context.services.plans.history();
+        let view = context.services.router.replicas().view();
         engine.tick(SinkEnvironment {
             now: clock::monotonic(),
             wall: clock::wall(),
@@ -148,7 +121,7 @@ impl Driver {
     fn report(&mut self) {
         self.rereader.close_idle();
         self.sinks.receipts.lock().retain(|_, waiting| !waiting.is_closed());
-        let plan = self.sinks.context.router.plan();
+        let plan = self.sinks.context.services.router.plan();
         for status in self.sinks.statuses() {
             let Some(clients) = plan.sink(&status.name).map(|sink| self.clients_of(sink)) else { continue };
             if status.counts.skipped > self.skipped.insert(status.name.clone(), status.counts.skipped).unwrap_or(0) {
@@ -192,12 +165,12 @@ impl Driver {
         let began = clock::monotonic();
         match command {
             SinkCommand::Store(request) => {
-                self.running.spawn(async move { SinkReply::Store(context.objects.perform(request).await) })
+                self.running.spawn(async move { SinkReply::Store(context.services.objects.perform(request).await) })
             }
             SinkCommand::Fetch { ticket, partition, from, until } => {
                 let rereader = Arc::clone(&self.rereader);
                 self.running.spawn_blocking(move || {
-                    SinkReply::Fetched(ticket, rereader.read(&context.ingest, partition, from, until))
+                    SinkReply::Fetched(ticket, rereader.read(&context.services, partition, from, until))
                 })
             }
             SinkCommand::Evaluate { ticket, evaluator, tasks } => self.running.spawn(async move {
@@ -207,6 +180,7 @@ impl Driver {
                 // The predictor may have earlier definitions, with another destination.
                 let clients = self.clients_of(
                     context
+                        .services
                         .router
                         .plan()
                         .sink(&batch.sink.name)
@@ -215,7 +189,7 @@ impl Driver {
                 );
                 self.running.spawn(async move {
                     let predictions = clients.model.predict(&context, &batch).await;
-                    context.ingest.metrics.sinks.record_model(&batch.sink.name, clock::monotonic() - began);
+                    context.services.metrics.sinks.record_model(&batch.sink.name, clock::monotonic() - began);
                     SinkReply::Predicted(ticket, predictions)
                 })
             }
@@ -236,7 +210,7 @@ impl Driver {
                 let clients = self.clients_of(&batch.sink);
                 self.running.spawn(async move {
                     let outcomes = clients.destination.send(&context, batch).await;
-                    context.ingest.metrics.sinks.record_request(&clients.sink.name, clock::monotonic() - began);
+                    context.services.metrics.sinks.record_request(&clients.sink.name, clock::monotonic() - began);
                     SinkReply::Sent(ticket, outcomes.map_err(|error| format!("{error:#}")))
                 })
             }
@@ -244,7 +218,7 @@ impl Driver {
     }
 }
 
-fn partitions(IngestContext { progress, log, .. }: &IngestContext) -> BTreeMap<PartitionId, SourcePartition> {
+fn partitions(NodeServices { progress, log, .. }: &NodeServices) -> BTreeMap<PartitionId, SourcePartition> {
     let sample = progress.last_log_end_sample();
     let sampled_at = sample.as_ref().map_or(Timestamp::MIN, |sample| clock::wall() - (clock::monotonic() - sample.at));
     let describe = |partition| SourcePartition {

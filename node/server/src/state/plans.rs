@@ -120,6 +120,7 @@ mod tests {
         let plans = Arc::new(PlanRegistry::new(plan(0), text));
         let before = plans.history();
         let asker = Arc::clone(&plans);
+        #[expect(clippy::disallowed_methods, reason = "the test awaits it")]
         let asked = tokio::spawn(async move { asker.wait_for(ControlIndex(2)).await.latest().index });
         tokio::task::yield_now().await;
         plans.activate(ControlIndex(1), OffsetVector::default(), plan(1), "one");

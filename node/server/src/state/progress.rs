@@ -9,14 +9,12 @@ use featuregrid_base::clock;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::Span;
+use featuregrid_tables::log::FirstLoads;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::outage::LogOutage;
 use super::rebuild::RebuildProgress;
-
-/// For each table whose first load has ended, the offset after it.
-pub type FirstLoads = RwLock<BTreeMap<SourceId, Offset>>;
 
 #[derive(Debug, Default)]
 pub struct IngestProgress {

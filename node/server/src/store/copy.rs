@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_files::stored::manifests::read_manifests;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::read::{get_all, list};
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
@@ -35,10 +36,10 @@ use self::transfer::{OBJECTS_MAX, ObjectTransfer};
 use self::without_objects::WithoutObjects;
 use super::{require_restorable, verify_store};
 use crate::cluster::snapshots::inventory::{self, InventoryError};
-use crate::state::manifests::read_manifests;
 
 /// Rounds that a change may overtake. All but the first copy little, and an import or a split overtakes two or three.
 const ROUNDS_MAX: usize = 30;
+/// Lets a running cluster finish the writes that the last round has caught halfway.
 const ROUND_DELAY: Duration = Duration::from_millis(500);
 /// Damage that a race has caused is gone after another round. What is found again is damage of the stores.
 const VERIFICATIONS_MAX: usize = 2;

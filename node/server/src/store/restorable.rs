@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::SnapshotLoss;
+use featuregrid_files::stored::control_log::{ControlLogError, StoredCluster, read_control_log};
 use featuregrid_object_store::object::ObjectStore;
 use thiserror::Error;
 
 use super::table_logs::{NeededRecords, lost_end};
-use crate::state::control_log::{ControlLogError, StoredCluster, read_control_log};
 
 /// Reads of a store whose cluster keeps changing, after which the last one counts.
 const READS_MAX: usize = 4;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_files::stored::control_log::StoredCluster;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{StoreTimeoutError, get, list};
+use featuregrid_object_store::read::{get, list};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::history::HistoryBookmark;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::table_log::TableSegment;
-
-use crate::ingest::table_log::TableLog;
-use crate::state::control_log::StoredCluster;
+use featuregrid_tables::log::TableLog;
 
 /// How far the snapshots and the history have read the log of one table.
 #[derive(Debug)]

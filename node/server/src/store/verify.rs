@@ -4,8 +4,11 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_actors::schemas::StoredSchema;
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_files::past::verify_past;
+use featuregrid_files::stored::control_log::ControlLogError;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{StoreTimeoutError, get, get_all, list};
+use featuregrid_object_store::read::{get, get_all, list};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::control::PartitionStart;
 use featuregrid_protocol::history::FirstBacklog;
@@ -17,8 +20,6 @@ use super::restorable::read_with_losses;
 use super::table_logs::{NeededRecords, verify_segments};
 use crate::cluster::snapshots::inventory::InventoryError;
 use crate::cluster::snapshots::inventory::verify::{self as snapshots, SnapshotVerification};
-use crate::past::verify_past;
-use crate::state::control_log::ControlLogError;
 
 const RESTORE: &str = "restore it from a copy of the object store";
 

@@ -1,11 +1,11 @@
 //! Lists the tables of the cluster, and waits until the table log or all nodes have what the source of one has.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode};
-use featuregrid_protocol::format_level::{FormatLevel, LevelTooLow};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::table_log::{LoadReport, LoaderCursor};
@@ -13,30 +13,13 @@ use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::v1;
 use futures_util::future::ready;
 use futures_util::stream::{FuturesUnordered, SelectAll, Stream, StreamExt as _};
-use thiserror::Error;
 
 use super::{CHECK_INTERVAL, NodeTables};
-use crate::cluster::peers::ClusterMember;
-use crate::routing::{RemoteReads as _, RemoteReply, RemoteRequest, TableReply, TableRequest};
+use crate::routing::{TableReply, TableRequest};
+use crate::services::{LiveMember, REPLY_TIMEOUT};
 
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this time all nodes are asked again, because the loader may have moved.
 const CATCH_UP_ROUND: Duration = Duration::from_millis(500);
-
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum SyncError {
-    #[error("there is no table `{name}`; available: {known}")]
-    Unknown { name: String, known: String },
-    #[error("the source is refused, and the last good rows stay: {0}")]
-    Refused(String),
-    #[error("the table is halted: {0}")]
-    Halted(String),
-    #[error(transparent)]
-    Level(#[from] LevelTooLow),
-    /// With the state of the table.
-    #[error("not all nodes serve what the source has yet; the table is {0}")]
-    Timeout(String),
-}
 
 impl NodeTables {
     /// The name and the reply of each live node, as they arrive.
@@ -51,27 +34,21 @@ impl NodeTables {
         request: TableRequest,
         deadline: Instant,
     ) -> impl Stream<Item = (String, TableReply)> {
-        let members = self.context.members.as_ref();
-        let is_asked = |peer: &ClusterMember| peer.is_up() && only.as_ref().is_none_or(|name| *name == peer.name);
-        let peers: Vec<_> = members.map_or(vec![None], |it| it.all().into_iter().filter(is_asked).map(Some).collect());
-        let ask = move |peer: Option<ClusterMember>| async move {
-            let remote = members.zip(peer.as_ref()).filter(|(members, peer)| members.node() != peer.member.node());
-            let reply = match remote {
+        let ask = move |LiveMember { name, peer }| async move {
+            let reply = match peer {
                 None => self.answer(request).await,
-                Some((members, peer)) => {
-                    let reply =
-                        members.send_request(peer.member.node(), Arc::new(RemoteRequest::Table(request)), deadline);
-                    if let Some(RemoteReply::Table(reply)) = reply.await { reply } else { TableReply::Unable }
-                }
+                Some(peer) => peer.table(request, deadline).await,
             };
-            (peer.map_or_else(|| "this node".to_owned(), |peer| peer.name), reply)
+            (name, reply)
         };
-        peers.into_iter().map(ask).collect::<FuturesUnordered<_>>()
+        let mut members = self.services.live_members();
+        members.retain(|member| only.as_ref().is_none_or(|name| *name == member.name));
+        members.into_iter().map(ask).collect::<FuturesUnordered<_>>()
     }
 
     /// The tables in force, and those that a backfill is adding.
     pub async fn summarize(&self) -> Vec<v1::TableSummary> {
-        let plan = self.context.ingest.plans.latest();
+        let plan = self.services.plans.latest();
         if plan.loaded_tables().next().is_none() {
             return Vec::new();
         }
@@ -82,7 +59,7 @@ impl NodeTables {
         });
         let summaries = plan.loaded_tables().map(|(plan, table)| {
             let source = plan.source_of(table);
-            let log = self.context.table_logs.of(table.source);
+            let log = self.services.table_logs.of(table.source);
             let last = log.last();
             let loader = statuses.clone().find(|(_, status)| status.table == table.name);
             let halted = self.halted(table.source);
@@ -111,23 +88,28 @@ impl NodeTables {
     }
 
     /// # Errors
-    /// See [`SyncError`]. After a timeout, the load continues.
-    pub async fn sync(&self, name: &str, mode: LoadMode, deadline: Instant) -> Result<v1::TableSummary, SyncError> {
-        let table = find(&self.context.ingest.plans.latest(), name)?;
+    /// The table is unknown or halted, or its source is refused. After a timeout, the load continues.
+    pub async fn sync(
+        &self,
+        name: &str,
+        mode: LoadMode,
+        deadline: Instant,
+    ) -> Result<v1::TableSummary, ClassifiedError> {
+        let table = find(&self.services.plans.latest(), name)?;
         if mode == LoadMode::Prune {
-            self.context.ingest.plans.format_level().require(FormatLevel::FOUR, "pruning a table")?;
+            self.services.plans.format_level().require(FormatLevel::FOUR, "pruning a table")?;
         }
         let synced = async {
             let loaded = self.load(table, mode, deadline).await;
             // A refused file holds up no other, so that load may have appended rows too.
             let end = match &loaded {
                 Ok(end) => *end,
-                Err(_) => self.context.table_logs.of(table).refresh().await.map_or(0, |last| last.end),
+                Err(_) => self.services.table_logs.of(table).refresh().await.map_or(0, |last| last.end),
             };
             let is_reached = |(_, reply)| ready(reply == TableReply::Reached);
             while !self.ask_all(TableRequest::Reach(table, end), Instant::now() + REPLY_TIMEOUT).all(is_reached).await {
                 if let Some(why) = self.halted(table) {
-                    return Err(SyncError::Halted(why));
+                    return Err(ClassifiedError::damaged(format!("the table is halted: {why}")));
                 }
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
@@ -138,11 +120,12 @@ impl NodeTables {
         let synced = tokio::time::timeout_at((deadline - margin).into(), synced).await;
         let summaries = tokio::time::timeout_at(deadline.into(), self.summarize()).await.unwrap_or_default();
         let summary = summaries.into_iter().find(|summary| summary.name == name).unwrap_or_default();
-        match synced {
-            Ok(synced) => synced.map(|()| summary),
-            Err(_) if summary.reason.is_empty() => Err(SyncError::Timeout("being loaded".to_owned())),
-            Err(_) => Err(SyncError::Timeout(format!("{}: {}", summary.state, summary.reason))),
-        }
+        let state = match synced {
+            Ok(synced) => return synced.map(|()| summary),
+            Err(_) if summary.reason.is_empty() => "being loaded".to_owned(),
+            Err(_) => format!("{}: {}", summary.state, summary.reason),
+        };
+        Err(ClassifiedError::timed_out(format!("not all nodes serve what the source has yet; the table is {state}")))
     }
 
     /// For the lookups of sinks: the end of the table log after a load that began after this call.
@@ -174,24 +157,27 @@ impl NodeTables {
                 _ => {}
             }
         }
-        let name = self.context.ingest.plans.latest().source(table).map(|source| source.name.clone());
+        let name = self.services.plans.latest().source(table).map(|source| source.name.clone());
         let summary = self.summarize().await.into_iter().find(|summary| Some(&summary.name) == name.as_ref());
         let summary = summary.filter(|summary| !summary.reason.is_empty());
         Err(summary.map_or_else(|| "still being loaded".to_owned(), |it| format!("{}: {}", it.state, it.reason)))
     }
 
     fn halted(&self, table: SourceId) -> Option<String> {
-        self.context.ingest.progress.halted(PartitionId::of_table(table))
+        self.services.progress.halted(PartitionId::of_table(table))
     }
 
     /// Returns the end of the table log after a load that began after this call.
-    async fn load(&self, table: SourceId, mode: LoadMode, deadline: Instant) -> Result<Offset, SyncError> {
+    async fn load(&self, table: SourceId, mode: LoadMode, deadline: Instant) -> Result<Offset, ClassifiedError> {
         loop {
             let mut replies = pin!(self.ask_all(TableRequest::Load(table, mode), deadline));
             while let Some((_, reply)) = replies.next().await {
                 match reply {
                     TableReply::Loaded(Ok(end)) => return Ok(end),
-                    TableReply::Loaded(Err(LoadError::Refused(why))) => return Err(SyncError::Refused(why)),
+                    TableReply::Loaded(Err(LoadError::Refused(why))) => {
+                        let why = format!("the source is refused, and the last good rows stay: {why}");
+                        return Err(ClassifiedError::refused(why));
+                    }
                     _ => {}
                 }
             }
@@ -200,14 +186,12 @@ impl NodeTables {
     }
 }
 
-fn find(plan: &Plan, name: &str) -> Result<SourceId, SyncError> {
+fn find(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
     let found = plan.loaded_tables().find(|(_, table)| table.name == name);
     found.map(|(_, table)| table.source).ok_or_else(|| {
         let names: Vec<&str> = plan.loaded_tables().map(|(_, table)| table.name.as_str()).collect();
-        SyncError::Unknown {
-            name: name.to_owned(),
-            known: if names.is_empty() { "none".to_owned() } else { names.join(", ") },
-        }
+        let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        ClassifiedError::not_found(format!("there is no table `{name}`; available: {known}"))
     })
 }
 

@@ -5,19 +5,19 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode, TableLoader, TableStaging};
 use featuregrid_base::background;
+use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::time::Span;
+use featuregrid_tables::log::TableLog;
+use featuregrid_tables::sources::waiting;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 
 use super::old_segments;
 use super::ports::{LoaderGrant, NodePorts};
-use crate::backfill::BackfillContext;
-use crate::ingest::table_log::TableLog;
 use crate::routing::LoaderStatus;
-use crate::table_sources::waiting;
+use crate::services::NodeServices;
 
 /// The pause between two segments from a topic, and between two attempts for a request.
 const TOPIC_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ type LoadRequest = (LoadMode, oneshot::Sender<Result<Offset, LoadError>>);
 /// Stops on drop.
 pub(super) struct RunningLoader {
     shared: Arc<SharedLoader>,
-    thread: JoinHandle<()>,
+    thread: ThreadHandle,
 }
 
 struct SharedLoader {
@@ -57,7 +57,7 @@ struct LoaderState {
 impl RunningLoader {
     /// `None` if it is not this node's turn. `index` is that of the served plan. With `staging`, `plan` is its successor.
     pub(super) fn start(
-        context: &Arc<BackfillContext>,
+        services: &Arc<NodeServices>,
         log: impl FnOnce() -> Arc<TableLog>,
         index: ControlIndex,
         plan: &Plan,
@@ -67,23 +67,24 @@ impl RunningLoader {
         let files = plan.source_of(table).files();
         let rows = staging.map_or(table.id, |staging| staging.rows);
         let shared = Arc::new(SharedLoader {
-            grant: LoaderGrant::new(context, &table.name, index)?,
+            grant: LoaderGrant::new(services, &table.name, index)?,
             table: table.name.clone(),
             staging,
             check: Duration::from_micros(files.map_or(0, |files| files.check.0.unsigned_abs())),
             state: Mutex::new(LoaderState { requests: Vec::new(), outcome: None, at_end: Instant::now() }),
             woken: Condvar::new(),
         });
-        let inputs = (Arc::clone(&shared), Arc::clone(context), log(), Arc::new(plan.clone()), table.clone());
-        let thread = background::handle().spawn_blocking(move || {
-            let (shared, context, log, plan, table) = inputs;
-            shared.run(&NodePorts::new(&context, &shared.grant, &log, (&plan, table.source, rows)), &table);
+        let (own, services, log) = (Arc::clone(&shared), Arc::clone(services), log());
+        let (plan, table) = (Arc::new(plan.clone()), table.clone());
+        let thread = tasks::spawn_thread(TaskKind::TableLoader, move |_| {
+            own.run(&NodePorts::new(&services, &own.grant, &log, &plan, table.source, rows), &table);
         });
+        let thread = thread.inspect_err(|error| tracing::warn!(%error, "cannot start the loader of a table")).ok()?;
         Some(Self { shared, thread })
     }
 
-    pub(super) fn continues(&self, context: &BackfillContext) -> bool {
-        !self.thread.is_finished() && self.shared.grant.check(context).is_ok()
+    pub(super) fn continues(&self, services: &NodeServices) -> bool {
+        !self.thread.has_ended() && self.shared.grant.check(services).is_ok()
     }
 
     pub(super) fn staging(&self) -> Option<TableStaging> {
@@ -137,7 +138,8 @@ impl SharedLoader {
         let mut loader = None;
         let mut requests: Vec<LoadRequest> = Vec::new();
         let mut cleaned = Instant::now();
-        while self.grant.check(ports.context).is_ok() {
+        while self.grant.check(ports.services).is_ok() {
+            tasks::panic_if_requested(TaskKind::TableLoader);
             requests.retain(|(_, sender)| !sender.is_closed());
             requests.append(&mut self.state.lock().requests);
             let mode = requests.iter().map(|(mode, _)| *mode).max().unwrap_or(LoadMode::Periodic);
@@ -158,7 +160,7 @@ impl SharedLoader {
             };
             if cleaned.elapsed() >= CLEANUP_INTERVAL {
                 cleaned = Instant::now();
-                background::handle().block_on(old_segments::delete(ports.context, ports.log, table));
+                background::handle().block_on(old_segments::delete(ports.services, ports.log, table));
             }
             let least = pause.min(if ports.log.end() == end { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
             self.wait_for_request(LoadMode::Requested, least);
@@ -179,7 +181,13 @@ fn load(
         Some(current) => current,
         None => {
             let head = background::handle().block_on(ports.log.refresh()).map_err(waiting)?;
-            loader.insert(TableLoader::new(Arc::clone(ports.plan), table, ports.context.router.ranges(), head, staging))
+            loader.insert(TableLoader::new(
+                Arc::clone(ports.plan),
+                table,
+                ports.services.router.ranges(),
+                head,
+                staging,
+            ))
         }
     };
     let loaded = current.load(ports, mode).map(|()| current.head().end);

@@ -7,18 +7,19 @@ use std::sync::atomic::AtomicBool;
 use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_actors::tables::LoadError;
 use featuregrid_base::background;
+use featuregrid_files::past::{HistoryListing, PastError};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::table_log::{TableRecord, TableSegment};
+use featuregrid_tables::log::TableLog;
+use featuregrid_tables::sources::waiting;
 
-use crate::backfill::BackfillContext;
-use crate::ingest::table_log::TableLog;
-use crate::past::{HistoryListing, PastError, PastReader};
-use crate::table_sources::waiting;
+use crate::past::PastReader;
+use crate::services::NodeServices;
 
 pub(super) struct LoggedRows<'a> {
-    pub(super) context: &'a BackfillContext,
+    pub(super) services: &'a NodeServices,
     pub(super) plan: &'a Plan,
     pub(super) log: &'a TableLog,
     pub(super) partition: PartitionId,
@@ -46,7 +47,7 @@ impl LoggedRows<'_> {
     /// Like the history and backfills, it skips records without a usable time under the plan in force at their offset.
     /// Returns the end of the segment.
     fn read_segment(&mut self, TableSegment { head, records }: TableSegment) -> Result<Offset, LoadError> {
-        let history = self.context.ingest.plans.history();
+        let history = self.services.plans.history();
         let mut decoder: Option<RecordDecoder> = None;
         for (offset, record) in (head.first..).zip(records) {
             let then = history.plan_at(self.partition, offset);
@@ -61,13 +62,13 @@ impl LoggedRows<'_> {
     }
 
     fn read_history(&mut self, offsets: Range<Offset>) -> Result<(), PastError> {
-        let BackfillContext { ingest, objects, .. } = self.context;
+        let NodeServices { runtime, objects, .. } = self.services;
         let source = self.partition.source();
         let name = &self.plan.sources[usize::from(source.0)].name;
-        let listing = ingest.runtime.block_on(HistoryListing::read(&**objects, None))?;
+        let listing = runtime.block_on(HistoryListing::read(&**objects, None))?;
         let files = listing.of_partition(name, self.partition).map_or(&[][..], |history| &history.files);
         let first = files.partition_point(|file| file.name.from <= offsets.start).saturating_sub(1);
-        let reader = PastReader::new(self.plan, ingest, &**objects, self.is_cancelled);
+        let reader = PastReader::new(self.plan, self.services, self.is_cancelled);
         let mut next = offsets.start;
         for file in files[first..].iter().take_while(|file| file.name.from < offsets.end) {
             let file = match reader.fetch(file) {

@@ -2,34 +2,25 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::ports::{ListedObject, RequestIdAllocator, StoreRequest};
-use featuregrid_base::entropy;
+use featuregrid_actors::ports::ListedObject;
+use featuregrid_object_store::write::try_delete;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::GARBAGE_AGE;
 use featuregrid_protocol::plan::ViewPlan;
+use featuregrid_tables::log::TableLog;
 
-use crate::backfill::BackfillContext;
-use crate::cluster::snapshots::offsets::durable;
 use crate::history::HistoryChain;
-use crate::ingest::table_log::TableLog;
+use crate::services::NodeServices;
 
 /// What fails is left to the next time.
-pub(super) async fn delete(context: &BackfillContext, log: &TableLog, table: &ViewPlan) {
+pub(super) async fn delete(services: &NodeServices, log: &TableLog, table: &ViewPlan) {
     let partition = PartitionId::of_table(table.source);
-    let ranges = context.router.ranges();
-    let snapshots = match &context.members {
-        Some(members) => members.durable(),
-        None => {
-            let owned = context.ownership.owned().all();
-            (owned.len() == ranges as usize).then(|| durable(&owned, &context.ingest.progress))
-        }
-    };
-    let chain = HistoryChain::find(Arc::clone(&context.objects), &table.name, partition).await;
+    let snapshots = services.durable();
+    let chain = HistoryChain::find(Arc::clone(&services.objects), &table.name, partition).await;
     let (Some(snapshots), Ok(Some(chain)), Ok(segments)) = (snapshots, chain, log.list().await) else { return };
-    let mut requests = RequestIdAllocator::new(entropy::number(), 0);
     for segment in unneeded(&segments, snapshots.get(partition).min(chain.end().next)) {
-        if context.ingest.plans.latest().backfill().is_none() {
-            context.objects.perform(StoreRequest::Delete { id: requests.next_id(), key: segment.key.clone() }).await;
+        if services.plans.latest().backfill().is_none() {
+            try_delete(&*services.objects, &segment.key).await;
         }
     }
 }

@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::listing::{FolderListing, SourceFile};
-use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
-use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_actors::ports::write::WriteVerdict;
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::shard::StoredKey;
 use featuregrid_actors::tables::{FileShape, LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use featuregrid_base::crash::{self, CrashPoint};
-use featuregrid_base::{background, clock, entropy};
-use featuregrid_object_store::drive_write::drive_write;
+use featuregrid_base::{background, clock};
+use featuregrid_files::import::DiskSort;
+use featuregrid_object_store::write::create;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::SEGMENT_BYTES;
@@ -24,13 +25,12 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::table_log::{SegmentHead, TableRecord, TableSegment};
 use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_tables::log::TableLog;
+use featuregrid_tables::sources::{FileSource, TopicSource, waiting};
 use parking_lot::Mutex;
 
 use super::logged_rows::LoggedRows;
-use crate::backfill::BackfillContext;
-use crate::import::DiskSort;
-use crate::ingest::table_log::TableLog;
-use crate::table_sources::{FileSource, TopicSource, waiting};
+use crate::services::NodeServices;
 
 const PAUSE: Duration = Duration::from_millis(50);
 /// A wait becomes the state of the table after this time.
@@ -48,15 +48,15 @@ pub(super) struct LoaderGrant {
 }
 
 impl LoaderGrant {
-    pub(super) fn new(context: &BackfillContext, table: &str, index: ControlIndex) -> Option<Self> {
-        let range = context.router.replicas().view().range_of(KeyHash::of(table.as_bytes()));
-        let epoch = leased_epoch(context, range)?;
+    pub(super) fn new(services: &NodeServices, table: &str, index: ControlIndex) -> Option<Self> {
+        let range = services.router.replicas().view().range_of(KeyHash::of(table.as_bytes()));
+        let epoch = leased_epoch(services, range)?;
         Some(Self { range, epoch, index, has_ended: AtomicBool::new(false), waiting_for: Mutex::default() })
     }
 
-    pub(super) fn check(&self, context: &BackfillContext) -> Result<(), LoadError> {
+    pub(super) fn check(&self, services: &NodeServices) -> Result<(), LoadError> {
         let is_current =
-            leased_epoch(context, self.range) == Some(self.epoch) && context.ingest.plans.latest().index == self.index;
+            leased_epoch(services, self.range) == Some(self.epoch) && services.plans.latest().index == self.index;
         if is_current && !self.has_ended() { Ok(()) } else { Err(LoadError::Interrupted) }
     }
 
@@ -69,13 +69,13 @@ impl LoaderGrant {
     }
 }
 
-fn leased_epoch(context: &BackfillContext, range: RangeId) -> Option<Epoch> {
-    let replicas = context.router.replicas();
+fn leased_epoch(services: &NodeServices, range: RangeId) -> Option<Epoch> {
+    let replicas = services.router.replicas();
     replicas.view().rights.epoch_if_leased(range).filter(|_| replicas.is_leased())
 }
 
 pub(super) struct NodePorts<'a> {
-    pub(super) context: &'a BackfillContext,
+    pub(super) services: &'a NodeServices,
     grant: &'a LoaderGrant,
     pub(super) log: &'a TableLog,
     pub(super) plan: &'a Arc<Plan>,
@@ -87,12 +87,14 @@ pub(super) struct NodePorts<'a> {
 
 impl<'a> NodePorts<'a> {
     pub(super) fn new(
-        context: &'a BackfillContext,
+        services: &'a NodeServices,
         grant: &'a LoaderGrant,
         log: &'a TableLog,
-        (plan, source, rows): (&'a Arc<Plan>, SourceId, ViewId),
+        plan: &'a Arc<Plan>,
+        source: SourceId,
+        rows: ViewId,
     ) -> Self {
-        Self { context, grant, log, plan, source, rows, topic: RefCell::default(), files: RefCell::default() }
+        Self { services, grant, log, plan, source, rows, topic: RefCell::default(), files: RefCell::default() }
     }
 
     fn source_plan(&self) -> &SourcePlan {
@@ -103,7 +105,7 @@ impl<'a> NodePorts<'a> {
     fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, LoadError> {
         let began = Instant::now();
         let result = loop {
-            match self.grant.check(self.context).map(|()| attempt()) {
+            match self.grant.check(self.services).map(|()| attempt()) {
                 Ok(Ok(done)) => break Ok(done),
                 Ok(Err(why)) => *self.grant.waiting_for.lock() = (began.elapsed() >= REPORT_AFTER).then_some(why),
                 Err(ended) => break Err(ended),
@@ -115,14 +117,14 @@ impl<'a> NodePorts<'a> {
     }
 
     fn with_topic<T>(&self, call: impl FnOnce(&mut TopicSource) -> Result<T, LoadError>) -> Result<T, LoadError> {
-        let open = || TopicSource::open(&self.context.table_sources, self.plan, self.source);
+        let open = || TopicSource::open(&self.services.table_sources, self.plan, self.source);
         let mut topic = self.topic.take().map_or_else(open, Ok)?;
         call(&mut topic).inspect(|_| *self.topic.borrow_mut() = Some(topic))
     }
 
     fn with_files<T>(&self, call: impl FnOnce(&FileSource) -> Result<T, LoadError>) -> Result<T, LoadError> {
         let files = self.source_plan().files();
-        let open = || FileSource::open(&self.context.table_sources, files.ok_or(LoadError::Interrupted)?);
+        let open = || FileSource::open(&self.services.table_sources, files.ok_or(LoadError::Interrupted)?);
         let files = self.files.take().map_or_else(open, Ok)?;
         call(self.files.borrow_mut().insert(files))
     }
@@ -138,7 +140,7 @@ impl LoaderPorts for NodePorts<'_> {
     fn pause(&self, span: Span) -> Result<(), LoadError> {
         let end = Instant::now() + Duration::from_micros(span.0.unsigned_abs());
         while let Some(left) = end.checked_duration_since(Instant::now()) {
-            self.grant.check(self.context)?;
+            self.grant.check(self.services)?;
             std::thread::park_timeout(left.min(PAUSE));
         }
         Ok(())
@@ -151,21 +153,15 @@ impl LoaderPorts for NodePorts<'_> {
     fn append(&self, segment: &TableSegment) -> Result<Option<Offset>, LoadError> {
         let is_large = segment.records.iter().map(TableRecord::bytes).sum::<usize>() > SEGMENT_BYTES / 2;
         let body: Arc<[u8]> = segment.encode(self.source_plan().level).map_err(waiting)?.into();
-        let store = &*self.context.objects;
-        let mut requests = RequestIdAllocator::new(entropy::number(), 0);
+        let store = &*self.services.objects;
+        let key = ObjectKey::Segment(self.source, segment.head.first);
         // A write with an unknown outcome is repeated with the same bytes, and so recognizes its own segment.
         let verdict = self.retry(|| {
-            if is_large && self.context.is_short_of_memory() {
+            if is_large && self.services.is_short_of_memory() {
                 return Err("the node lacks memory; increase --memory-budget or add nodes".to_owned());
             }
-            let write = ConditionalWrite::new(
-                ObjectKey::Segment(self.source, segment.head.first),
-                Arc::clone(&body),
-                PutCondition::Absent,
-            );
-            let verdict =
-                background::handle().block_on(drive_write(store, &mut requests, write, Instant::now() + WRITE_TIMEOUT));
-            verdict.ok_or_else(|| format!("{} does not answer", store.location()))
+            let verdict = background::handle().block_on(create(store, &key, Arc::clone(&body), WRITE_TIMEOUT));
+            verdict.map_err(|_| format!("{} does not answer", store.location()))
         })?;
         match verdict {
             WriteVerdict::Lost { found: Some(other) } if other.bytes != body => {
@@ -184,9 +180,10 @@ impl LoaderPorts for NodePorts<'_> {
         crash::at(CrashPoint::InComparison);
         let rows = self.rows;
         self.retry(|| {
-            let router = Arc::clone(&self.context.router);
+            let router = Arc::clone(&self.services.router);
             // Connections to other nodes belong to the runtime of the node.
-            let task = self.context.ingest.runtime.spawn(async move { router.stored_keys(rows, range, end).await });
+            #[expect(clippy::disallowed_methods, reason = "one request, which the loader awaits")]
+            let task = self.services.runtime.spawn(async move { router.stored_keys(rows, range, end).await });
             let keys = background::handle().block_on(task).ok().flatten();
             keys.ok_or_else(|| format!("no replica of range {range} has reached the end of the table log"))
         })
@@ -198,7 +195,7 @@ impl LoaderPorts for NodePorts<'_> {
         take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
     ) -> Result<Option<String>, LoadError> {
         let mut rows = LoggedRows {
-            context: self.context,
+            services: self.services,
             plan: self.plan,
             log: self.log,
             partition: PartitionId::of_table(self.source),
@@ -210,7 +207,7 @@ impl LoaderPorts for NodePorts<'_> {
     }
 
     fn schema(&self, needed: &NeededSchema) -> Result<Arc<ParsedSchema>, LoadError> {
-        let schemas = &self.context.ingest.schemas;
+        let schemas = &self.services.schemas;
         self.retry(|| schemas.get(needed).map_err(|pending| format!("schema {}: {}", needed.id, pending.reason())))
     }
 
@@ -224,11 +221,12 @@ impl LoaderPorts for NodePorts<'_> {
 
     fn read_topic(
         &self,
-        from: (&TopicOffsets, &TopicFingerprints),
+        from: &TopicOffsets,
+        last: &TopicFingerprints,
         until: &TopicOffsets,
         take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {
-        self.with_topic(|topic| topic.read(from, until, || self.grant.check(self.context), take))
+        self.with_topic(|topic| topic.read(from, last, until, || self.grant.check(self.services), take))
     }
 
     fn files(&self) -> Result<FolderListing, LoadError> {
@@ -241,6 +239,6 @@ impl LoaderPorts for NodePorts<'_> {
         take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
     ) -> Result<FileShape, LoadError> {
         let mut take = |row| if self.grant.has_ended() { Err(LoadError::Interrupted) } else { take(row) };
-        self.with_files(|files| files.read((self.source_plan(), file), &mut take))
+        self.with_files(|files| files.read(self.source_plan(), file, &mut take))
     }
 }

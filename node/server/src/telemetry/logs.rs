@@ -13,11 +13,13 @@ const FILTER: &str = "warn,featuregrid=info";
 const AUDIT: &str = "featuregrid_access::audit=info";
 
 /// The targets of log lines are module paths. Filters may name these paths of earlier releases.
-const MOVED_TARGETS: [(&str, &str); 5] = [
+const MOVED_TARGETS: [(&str, &str); 7] = [
     ("featuregrid_server::ingest::kafka", "featuregrid_kafka"),
     ("featuregrid_server::object_store", "featuregrid_object_store"),
     ("featuregrid_server::telemetry::obstacles", "featuregrid_base::obstacles"),
-    ("featuregrid_node::cli::demo", "featuregrid_lab::demo_modes"),
+    ("featuregrid_node::cli::demo", "featuregrid_lab::load"),
+    ("featuregrid_lab::demo", "featuregrid_lab::load"),
+    ("featuregrid_lab::demo_modes", "featuregrid_lab::load"),
     ("featuregrid_node::cli::selftest", "featuregrid_lab::selftest"),
 ];
 
@@ -62,6 +64,12 @@ pub fn start(format: LogFormat, quiet: bool) {
     if let Err(error) = done {
         tracing::debug!(%error, "logging is already initialized");
     }
+    // A panic is printed in pieces, between which the line of another thread would be spoiled.
+    let print_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let _whole = std::io::stderr().lock();
+        print_panic(panic);
+    }));
 }
 
 /// The filter, with a copy for the new path of each directive that selects a moved module.

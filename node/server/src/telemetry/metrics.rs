@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use featuregrid_actors::feed::FeedStatistics;
 use featuregrid_base::clock;
 use featuregrid_base::obstacles::{self, ObstacleCause};
+use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -375,6 +376,10 @@ pub(crate) fn encode_obstacles() -> Result<String, std::fmt::Error> {
     let gauges: [IntGauge; _] = series(&mut registry, &names::OBSTACLE, ObstacleCause::NAMES);
     for obstacle in obstacles::active() {
         gauges[obstacle.cause as usize].set(1);
+    }
+    let failures = family(&mut registry, &names::TASK_FAILURES, IntCounter::default);
+    for kind in TaskKind::ALL {
+        of(&failures, &names::TASK_FAILURES, &[kind.name()]).inc_by(tasks::failure_count(*kind));
     }
     let mut text = String::new();
     text::encode(&mut text, &registry)?;

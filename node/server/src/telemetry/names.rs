@@ -181,6 +181,11 @@ pub const OBSTACLE: MetricDescriptor = gauge(
     &["cause"],
     "1 while the node waits for something; `featuregrid status` and /readyz have the details",
 );
+pub const TASK_FAILURES: MetricDescriptor = counter(
+    "featuregrid_task_failures_total",
+    &["task"],
+    "Panics and errors of work in the background. Each restarts its task or ends the node; the log has the reason",
+);
 /// Paused ingest.
 pub const BACKPRESSURE: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
@@ -558,6 +563,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &PARTITIONS_HALTED,
     &SCHEMAS,
     &OBSTACLE,
+    &TASK_FAILURES,
     &BACKPRESSURE,
     &CONSUMPTION_PAUSED,
     &STATE_BYTES,

@@ -13,20 +13,22 @@ use tonic_health::pb::health_client::HealthClient;
 /// An alert that arrives before the request is queued shows only as a closed connection, so the probe is repeated. On a
 /// busy machine, attempts without a pause can all lose this race.
 const PROBE_ATTEMPTS: usize = 20;
+/// A failure may hide its cause, which the next probe shows. The pause does not grow, because a command waits.
 const PROBE_PAUSE: Duration = Duration::from_millis(5);
 /// No further attempt begins after this time.
 const PROBE_TIME: Duration = Duration::from_secs(5);
 
 const REQUIRES_TLS: &str = "it requires TLS; set tls.ca (FEATUREGRID_TLS__CA) to its certificate authority";
 
-/// Substrings of errors caused by the remote side's alerts, with their explanations.
+/// Substrings of errors caused by the remote side's alerts, with their explanations. The HTTP/2 library
+/// passes on only the text of an error below it.
 const REMOTE_ALERTS: &[(&str, &str)] = &[
     ("alert: CertificateRequired", "it requires a client certificate; set tls.certificate and tls.key"),
     ("alert: UnknownCA", "it does not trust the authority of our certificate"),
     ("alert: CertificateExpired", "our certificate has expired"),
-    // A TLS alert misread as an HTTP/2 frame of a million bytes.
-    ("frame with invalid size", REQUIRES_TLS),
 ];
+/// A TLS alert misread as an HTTP/2 frame of a million bytes.
+const INVALID_FRAME: &str = "frame with invalid size";
 
 /// Why a health check failed.
 #[derive(Debug)]
@@ -37,12 +39,18 @@ pub enum ProbeFailure {
     NoHealthService,
 }
 
+impl ProbeFailure {
+    fn of_tls(self) -> Option<String> {
+        match self {
+            Self::Tls(why) | Self::NotHttp2(why) => Some(why),
+            Self::NoHealthService => None,
+        }
+    }
+}
+
 /// Probes a node and returns an explanation if TLS prevents the call.
 pub async fn probe_tls_failure(node: &Channel) -> Option<String> {
-    match probe_endpoint(node).await? {
-        ProbeFailure::Tls(why) | ProbeFailure::NotHttp2(why) => Some(why),
-        ProbeFailure::NoHealthService => None,
-    }
+    probe_endpoint(node).await?.of_tls()
 }
 
 /// Sends a health check. Returns `None` if it succeeds, or if its failure may be temporary.
@@ -51,9 +59,8 @@ pub async fn probe_endpoint(node: &Channel) -> Option<ProbeFailure> {
     let begin = Instant::now();
     for _ in 0..PROBE_ATTEMPTS {
         let status = node.check(HealthCheckRequest::default()).await.err()?;
-        return Some(match explain_tls_error(&status) {
-            Some(why) if why == REQUIRES_TLS => ProbeFailure::NotHttp2(why),
-            Some(why) => ProbeFailure::Tls(why),
+        return Some(match diagnose(&status) {
+            Some(failure) => failure,
             None if is_unknown_service(&status) => ProbeFailure::NoHealthService,
             None if begin.elapsed() >= PROBE_TIME => break,
             None => {
@@ -74,16 +81,22 @@ pub fn is_unknown_service(status: &Status) -> bool {
 /// An explanation of an error, if TLS caused it.
 #[must_use]
 pub fn explain_tls_error(error: &(dyn Error + 'static)) -> Option<String> {
+    diagnose(error)?.of_tls()
+}
+
+fn diagnose(error: &(dyn Error + 'static)) -> Option<ProbeFailure> {
     let mut next = Some(error);
     while let Some(error) = next {
         let text = error.to_string();
         if let Some((_, meaning)) = REMOTE_ALERTS.iter().find(|(pattern, _)| text.contains(pattern)) {
-            return Some((*meaning).to_owned());
+            return Some(ProbeFailure::Tls((*meaning).to_owned()));
+        } else if text.contains(INVALID_FRAME) {
+            return Some(ProbeFailure::NotHttp2(REQUIRES_TLS.to_owned()));
         }
         let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         let inner = inner.and_then(|inner| inner.downcast_ref::<RustlsError>());
         if let Some(refused) = error.downcast_ref::<RustlsError>().or(inner) {
-            return Some(explanation(refused));
+            return Some(ProbeFailure::Tls(explanation(refused)));
         }
         next = error.source();
     }

@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_base::tasks::{self, TaskKind};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
@@ -19,8 +21,6 @@ const HANDSHAKES_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a rejected peer has to read the alert.
 const ALERT_LINGER: Duration = Duration::from_secs(1);
-/// Retry delay after a failed accept, for example without free file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl TlsContext {
     /// Yields connections until the stream is dropped. Must be called within a tokio runtime.
@@ -30,7 +30,7 @@ impl TlsContext {
         certificates: ClientCertificates,
     ) -> ReceiverStream<io::Result<TlsStream<TcpStream>>> {
         let (accepted, stream) = mpsc::channel(HANDSHAKES_MAX);
-        tokio::spawn(listen(Arc::clone(self), certificates, port, accepted));
+        tasks::spawn_once(TaskKind::Server, listen(Arc::clone(self), certificates, port, accepted)).detach();
         ReceiverStream::new(stream)
     }
 }
@@ -39,6 +39,7 @@ type AcceptedSender = mpsc::Sender<io::Result<TlsStream<TcpStream>>>;
 
 async fn listen(tls: Arc<TlsContext>, certificates: ClientCertificates, port: TcpListener, accepted: AcceptedSender) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let connected = async {
             let permit = Arc::clone(&handshakes).acquire_owned().await;
@@ -49,11 +50,14 @@ async fn listen(tls: Arc<TlsContext>, certificates: ClientCertificates, port: Tc
             () = accepted.closed() => return,
         };
         let Ok((stream, from)) = connected else {
-            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+            // For example, there is no free file descriptor.
+            backoff.pause().await;
             continue;
         };
+        backoff.reset();
         let tls = Arc::clone(&tls);
         let accepted = accepted.clone();
+        #[expect(clippy::disallowed_methods, reason = "the handshake of one connection")]
         tokio::spawn(async move {
             if let Ok(Some(stream)) =
                 tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&tls, certificates, stream, from)).await

@@ -4,11 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use featuregrid_lab::bench::cluster::{ClusterBenchSettings, measure};
-use featuregrid_server::disk::WorkFolder;
 
-use super::{ReportFormat, print};
+use super::{ReportFormat, print_or_stop};
+use crate::cli::millis;
 use crate::cli::store::StoreArguments;
-use crate::cli::{INTERRUPTED, millis, shutdown_signal};
 
 /// `featuregrid bench grid`
 #[derive(Debug, clap::Args)]
@@ -40,11 +39,5 @@ pub(super) async fn run(arguments: ClusterBenchArguments) -> anyhow::Result<Exit
         deadline: arguments.deadline,
         duration: Duration::from_secs(arguments.seconds),
     };
-    let folder = WorkFolder::open(None)?;
-    let measured = tokio::select! {
-        report = measure(&settings, folder.path()) => report,
-        () = shutdown_signal() => return Ok(INTERRUPTED.into()),
-    };
-    print(arguments.report, &folder.keep_on_error(measured)?);
-    Ok(ExitCode::SUCCESS)
+    print_or_stop(arguments.report, measure(&settings)).await
 }

@@ -6,9 +6,8 @@ use std::time::Duration;
 use featuregrid_lab::bench::durable::{DurableBenchSettings, durable};
 use featuregrid_protocol::time::Span;
 
-use super::{ReportFormat, print};
+use super::{ReportFormat, print_or_stop};
 use crate::cli::store::StoreArguments;
-use crate::cli::{INTERRUPTED, shutdown_signal};
 
 /// `featuregrid bench durable`
 #[derive(Debug, clap::Args)]
@@ -47,11 +46,6 @@ pub(super) async fn run(arguments: DurableBenchArguments) -> anyhow::Result<Exit
         rate: arguments.rate,
         rounds: arguments.rounds as usize,
         duration: Duration::from_secs(arguments.seconds),
-        ranges: crate::cli::RANGES,
     };
-    tokio::select! {
-        report = durable(&plan) => print(arguments.report, &report?),
-        () = shutdown_signal() => return Ok(INTERRUPTED.into()),
-    }
-    Ok(ExitCode::SUCCESS)
+    print_or_stop(arguments.report, durable(&plan)).await
 }

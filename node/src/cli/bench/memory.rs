@@ -1,6 +1,7 @@
 //! `featuregrid bench memory`: the memory of entities and of event ids.
 
-use featuregrid_lab::bench::reports::memory::{measure_ids, measure_six_windows, measure_w1};
+use featuregrid_lab::bench::ids;
+use featuregrid_lab::bench::memory::{measure_six_windows, measure_w1};
 use featuregrid_protocol::time::Span;
 
 use super::print;
@@ -46,7 +47,7 @@ fn exponent(text: &str) -> Result<f64, String> {
 pub(super) fn run(arguments: MemoryBenchArguments) -> anyhow::Result<()> {
     let MemoryBenchArguments { keys, ids, zipf, events, span, report } = arguments;
     let result = match (ids, zipf) {
-        (Some(count), _) => measure_ids(count)?,
+        (Some(count), _) => ids::run(count)?,
         (None, Some(exponent)) => measure_six_windows(keys, events, span, exponent)?,
         (None, None) => measure_w1(keys, events, span)?,
     };

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use featuregrid_lab::bench::read::{ReadBenchSettings, RedisTarget, read};
 
-use super::{ReportFormat, print};
-use crate::cli::{INTERRUPTED, shutdown_signal};
+use super::{ReportFormat, print_or_stop};
 
 /// `featuregrid bench read`
 #[derive(Debug, clap::Args)]
@@ -46,10 +45,5 @@ pub(super) async fn run(arguments: ReadBenchArguments) -> anyhow::Result<ExitCod
             (false, None) => Some(RedisTarget::Spawned),
         },
     };
-    tokio::select! {
-        report = read(plan) => print(arguments.report, &report?),
-        // Dropping the benchmark stops its Redis server and removes its folder.
-        () = shutdown_signal() => return Ok(INTERRUPTED.into()),
-    }
-    Ok(ExitCode::SUCCESS)
+    print_or_stop(arguments.report, read(plan)).await
 }

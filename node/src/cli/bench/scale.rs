@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use featuregrid_base::memory::parse_size;
-use featuregrid_lab::bench::round;
 use featuregrid_lab::bench::scale::{ScaleBenchReport, ScaleBenchSettings, scale};
+use featuregrid_lab::statistics::round;
 use serde_json::json;
 
 use super::{ReportFormat, print};

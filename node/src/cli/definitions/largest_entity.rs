@@ -82,7 +82,7 @@ mod tests {
 
     use super::*;
 
-    const PUSH: &str = include_str!("../../../../tests/accept/push.yaml");
+    const PUSH: &str = include_str!("../../../../tests/data/definitions/push.yaml");
 
     #[test]
     fn parts_add_up_to_the_total() {

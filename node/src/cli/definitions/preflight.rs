@@ -4,15 +4,18 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::say;
+use featuregrid_files::definition_file;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::wire::v1::ApplyRequest;
+use featuregrid_server::client;
 use featuregrid_server::config::{NodeConfig, effective};
 use featuregrid_server::tls::TlsContext;
-use featuregrid_server::{client, files};
 
-use crate::cli::backfill::{is_refusal, message, show_changes};
+use crate::cli::backfill::show_changes;
+use crate::cli::errors::is_refusal;
 
 /// Planning a backfill lists the event history.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(45);
@@ -24,7 +27,7 @@ pub(super) async fn run(path: &Path, address: &str) -> anyhow::Result<()> {
     if let Some(tls) = config.tls.filter(|tls| tls.ca.exists()) {
         TlsContext::of_node(tls).context("cannot load the certificates of `tls`")?;
     }
-    let text = files::text_and_plan(path)?.0;
+    let text = definition_file::text_and_plan(path)?.0;
     let asked = tokio::time::timeout(CLUSTER_TIMEOUT, refusal(text, path.display().to_string(), address)).await;
     match asked.unwrap_or_else(|_| Err(anyhow!("no reply from {address}"))) {
         Ok(Some(why)) => bail!("the running cluster refuses the definitions: {why}"),
@@ -41,10 +44,10 @@ async fn refusal(definitions: String, file: String, address: &str) -> anyhow::Re
         return Ok(definition::compile_change(&definitions, &file, &served, level).err().map(|why| why.to_string()));
     }
     let request = ApplyRequest { definitions, file, backfill: true, dry_run: true, ..ApplyRequest::default() };
-    match client::admin(address, Duration::ZERO).await?.apply(request).await {
+    match client::admin(address, Duration::ZERO).await?.apply(request).await.map_err(ClassifiedError::from) {
         Ok(planned) => show_changes(planned.get_ref()),
-        Err(status) if is_refusal(&status) => return Ok(Some(status.message().to_owned())),
-        Err(status) => return Err(message(status)),
+        Err(error) if is_refusal(&error) => return Ok(Some(error.to_string())),
+        Err(error) => return Err(error.into()),
     }
     Ok(None)
 }

@@ -1,6 +1,6 @@
 //! Lists and replays the dead letters of a sink.
 
-use anyhow::anyhow;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::say;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{SinkDeadLetterFilter, UndeliveredRecord};
@@ -18,7 +18,7 @@ pub(super) async fn for_each(
 ) -> anyhow::Result<()> {
     let mut stream = answer(client.list_sink_dead_letters(filter).await)?;
     for _ in 0..most {
-        let Some(dead) = stream.message().await.map_err(|status| anyhow!("{}", status.message()))? else { break };
+        let Some(dead) = stream.message().await.map_err(ClassifiedError::from)? else { break };
         take(dead);
     }
     Ok(())

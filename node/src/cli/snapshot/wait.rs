@@ -4,11 +4,13 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::WaitDurableRequest;
 use featuregrid_server::client;
 use tonic::Code;
 
+use crate::cli::errors::at;
 use crate::cli::{ADDRESS, duration};
 
 /// `featuregrid snapshot wait`
@@ -27,6 +29,7 @@ pub(super) async fn run(arguments: SnapshotWaitArguments) -> anyhow::Result<Exit
     let SnapshotWaitArguments { address, wait } = arguments;
     let begin = Instant::now();
     let mut client = client::admin(&address, wait).await?;
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let mut request = tonic::Request::new(WaitDurableRequest::default());
         request.set_timeout(wait.saturating_sub(begin.elapsed()));
@@ -38,9 +41,9 @@ pub(super) async fn run(arguments: SnapshotWaitArguments) -> anyhow::Result<Exit
                 return Ok(ExitCode::SUCCESS);
             }
             Err(status) if status.code() == Code::Unavailable && begin.elapsed() < wait => {
-                tokio::time::sleep(Duration::from_millis(100)).await;
+                backoff.pause().await;
             }
-            Err(status) => bail!("{address}: {}", status.message()),
+            Err(status) => bail!(at(&address)(status)),
         }
     }
 }

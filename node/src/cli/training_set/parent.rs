@@ -5,8 +5,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use featuregrid_server::training::completeness::IncompleteRows;
-use featuregrid_server::training::progress::TrainingProgress;
+use featuregrid_training::completeness::IncompleteRows;
+use featuregrid_training::progress::TrainingProgress;
+use featuregrid_training::spine::SpineTooLarge;
 use serde_json::{Value as Json, json};
 
 use crate::cli::INTERRUPTED;
@@ -31,6 +32,7 @@ enum ProgressFormat {
 
 impl ParentProcessArguments {
     /// Starts the threads that the flags ask for. Progress is printed until the result is dropped.
+    #[expect(clippy::disallowed_methods, reason = "helpers of one command, which runs no node")]
     pub(super) fn start(&self) -> std::io::Result<Arc<TrainingProgress>> {
         if self.end_with_stdin {
             std::thread::Builder::new().name("stdin".to_owned()).spawn(end_with_stdin)?;
@@ -41,6 +43,16 @@ impl ParentProcessArguments {
             std::thread::Builder::new().name("progress".to_owned()).spawn(move || print_progress(&progress))?;
         }
         Ok(progress)
+    }
+
+    /// What announces a wait for the event history.
+    pub(super) fn on_wait(&self) -> fn(&IncompleteRows) {
+        match self.progress {
+            Some(ProgressFormat::Json) => {
+                |rows| eprintln!("waiting, because {rows}\n{}", json!({"waiting": {"rows": rows.count()}}))
+            }
+            None => |rows| eprintln!("waiting, because {rows}"),
+        }
     }
 }
 
@@ -65,6 +77,9 @@ fn print_progress(progress: &Weak<TrainingProgress>) {
 pub(super) fn error_report(error: &anyhow::Error) -> Json {
     let message = format!("{error:#}");
     match error.downcast_ref::<IncompleteRows>() {
+        None if error.is::<SpineTooLarge>() => {
+            json!({"error": {"code": "failed", "reason": "spine_too_large", "message": message}})
+        }
         None => json!({"error": {"code": "failed", "message": message}}),
         Some(rows) => json!({"error": {
             "code": "incomplete_history", "message": message, "rows": rows.count(),

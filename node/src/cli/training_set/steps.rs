@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use featuregrid_server::training::steps::TrainingStep;
+use featuregrid_training::steps::TrainingStep;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StepArguments {

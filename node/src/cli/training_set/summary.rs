@@ -2,7 +2,7 @@
 
 use featuregrid_base::say;
 use featuregrid_protocol::plan::MissingPolicy;
-use featuregrid_server::training::summary::{TimeRange, TrainingSummary, ViewSummary};
+use featuregrid_training::summary::{TimeRange, TrainingSummary, ViewSummary};
 use serde_json::{Value, json};
 
 pub(super) fn show(summary: &TrainingSummary) {

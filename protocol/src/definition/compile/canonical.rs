@@ -55,7 +55,9 @@ pub(super) fn column_id(
 pub(super) fn table_id(
     name: &str,
     keys: &[(String, JoinKey)],
-    (row, table, timestamp): (&TableRow, &TablePlan, &FieldPlan),
+    row: &TableRow,
+    table: &TablePlan,
+    timestamp: &FieldPlan,
     fields: &FieldResolver<'_>,
 ) -> ColumnId {
     let values = row.fields.iter().map(|field| match &field.value {

@@ -26,7 +26,11 @@ use crate::time::Span;
 use crate::time::Timestamp;
 
 /// [`LadderPlan::exact`] and [`LadderPlan::quarters`].
-type LadderKind = (bool, Option<CalendarWindow>);
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct LadderKind {
+    exact: bool,
+    quarters: Option<CalendarWindow>,
+}
 
 /// Plans a view as control entry `index`, which may begin a backfill.
 pub(super) fn plan(
@@ -51,8 +55,8 @@ pub(super) fn plan(
     if backfill.is_some() && count_distinct(ladders) > limits::LADDERS_PER_VIEW_MAX {
         assignments.fill(None);
     }
-    let mut kinds = vec![(false, None), (true, None)];
-    kinds.extend(view.results.iter().map(|result| result.ladder_kind()).filter(|(_, quarters)| quarters.is_some()));
+    let mut kinds = [false, true].map(|exact| LadderKind { exact, quarters: None }).to_vec();
+    kinds.extend(view.results.iter().map(|result| result.ladder_kind()).filter(|kind| kind.quarters.is_some()));
     for kind in kinds {
         let results = view.results.iter().zip(&mut assignments);
         let unassigned = results.filter(|(result, assignment)| assignment.is_none() && result.ladder_kind() == kind);
@@ -155,7 +159,7 @@ impl ResolvedView {
 
 impl ResolvedResult {
     fn ladder_kind(&self) -> LadderKind {
-        (self.named.window.is_exact(), self.named.window.quarters())
+        LadderKind { exact: self.named.window.is_exact(), quarters: self.named.window.quarters() }
     }
 
     /// The result's window and that of its baseline.
@@ -293,7 +297,7 @@ impl EarlierView<'_> {
 /// A new ladder for the results that no existing ladder covers, if there are any.
 fn new_ladder(
     unassigned: &[&ResolvedResult],
-    (exact, quarters): LadderKind,
+    LadderKind { exact, quarters }: LadderKind,
     errors: &mut ErrorCollector,
 ) -> Option<CandidateLadder> {
     unassigned.first()?;

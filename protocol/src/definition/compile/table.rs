@@ -17,12 +17,22 @@ use crate::plan::{
 };
 use crate::time::Span;
 
-/// Returns the view of a table, as of control entry `index`; `None` for other sources, and after an error.
+/// What a new plan continues.
+#[derive(Clone, Copy)]
+pub(super) struct PlanOrigin<'a> {
+    pub(super) previous: Option<&'a Plan>,
+    /// The control entry of the new plan.
+    pub(super) index: ControlIndex,
+    pub(super) backfill: Option<&'a BackfillRequest>,
+}
+
+/// Returns the view of a table; `None` for other sources, and after an error.
 pub(super) fn resolve(
     file: &DefinitionsDraft,
-    (id, source): (SourceId, &SourceDraft),
+    id: SourceId,
+    source: &SourceDraft,
     fields: &mut FieldResolver<'_>,
-    (previous, index, backfill): (Option<&Plan>, ControlIndex, Option<&BackfillRequest>),
+    PlanOrigin { previous, index, backfill }: PlanOrigin<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<ViewPlan> {
     let TableDraft { entity, delete_if, plan } = source.table.as_ref()?;
@@ -34,7 +44,7 @@ pub(super) fn resolve(
         None => None,
     };
     let row = TableRow { fields: results(source, &keys, fields, errors)?, delete_if };
-    let rows = canonical::table_id(name, &keys, (&row, plan, &source.event_timestamp.as_ref()?.value), fields);
+    let rows = canonical::table_id(name, &keys, &row, plan, &source.event_timestamp.as_ref()?.value, fields);
 
     let view_id = canonical::view_id(&file.project.as_ref()?.value, name, &entity.value);
     let is_rebuilt = backfill.is_some_and(|backfill| backfill.rebuild.contains(name));

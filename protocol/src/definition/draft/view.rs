@@ -232,7 +232,7 @@ fn feature(
     check_name(name, "a feature", errors);
     let owner = format!("feature {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner.clone(), &FEATURE, errors)?;
-    let operator = operator_of((&section, ttl), name, &owner, text, errors);
+    let operator = operator_of(&section, ttl, name, &owner, text, errors);
     let rank = rank_of(&section, operator.as_ref().map(|(operator, _)| *operator), text, errors);
     let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
     let hop = window::hop(&section, errors).unwrap_or(HopSetting::Default);
@@ -286,7 +286,8 @@ fn feature(
 }
 
 fn operator_of(
-    (section, ttl): (&YamlSection<'_>, Option<Span>),
+    section: &YamlSection<'_>,
+    ttl: Option<Span>,
     name: &LocatedText,
     owner: &str,
     text: &SourceText<'_>,
@@ -310,7 +311,7 @@ fn operator_of(
             format!("{owner}: a feature has one operator, not `{key}` and `{second}`; define two features"),
         );
     }
-    let operator = with_baseline(parameter(operator, section, errors)?, (section, ttl), errors)?;
+    let operator = with_baseline(parameter(operator, section, errors)?, section, ttl, errors)?;
     if operator.argument() != OperatorArgument::Rows {
         return Some((operator, Some(expression(node, &section.label(key), text, errors)?)));
     }
@@ -341,7 +342,8 @@ fn rank_of(
 /// Adds the `baseline` to an operator that takes one, and rejects it for other operators.
 fn with_baseline(
     operator: Operator,
-    (section, ttl): (&YamlSection<'_>, Option<Span>),
+    section: &YamlSection<'_>,
+    ttl: Option<Span>,
     errors: &mut ErrorCollector,
 ) -> Option<Operator> {
     match (operator.baseline(), section.get("baseline")) {

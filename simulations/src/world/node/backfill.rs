@@ -1,8 +1,7 @@
 //! The reader of a backfill. Its frames reach the shard with delays, as through a mailbox.
 
-use featuregrid_actors::backfill::{BackfillProgress, BackfillStretch};
+use featuregrid_actors::backfill::{BackfillEnvironment, BackfillProgress, BackfillStretch, BackfillTracker};
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::replicas::ReplicaState;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::BackfillPlan;
@@ -13,8 +12,6 @@ use crate::environment::event_queue::SimMicros;
 use crate::world::log::SimFetchResult;
 use crate::world::ports::SimNodeContext;
 
-const SNAPSHOT_REQUEST_INTERVAL: SimMicros = 1_000_000;
-
 #[derive(Default)]
 pub(crate) struct SimBackfill {
     pub(crate) progress: BackfillProgress,
@@ -22,7 +19,7 @@ pub(crate) struct SimBackfill {
     pub(crate) failed: Option<ControlIndex>,
     /// With the time at which each arrives.
     frames: Vec<(SimMicros, Frame)>,
-    next_snapshot_request: SimMicros,
+    tracker: BackfillTracker,
 }
 
 impl SimNode {
@@ -33,7 +30,7 @@ impl SimNode {
             return;
         }
         let view = self.controller.view();
-        let replicas = view.ranges_where(|state| !matches!(state, ReplicaState::Absent | ReplicaState::Draining));
+        let replicas = view.wanted();
         let now = context.now;
         for (_, frame) in self.backfill.frames.extract_if(.., |(due, _)| *due <= now) {
             let is_current = backfill.is_some_and(|backfill| backfill.index == frame.chunk.index);
@@ -43,16 +40,28 @@ impl SimNode {
         let Some(backfill) = backfill else { return };
         let positions: RangePositions =
             replicas.iter().filter_map(|it| Some((it, shard.positions(it)?.clone()))).collect();
-        let owned = view.owned.iter().filter_map(|range| self.controller.engine.manifest(range));
-        let mut progress =
-            BackfillProgress::measure(backfill, (&replicas, &positions), owned, &OffsetVector::default());
-        progress.is_complete &= view.has_started;
-        if progress.is_complete && progress.durable != view.owned && context.now >= self.backfill.next_snapshot_request
-        {
-            self.backfill.next_snapshot_request = context.now + SNAPSHOT_REQUEST_INTERVAL;
+        if self.backfill.progress.index != backfill.index {
+            self.backfill.tracker = BackfillTracker::default();
+        }
+        // This world has no tables, its backfills add no sources, and a halted partition fails the run.
+        let node = BackfillEnvironment {
+            now: context.mono,
+            served: &history.latest().plan,
+            has_started: view.has_started,
+            replicas: &replicas,
+            positions: &positions,
+            owned: view.owned.iter().filter_map(|range| self.controller.engine.manifest(range)).collect(),
+            log_ends: &OffsetVector::default(),
+            halted: Vec::new(),
+            load_end: &|_| None,
+            reader_waits_for: String::new(),
+            rejected_rows: 0,
+        };
+        let tick = self.backfill.tracker.tick(backfill, node);
+        if tick.wants_snapshots {
             self.scheduler.make_all_due(context.mono);
         }
-        self.backfill.progress = progress;
+        self.backfill.progress = tick.progress;
         for partition in backfill.partitions.keys().filter(|partition| !context.stalled.contains(partition)) {
             if let Some(stretch) = BackfillStretch::next(&history, *partition, &positions) {
                 self.read_stretch(context, (&history, backfill), stretch);

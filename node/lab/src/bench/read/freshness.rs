@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
-use crate::bench::traffic::clients::BenchClients;
-use crate::bench::traffic::latency::{LatencyPercentiles, median};
 use crate::bench::traffic::now;
-use crate::bench::traffic::pace::pace;
+use crate::bench::traffic::reads::BenchClients;
+use crate::load::pace::schedule;
+use crate::statistics::LatencyPercentiles;
 
 /// Events per second; low enough that each is normally read back before the next is due.
 const RATE: f64 = 50.0;
@@ -31,27 +31,23 @@ pub(super) struct FreshnessRound {
 }
 
 pub(super) async fn round(
-    log: &Arc<dyn EventLog>,
-    readers: &Arc<BenchClients>,
+    log: Arc<dyn EventLog>,
+    readers: BenchClients,
     duration: Duration,
 ) -> anyhow::Result<FreshnessRound> {
-    let log = Arc::clone(log);
-    let readers = Arc::clone(readers);
-    let runtime = Handle::current();
     let round = spawn_blocking(move || {
         let mut visible = Vec::new();
         let mut appended = Vec::new();
-        pace(RATE, duration, |_| -> anyhow::Result<()> {
+        for _ in schedule(RATE, duration) {
             let begin = Instant::now();
             let offsets = log.append(&[event()])?;
             let acknowledged = Instant::now();
             let at = offsets.first().context("the log did not return the offset of the event")?;
             let token = Token { offsets: [(at.partition.0, at.offset + 1)].into() };
-            runtime.block_on(readers.read_at_least(USER, token))?;
+            Handle::current().block_on(readers.read_at_least(USER, token))?;
             visible.push(acknowledged.elapsed());
             appended.push(acknowledged - begin);
-            Ok(())
-        })?;
+        }
         anyhow::Ok(FreshnessRound {
             events: visible.len(),
             visible: LatencyPercentiles::of(visible),
@@ -71,8 +67,8 @@ fn event() -> NewRecord {
 }
 
 pub(super) fn report(rounds: &[FreshnessRound]) -> Value {
-    let visible = median(&rounds.iter().map(|round| round.visible).collect::<Vec<_>>());
-    let append = median(&rounds.iter().map(|round| round.append).collect::<Vec<_>>());
+    let visible = LatencyPercentiles::median(&rounds.iter().map(|round| round.visible).collect::<Vec<_>>());
+    let append = LatencyPercentiles::median(&rounds.iter().map(|round| round.append).collect::<Vec<_>>());
     json!({
         "from": "the log's acknowledgement of one event, at half of the maximum, to a reply that sees it",
         "p50_ms": visible.p50_ms, "p99_ms": visible.p99_ms,

@@ -5,23 +5,21 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_server::disk::WorkFolder;
-use featuregrid_simulations::random::RandomStream;
 use redis::Connection;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
 
-use crate::bench::traffic::cases::{USERS, users};
-use crate::bench::traffic::latency::{LatencyPercentiles, median};
-use crate::bench::traffic::pace::pace;
+use crate::bench::traffic::cases::{CASES, ReadCase, USERS};
+use crate::load::pace::schedule;
+use crate::statistics::LatencyPercentiles;
 
-/// Keys of one MGET.
-const KEYS: usize = 1000;
-/// Floats of one blob: 80 bytes.
-const FLOATS: usize = 10;
-/// Number of distinct requests, built before the measurement.
-const REQUESTS: usize = 256;
+/// The reads that Redis gets too: 1000 keys, with a blob of ten floats each.
+const CASE: ReadCase = CASES[2];
+const KEYS: usize = CASE.entities;
+const FLOATS: usize = CASE.features;
 /// Blobs of one SET pipeline.
 const FILL: u32 = 1000;
 /// Time to live of the keys, so that they do not stay in the server.
@@ -41,6 +39,7 @@ pub enum RedisTarget {
 pub(super) struct RedisBaseline {
     connection: Option<Connection>,
     version: String,
+    rounds: Vec<LatencyPercentiles>,
     /// Killed when dropped.
     _server: Option<Child>,
 }
@@ -61,41 +60,38 @@ impl RedisBaseline {
             anyhow::Ok((connection, version))
         });
         let (connection, version) = filled.await.context("the Redis client panicked")??;
-        Ok(Self { connection: Some(connection), version, _server: server })
+        Ok(Self { connection: Some(connection), version, rounds: Vec::new(), _server: server })
     }
 
-    /// Sends `rate` requests per second and measures their latency.
-    pub(super) async fn round(&mut self, rate: f64, duration: Duration) -> anyhow::Result<LatencyPercentiles> {
+    /// Sends the requests at their rate and measures their latency.
+    pub(super) async fn round(&mut self, duration: Duration) -> anyhow::Result<()> {
         let mut connection = self.connection.take().context("the Redis connection was lost in an earlier round")?;
         let task = spawn_blocking(move || {
-            let mut random = RandomStream::new(11);
             let requests: Vec<Vec<String>> =
-                (0..REQUESTS).map(|_| users(&mut random, KEYS).iter().map(|user| key(user)).collect()).collect();
+                CASE.users().iter().map(|users| users.iter().map(|user| key(user)).collect()).collect();
             let mut latencies = Vec::new();
             let mut sum = 0.0;
-            let mut turn = 0;
-            pace(rate, duration, |intended| -> anyhow::Result<()> {
-                let blobs: Vec<Vec<u8>> = redis::cmd("MGET").arg(&requests[turn % REQUESTS]).query(&mut connection)?;
+            for (intended, keys) in schedule(CASE.rate, duration).zip(requests.iter().cycle()) {
+                let blobs: Vec<Vec<u8>> = redis::cmd("MGET").arg(keys).query(&mut connection)?;
                 let floats = decode(&blobs);
                 latencies.push(intended.elapsed());
                 if floats.len() != KEYS * FLOATS {
                     bail!("Redis answered {} floats for {KEYS} keys of {FLOATS}", floats.len());
                 }
                 sum += floats.iter().sum::<f64>();
-                turn += 1;
-                Ok(())
-            })?;
+            }
             std::hint::black_box(sum);
             anyhow::Ok((connection, LatencyPercentiles::of(latencies)))
         });
         let (connection, percentiles) = task.await.context("the Redis client panicked")??;
         eprintln!("Redis MGET: p50 {:.2} ms, p99 {:.2} ms", percentiles.p50_ms, percentiles.p99_ms);
         self.connection = Some(connection);
-        Ok(percentiles)
+        self.rounds.push(percentiles);
+        Ok(())
     }
 
-    pub(super) fn report(&self, rounds: &[LatencyPercentiles]) -> Value {
-        let LatencyPercentiles { p50_ms, p99_ms, p999_ms } = median(rounds);
+    pub(super) fn report(&self) -> Value {
+        let LatencyPercentiles { p50_ms, p99_ms, p999_ms } = LatencyPercentiles::median(&self.rounds);
         json!({ "p50_ms": p50_ms, "p99_ms": p99_ms, "p999_ms": p999_ms, "server": "redis", "version": self.version })
     }
 }
@@ -117,10 +113,11 @@ fn connect(address: &str) -> anyhow::Result<Connection> {
     let client =
         redis::Client::open(url).with_context(|| format!("`{address}` is not an address of a Redis server"))?;
     let begin = Instant::now();
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         match client.get_connection_with_timeout(Duration::from_secs(1)) {
             Ok(connection) => return Ok(connection),
-            Err(_) if begin.elapsed() < START_TIMEOUT => std::thread::park_timeout(Duration::from_millis(20)),
+            Err(_) if begin.elapsed() < START_TIMEOUT => backoff.pause_thread(),
             Err(error) => return Err(error).with_context(|| format!("no Redis server answers at {address}")),
         }
     }

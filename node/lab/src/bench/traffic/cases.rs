@@ -6,7 +6,7 @@ use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::workload::w1::DEFINITIONS;
 
 /// Number of users, for both events and reads.
-pub(in crate::bench) const USERS: u32 = 100_000;
+pub(crate) const USERS: u32 = 100_000;
 
 /// A second view with thirty features of non-purchase events, and the feature services of the cases.
 const EXTRA_DEFINITIONS: &str = "
@@ -34,22 +34,22 @@ feature_services:
 ";
 
 #[must_use]
-pub(in crate::bench) fn definitions() -> String {
+pub(crate) fn definitions() -> String {
     format!("{}\n{}", DEFINITIONS.trim_end(), EXTRA_DEFINITIONS.trim_start_matches('\n'))
 }
 
 /// A request shape and its rate.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::bench) struct ReadCase {
-    pub(in crate::bench) entities: usize,
-    pub(in crate::bench) features: usize,
+pub(crate) struct ReadCase {
+    pub(crate) entities: usize,
+    pub(crate) features: usize,
     /// The feature service with `features` features.
-    pub(in crate::bench) service: &'static str,
+    pub(crate) service: &'static str,
     /// Requests per second; far below the capacity of one core, to avoid measuring queueing.
-    pub(in crate::bench) rate: f64,
+    pub(crate) rate: f64,
 }
 
-pub(in crate::bench) const CASES: [ReadCase; 3] = [
+pub(crate) const CASES: [ReadCase; 3] = [
     ReadCase { entities: 1, features: 30, service: "thirty", rate: 1000.0 },
     ReadCase { entities: 50, features: 60, service: "sixty", rate: 200.0 },
     ReadCase { entities: 1000, features: 10, service: "ten", rate: 100.0 },
@@ -61,9 +61,16 @@ impl fmt::Display for ReadCase {
     }
 }
 
-/// Users for one request, each equally likely.
-pub(in crate::bench) fn users(random: &mut RandomStream, count: usize) -> Vec<String> {
-    (0..count).map(|_| format!("u{}", random.below(u64::from(USERS)) + 1)).collect()
+/// Number of distinct requests per case, built before the measurement.
+const REQUESTS: usize = 256;
+
+impl ReadCase {
+    /// The users of each request, each equally likely.
+    pub(crate) fn users(&self) -> Vec<Vec<String>> {
+        let mut random = RandomStream::new(11);
+        let mut user = || format!("u{}", random.below(USERS.into()) + 1);
+        (0..REQUESTS).map(|_| (0..self.entities).map(|_| user()).collect()).collect()
+    }
 }
 
 #[cfg(test)]

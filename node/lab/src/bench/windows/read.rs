@@ -8,12 +8,11 @@ use std::sync::Arc;
 
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
-use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_simulations::random::RandomStream;
 
 use super::{WindowBenchCase, median, scaled};
-use crate::bench::rows::{FrameGenerator, START, encode, pages, shard};
+use crate::bench::rows::{FrameGenerator, GeneratedRow, START, encode, pages, shard};
 use crate::bench::six_windows;
 
 /// Few enough that their pages stay in the cache beside the code.
@@ -26,17 +25,12 @@ const WORDS: usize = 8;
 pub(super) fn case(scale: u64) -> Result<WindowBenchCase, DefinitionErrors> {
     let plan = Arc::new(six_windows::plan(six_windows::FULL)?);
     let (mut shard, ranges) = shard(&plan, 1);
-    let mut frames = FrameGenerator::new(&plan);
     let mut random = RandomStream::new(1);
     let times = event_times(START + Span::seconds(30 * 86_400));
     let newest = times.last().copied().unwrap_or(START);
-    let rows: Vec<(u64, Timestamp, i64)> = times
-        .iter()
-        .flat_map(|ts| (0..ENTITIES).map(|user| (user, *ts)))
-        .map(|(user, ts)| (user, ts, random.between(1, 100_000)))
-        .collect();
-    for rows in rows.chunks(FRAME_ROWS_MAX) {
-        shard.apply(&frames.frame(rows.iter().copied()), &ranges);
+    let row_of = |event, _: &mut _| GeneratedRow { user: event % ENTITIES, ts: times[(event / ENTITIES) as usize] };
+    for frame in FrameGenerator::new(&plan).frames(times.len() as u64 * ENTITIES, row_of) {
+        shard.apply(&frame, &ranges);
     }
     let mut keys = vec![Vec::new(); ENTITIES as usize];
     (0..).zip(&mut keys).for_each(|(user, key)| encode(user, key));

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::num::{NonZeroU8, NonZeroUsize};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::placement::MemberLiveness;
 use featuregrid_base::entropy;
+use featuregrid_base::tasks::Cancellation;
 use featuregrid_protocol::ids::Incarnation;
 use foca::{AccumulatingRuntime, Config, Foca, NoCustomBroadcast, PeriodicParams, PostcardCodec, State, Timer};
 use rand::SeedableRng as _;
@@ -21,7 +19,7 @@ use crate::telemetry::watchdog::WatchedLoop;
 
 /// Below the MTU of common networks.
 const DATAGRAM_BYTES: usize = 1400;
-/// Maximum time between checks of the stop flag.
+/// Maximum time between checks for a cancellation.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 /// Interval of announcements to the seeds, which heal a partitioned cluster.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
@@ -29,33 +27,6 @@ const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
 const ANNOUNCE_INTERVAL_ALONE: Duration = Duration::from_millis(200);
 /// How long members that are down are remembered.
 const REMEMBER_DEAD: Duration = Duration::from_secs(300);
-
-pub(super) struct GossipThread {
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl GossipThread {
-    pub(super) fn start(settings: GossipSettings, seeds: Seeds) -> std::io::Result<Self> {
-        let stop = Arc::new(AtomicBool::new(false));
-        let own = Arc::clone(&stop);
-        let thread = std::thread::Builder::new()
-            .name("gossip".to_owned())
-            .spawn(move || GossipLoop::new(settings, seeds).run(&own))?;
-        Ok(Self { stop, thread: Some(thread) })
-    }
-}
-
-impl Drop for GossipThread {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the gossip thread panicked");
-        }
-    }
-}
 
 fn config(profile: GossipProfile) -> Config {
     let (period, rtt, suspect, gossip) = match profile {
@@ -79,7 +50,7 @@ fn config(profile: GossipProfile) -> Config {
     }
 }
 
-struct GossipLoop {
+pub(super) struct GossipLoop {
     settings: GossipSettings,
     seeds: Seeds,
     foca: Foca<MemberId, PostcardCodec, StdRng, NoCustomBroadcast>,
@@ -92,7 +63,7 @@ struct GossipLoop {
 }
 
 impl GossipLoop {
-    fn new(settings: GossipSettings, seeds: Seeds) -> Self {
+    pub(super) fn new(settings: GossipSettings, seeds: Seeds) -> Self {
         let random = StdRng::seed_from_u64(entropy::number());
         let foca = Foca::new(settings.me.clone(), config(settings.profile), random, PostcardCodec);
         let timers = BTreeMap::new();
@@ -100,10 +71,10 @@ impl GossipLoop {
         Self { settings, seeds, foca, runtime, timers, count: 0, announce: Instant::now(), last_members: Vec::new() }
     }
 
-    fn run(mut self, stop: &AtomicBool) {
+    pub(super) fn run(mut self, cancellation: &Cancellation) {
         let mut buffer = [0; DATAGRAM_BYTES];
         let watched = WatchedLoop::of_this_thread(&[]);
-        while !stop.load(Ordering::Relaxed) {
+        while !cancellation.is_cancelled() {
             watched.mark_iteration();
             self.announce();
             self.receive(&mut buffer);

@@ -4,12 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ports::write::ConditionalWrite;
-use featuregrid_actors::ports::{ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, PutCondition, RequestIdAllocator};
+use featuregrid_actors::ports::{ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, PutCondition};
 use featuregrid_base::entropy;
-use featuregrid_object_store::drive_write::drive_write;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{try_get, try_list};
+use featuregrid_object_store::write::put;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::lease::{Lease, LeaseRenewal, LeaseState};
@@ -20,6 +19,7 @@ use futures_util::future::join_all;
 /// A lease that is rewritten is no older than this, by a store that reports whole seconds.
 const REWRITTEN_AGE: Span = Span::seconds(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_micros(LEASE_HOLDER.0.unsigned_abs());
+/// Each poll is a billed request, and the holder needs up to one renewal to answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct StoredLeases {
@@ -54,7 +54,7 @@ impl StoredLeases {
 }
 
 async fn read(store: &dyn ObjectStore, holder: Incarnation) -> Option<(Lease, ObjectEtag)> {
-    let object = try_get(store, &ObjectKey::Lease(holder), None).await??;
+    let object = try_get(store, &ObjectKey::Lease(holder), None).await.ok()??;
     Some((codec::decode(&object.bytes).ok()?, object.etag))
 }
 
@@ -64,9 +64,7 @@ async fn ask(store: &dyn ObjectStore, holder: Incarnation) -> Option<()> {
     let asked_at = lease.sequence;
     if lease.state == LeaseState::Active {
         let body = codec::encode(&Lease { state: LeaseState::Asked, nonce: Nonce(entropy::number()), ..lease }).ok()?;
-        let write = ConditionalWrite::new(ObjectKey::Lease(holder), body.into(), PutCondition::Matches(etag));
-        let requests = &mut RequestIdAllocator::new(entropy::number(), 0);
-        drive_write(store, requests, write, Instant::now() + ANSWER_TIMEOUT).await?;
+        put(store, &ObjectKey::Lease(holder), body.into(), PutCondition::Matches(etag), ANSWER_TIMEOUT).await.ok()?;
     }
     let deadline = Instant::now() + ANSWER_TIMEOUT;
     while Instant::now() < deadline {

@@ -14,6 +14,7 @@ use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource};
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
 use featuregrid_actors::replicas::{ControllerEffect, RangeController, ReplicaCommand};
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_base::{clock, entropy};
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};
@@ -153,6 +154,7 @@ impl OwnershipEventLoop {
         let mut damage_seen = None::<Instant>;
         while !self.stopped {
             watched.mark_iteration();
+            tasks::panic_if_requested(TaskKind::Lease);
             // Until a liveness check is set, assume progress.
             let (reads, folds) = liveness_check.get().map_or((true, true), |liveness_check| liveness_check());
             if reads {

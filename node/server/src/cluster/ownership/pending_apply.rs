@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::ownership::ProposalOutcome;
 use featuregrid_actors::ownership::control::LevelUpgrade;
 use featuregrid_actors::ownership::engine::ProposeError;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::backfill::BackfillRequest;
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::control::ControlDecision;
@@ -42,6 +43,16 @@ pub enum ApplyError {
     /// The lease is gone, and with it the right to propose.
     #[error("the lease of this node has ended; apply the definitions at another node")]
     Ended,
+}
+
+impl From<ApplyError> for ClassifiedError {
+    fn from(error: ApplyError) -> Self {
+        match error {
+            ApplyError::Refused(_) | ApplyError::Ended => Self::unavailable(error),
+            ApplyError::Superseded => Self::aborted(error),
+            ApplyError::Timeout(_) => Self::timed_out(error),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]

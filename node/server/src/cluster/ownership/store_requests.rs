@@ -45,6 +45,7 @@ impl StoreRequests {
 
     pub(super) fn spawn(self: &Arc<Self>, request: StoreRequest, me: Option<Incarnation>) {
         let requests = Arc::clone(self);
+        #[expect(clippy::disallowed_methods, reason = "one request, for which the engine has a deadline")]
         self.runtime.spawn(async move {
             let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
             let nothing = request.unanswered();

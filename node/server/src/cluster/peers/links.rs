@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::wire::peer::Sealed;
@@ -23,6 +24,7 @@ use crate::tls::NodeDialer;
 /// Queue capacity per peer. Excess messages are dropped.
 const WAITING_MAX: usize = 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// It does not grow: a node that is back must get heartbeats before it gives up its discovery.
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 struct PeerLink {
@@ -69,13 +71,17 @@ impl PeerLinks {
 
     fn open_link(&self, address: SocketAddr) -> PeerLink {
         let (queue, received) = channel(WAITING_MAX);
-        self.runtime.spawn(run_link(self.dialer.clone(), address, received));
+        let _context = self.runtime.enter();
+        let dialer = self.dialer.clone();
+        let run = move |received| run_link(dialer.clone(), address, received);
+        tasks::spawn(TaskKind::PeerLink, Arc::new(tokio::sync::Mutex::new(received)), run).detach();
         PeerLink { address, queue }
     }
 }
 
 /// Forwards queued messages to one address, reconnecting as needed, until the queue is closed.
-async fn run_link(dialer: NodeDialer, address: SocketAddr, mut queue: Receiver<Sealed>) {
+async fn run_link(dialer: NodeDialer, address: SocketAddr, queue: Arc<tokio::sync::Mutex<Receiver<Sealed>>>) {
+    let mut queue = queue.lock().await;
     while let Some(first) = queue.recv().await {
         if let Err(error) = stream(&dialer, address, first, &mut queue).await {
             tracing::debug!(%address, %error, "the connection to another node was lost");

@@ -6,21 +6,25 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use featuregrid_actors::backfill::BackfillProgress;
+use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
+use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::peer::Sealed;
 use featuregrid_protocol::wire::peer::peer_client::PeerClient;
 use parking_lot::Mutex;
+use tonic::Response;
 use tonic::transport::{Channel, Endpoint};
 
 use super::membership::Membership;
 use super::message::SupportedLevel;
 use super::message::{SinkQuery, SinkStatuses, SnapshotSizes};
 use crate::cluster::gossip::ClusterKeyring;
-use crate::routing::{RemoteReply, RemoteRequest};
+use crate::routing::{RemoteReply, RemoteRequest, TableReply, TableRequest};
 use crate::tls::NodeDialer;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -51,47 +55,22 @@ impl PeerReadClient {
     }
 
     async fn try_send(&self, node: NodeId, request: &RemoteRequest) -> anyhow::Result<RemoteReply> {
-        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
-        let body = self.keyring.seal(cluster, &codec::encode(request)?);
-        let Sealed { body } = self.client(node)?.ask(Sealed { body }).await?.into_inner();
-        self.open(cluster, &body)
+        self.open(self.client(node)?.ask(self.seal(&codec::encode(request)?)?).await?)
     }
 
-    pub(super) async fn level(&self, incarnation: Incarnation) -> anyhow::Result<SupportedLevel> {
-        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
-        let body = self.keyring.seal(cluster, &[]);
-        match self.client(incarnation.node)?.level(Sealed { body }).await {
-            Ok(reply) => self.open(cluster, &reply.into_inner().body),
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                Ok(SupportedLevel { incarnation, newest: FormatLevel::ONE })
-            }
-            Err(status) => anyhow::bail!("{}", status.message()),
-        }
+    fn cluster(&self) -> anyhow::Result<Nonce> {
+        Ok(self.membership.me().context("this node is still starting")?.1)
     }
 
-    pub(super) async fn sinks(&self, node: NodeId, query: &SinkQuery) -> anyhow::Result<SinkStatuses> {
-        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
-        let body = self.keyring.seal(cluster, &codec::encode(query)?);
-        self.open(cluster, &self.client(node)?.sinks(Sealed { body }).await?.into_inner().body)
+    fn seal(&self, request: &[u8]) -> anyhow::Result<Sealed> {
+        Ok(Sealed { body: self.keyring.seal(self.cluster()?, request) })
     }
 
-    pub(super) async fn backfill(&self, node: NodeId) -> anyhow::Result<BackfillProgress> {
-        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
-        let body = self.keyring.seal(cluster, &[]);
-        self.open(cluster, &self.client(node)?.backfill(Sealed { body }).await?.into_inner().body)
-    }
-
-    pub(super) async fn snapshots(&self, node: NodeId) -> anyhow::Result<SnapshotSizes> {
-        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
-        let body = self.keyring.seal(cluster, &[]);
-        self.open(cluster, &self.client(node)?.snapshots(Sealed { body }).await?.into_inner().body)
-    }
-
-    fn open<T: StoredRecord>(&self, cluster: Nonce, body: &[u8]) -> anyhow::Result<T> {
-        let opened = self.keyring.open(cluster, body).ok_or_else(|| {
-            anyhow::anyhow!("the message is not encrypted with a key of this cluster; check gossip.keys")
-        })?;
-        Ok(codec::decode(&opened)?)
+    fn open<T: StoredRecord>(&self, reply: Response<Sealed>) -> anyhow::Result<T> {
+        let opened = self.keyring.open(self.cluster()?, &reply.into_inner().body);
+        Ok(codec::decode(
+            &opened.context("the message is not encrypted with a key of this cluster; check gossip.keys")?,
+        )?)
     }
 
     /// The client for a node. It connects on first use and reconnects after failures.
@@ -110,5 +89,50 @@ impl PeerReadClient {
         let client = PeerClient::new(self.dialer.connect_lazy(&endpoint)).max_decoding_message_size(MESSAGE_BYTES_MAX);
         channels.insert(node, (address, client.clone()));
         Ok(client)
+    }
+}
+
+/// The questions to one other node.
+pub(crate) struct PeerCalls {
+    pub(super) client: Arc<PeerReadClient>,
+    pub(super) member: Incarnation,
+}
+
+impl PeerCalls {
+    /// The newest format level that it reads.
+    pub(crate) async fn level(self) -> anyhow::Result<SupportedLevel> {
+        let Self { client, member } = self;
+        match client.client(member.node)?.level(client.seal(&[])?).await {
+            Ok(reply) => client.open(reply),
+            Err(status) if status.code() == tonic::Code::Unimplemented => {
+                Ok(SupportedLevel { incarnation: member, newest: FormatLevel::ONE })
+            }
+            Err(status) => anyhow::bail!("{}", status.message()),
+        }
+    }
+
+    pub(crate) async fn sinks(self, query: &SinkQuery) -> anyhow::Result<Vec<SinkStatus>> {
+        let Self { client, member } = self;
+        let reply = client.client(member.node)?.sinks(client.seal(&codec::encode(query)?)?).await?;
+        Ok(client.open::<SinkStatuses>(reply)?.0)
+    }
+
+    pub(crate) async fn backfill(self) -> anyhow::Result<BackfillProgress> {
+        let Self { client, member } = self;
+        client.open(client.client(member.node)?.backfill(client.seal(&[])?).await?)
+    }
+
+    /// The sizes of the snapshots of its ranges.
+    pub(crate) async fn snapshot_bytes(self) -> anyhow::Result<BTreeMap<RangeId, u64>> {
+        let Self { client, member } = self;
+        let reply = client.client(member.node)?.snapshots(client.seal(&[])?).await?;
+        Ok(client.open::<SnapshotSizes>(reply)?.0.into_iter().collect())
+    }
+
+    pub(crate) async fn table(self, request: TableRequest, deadline: Instant) -> TableReply {
+        match self.client.send(self.member.node, &RemoteRequest::Table(request), deadline).await {
+            Some(RemoteReply::Table(reply)) => reply,
+            _ => TableReply::Unable,
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::wire::peer::Sealed;
 use featuregrid_protocol::wire::peer::peer_client::PeerClient;
@@ -18,7 +19,6 @@ pub(super) const ANY_CLUSTER: Nonce = Nonce(0);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a name is tried that does not resolve. That of a headless service appears with its first pod.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
-const RESOLVE_DELAY: Duration = Duration::from_millis(250);
 
 /// A seed that is a member of some cluster.
 #[derive(Clone, Debug)]
@@ -61,11 +61,12 @@ impl SeedProbe<'_> {
 
 async fn resolve(name: &str) -> Vec<SocketAddr> {
     let deadline = Instant::now() + RESOLVE_TIMEOUT;
+    let mut backoff = RetryPolicy::OUTAGE.backoff();
     loop {
         match tokio::net::lookup_host(name).await {
             Ok(addresses) => return addresses.collect(),
-            Err(_) if Instant::now() >= deadline => return Vec::new(),
-            Err(_) => tokio::time::sleep(RESOLVE_DELAY).await,
+            Err(_) if backoff.pause_before(deadline).await => {}
+            Err(_) => return Vec::new(),
         }
     }
 }

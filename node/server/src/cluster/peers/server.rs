@@ -4,26 +4,26 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use featuregrid_actors::backfill::BackfillProgress;
+use featuregrid_actors::feed::FeedMessage;
+use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_base::clock;
-use featuregrid_protocol::codec;
+use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::wire::peer::peer_server::{Peer, PeerServer as Service};
 use featuregrid_protocol::wire::peer::{Heard, Sealed};
-use parking_lot::Mutex;
 use tonic::transport::Server as Transport;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::FeedHandler;
 use super::membership::Membership;
 use super::message::{Envelope, PeerMessage, SupportedLevel};
-use super::message::{SinkStatuses, SnapshotSizes};
+use super::message::{SinkQuery, SinkStatuses, SnapshotSizes};
 use super::read_client::MESSAGE_BYTES_MAX;
 use super::seeds::ANY_CLUSTER;
 use crate::cluster::gossip::ClusterKeyring;
 use crate::cluster::ownership::OwnershipHandle;
 use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
-use crate::routing::{ReadRouter, RemoteRequest};
+use crate::routing::{ReadRouter, RemoteReply, RemoteRequest};
 use crate::tls::TlsContext;
 
 /// Listens until it is dropped.
@@ -32,7 +32,7 @@ pub(super) struct PeerServer {
 }
 
 impl PeerServer {
-    pub(super) fn start(bound: BoundPort, service: PeerService, tls: Option<&Arc<TlsContext>>) -> Self {
+    pub(super) fn start(bound: BoundPort, service: SealedCalls, tls: Option<&Arc<TlsContext>>) -> Self {
         let alive = Some(Duration::from_secs(2));
         let router = Transport::builder()
             .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
@@ -43,86 +43,98 @@ impl PeerServer {
     }
 }
 
-/// Dispatches incoming messages and forwarded reads.
-pub(super) struct PeerService {
+/// What other nodes want of a node that has started.
+#[tonic::async_trait]
+pub trait PeerRequests: Send + Sync {
+    /// For what heartbeats tell of the node.
+    fn router(&self) -> &ReadRouter;
+    fn feed(&self, message: FeedMessage);
+    async fn answer(&self, request: RemoteRequest) -> RemoteReply;
+    fn sinks(&self, query: &SinkQuery) -> Vec<SinkStatus>;
+    fn backfill(&self) -> BackfillProgress;
+}
+
+#[derive(Clone, Default)]
+pub(super) struct AttachedNode(pub(super) Arc<OnceLock<Weak<dyn PeerRequests>>>);
+
+impl AttachedNode {
+    /// `None` before the node has started, and after it has stopped.
+    pub(super) fn get(&self) -> Option<Arc<dyn PeerRequests>> {
+        self.0.get()?.upgrade()
+    }
+}
+
+/// Opens messages and seals replies. It answers what concerns membership and ownership, and passes on the rest.
+pub(super) struct SealedCalls {
     pub(super) keyring: Arc<ClusterKeyring>,
     pub(super) membership: Arc<Membership>,
     pub(super) ownership: Arc<OnceLock<OwnershipHandle>>,
-    pub(super) router: Arc<OnceLock<Weak<ReadRouter>>>,
-    pub(super) feed_handler: Arc<OnceLock<FeedHandler>>,
-    pub(super) sink_handler: Arc<OnceLock<super::SinkHandler>>,
-    pub(super) backfill: Arc<Mutex<BackfillProgress>>,
+    pub(super) requests: AttachedNode,
 }
 
 #[tonic::async_trait]
-impl Peer for PeerService {
+impl Peer for SealedCalls {
     async fn speak(&self, request: Request<Streaming<Sealed>>) -> Result<Response<Heard>, Status> {
         let mut stream = request.into_inner();
         while let Some(Sealed { body }) = stream.message().await? {
             // The cluster's nonce is unknown until the incarnation has joined.
             let Some((_, cluster)) = self.membership.me() else { continue };
-            let message = self.open(cluster, &body)?;
-            let envelope =
-                codec::decode::<Envelope>(&message).map_err(|error| Status::invalid_argument(error.to_string()))?;
-            self.dispatch(envelope).await;
+            self.dispatch(decode(&self.open(cluster, &body)?)?).await;
         }
         Ok(Response::new(Heard {}))
     }
 
     async fn level(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let (incarnation, cluster) =
-            self.membership.me().ok_or_else(|| Status::unavailable("this node is still starting"))?;
-        self.open(cluster, &request.into_inner().body)?;
-        let reply = codec::encode(&SupportedLevel { incarnation, newest: FormatLevel::NEWEST });
-        let reply = reply.map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+        let (incarnation, _) = started(self.membership.me())?;
+        self.question(request)?;
+        self.reply(&SupportedLevel { incarnation, newest: FormatLevel::NEWEST })
     }
 
     async fn sinks(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let started = self.membership.me().zip(self.sink_handler.get());
-        let ((_, cluster), handler) = started.ok_or_else(|| Status::unavailable("this node is still starting"))?;
-        let query = codec::decode(&self.open(cluster, &request.into_inner().body)?);
-        let reply = query.and_then(|query| codec::encode(&SinkStatuses(handler(&query))));
-        let reply = reply.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+        let query = decode(&self.question(request)?)?;
+        self.reply(&SinkStatuses(started(self.requests.get())?.sinks(&query)))
     }
 
     async fn backfill(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let (_, cluster) = self.membership.me().ok_or_else(|| Status::unavailable("this node is still starting"))?;
-        self.open(cluster, &request.into_inner().body)?;
-        let reply = codec::encode(&*self.backfill.lock()).map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+        self.question(request)?;
+        self.reply(&started(self.requests.get())?.backfill())
     }
 
     async fn snapshots(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let started = self.membership.me().zip(self.ownership.get());
-        let ((_, cluster), ownership) = started.ok_or_else(|| Status::unavailable("this node is still starting"))?;
-        self.open(cluster, &request.into_inner().body)?;
-        let reply = codec::encode(&SnapshotSizes(ownership.owned().snapshot_bytes().into_iter().collect()));
-        let reply = reply.map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+        self.question(request)?;
+        self.reply(&SnapshotSizes(started(self.ownership.get())?.owned().snapshot_bytes().into_iter().collect()))
     }
 
     async fn store(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let location = self.membership.me().and(self.membership.store.get());
-        let location = location.ok_or_else(|| Status::unavailable("this node is still starting"))?;
+        let location = started(self.membership.me().and(self.membership.store.get()))?;
         self.open(ANY_CLUSTER, &request.into_inner().body)?;
         Ok(Response::new(Sealed { body: self.keyring.seal(ANY_CLUSTER, location.as_bytes()) }))
     }
 
     async fn ask(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let not_yet = || Status::unavailable("this node is still starting");
-        let (_, cluster) = self.membership.me().ok_or_else(not_yet)?;
-        let question = self.open(cluster, &request.into_inner().body)?;
-        let question =
-            codec::decode::<RemoteRequest>(&question).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let reply = self.router.get().and_then(Weak::upgrade).ok_or_else(not_yet)?.answer(question).await;
-        let reply = codec::encode(&reply).map_err(|error| Status::out_of_range(error.to_string()))?;
-        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))
+        let question = decode(&self.question(request)?)?;
+        self.reply(&started(self.requests.get())?.answer(question).await)
     }
 }
 
-impl PeerService {
+fn started<T>(part: Option<T>) -> Result<T, Status> {
+    part.ok_or_else(|| Status::unavailable("this node is still starting"))
+}
+
+fn decode<T: StoredRecord>(message: &[u8]) -> Result<T, Status> {
+    codec::decode(message).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+impl SealedCalls {
+    fn question(&self, request: Request<Sealed>) -> Result<Vec<u8>, Status> {
+        self.open(started(self.membership.me())?.1, &request.into_inner().body)
+    }
+
+    fn reply(&self, reply: &impl StoredRecord) -> Result<Response<Sealed>, Status> {
+        let reply = codec::encode(reply).map_err(|error| Status::out_of_range(error.to_string()))?;
+        Ok(Response::new(Sealed { body: self.keyring.seal(started(self.membership.me())?.1, &reply) }))
+    }
+
     fn open(&self, cluster: Nonce, body: &[u8]) -> Result<Vec<u8>, Status> {
         self.keyring.open(cluster, body).ok_or_else(|| {
             Status::permission_denied("the message is not encrypted with a key of this cluster; check gossip.keys")
@@ -143,11 +155,7 @@ impl PeerService {
                 }
             }
             (PeerMessage::SnapshotNow, Some(ownership)) => ownership.request_snapshots(),
-            (PeerMessage::Feed(feed_message), _) => {
-                if let Some(feed_handler) = self.feed_handler.get() {
-                    feed_handler(feed_message);
-                }
-            }
+            (PeerMessage::Feed(message), _) => self.requests.get().map_or((), |node| node.feed(message)),
             (PeerMessage::Ownership { .. } | PeerMessage::Transfer { .. } | PeerMessage::SnapshotNow, None) => {}
         }
     }

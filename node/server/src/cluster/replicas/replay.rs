@@ -4,12 +4,11 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use featuregrid_actors::host::ShardHandle;
-use featuregrid_base::background;
+use featuregrid_base::background::{self, CancelOnDrop};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeSet;
 
@@ -29,15 +28,6 @@ enum ReplayPriority {
     IdleCores,
     /// That of the task that restores the ranges.
     Inherited,
-}
-
-/// Stops the thread on drop, including when the future is cancelled.
-struct StopGuard(Arc<AtomicBool>);
-
-impl Drop for StopGuard {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 impl ReplicaContext {
@@ -63,13 +53,13 @@ impl ReplicaContext {
         let partitions = self.ingest.progress.running_partitions();
         let starts = partitions.iter().map(|partition| (*partition, self.ingest.progress.start_offset(*partition)));
         let progress = Arc::new(IngestProgress::new(starts));
-        let stop_guard = StopGuard(Arc::default());
+        let stop_guard = CancelOnDrop::default();
         let own = IngestContext {
             peers: None,
             sinks: self.ingest.sinks.for_replay(),
             dead_letters: None,
             progress: Arc::clone(&progress),
-            stop: Arc::clone(&stop_guard.0),
+            stop: stop_guard.flag(),
             running_readers: Arc::default(),
             sequential_partitions: false,
             ..self.ingest.clone()

@@ -2,7 +2,6 @@
 //! task decodes them, and the shard takes them in slices.
 
 use std::sync::Arc;
-use std::time::Duration;
 use std::time::Instant;
 
 use featuregrid_actors::host::{ShardHandle, ShardStopped};
@@ -13,6 +12,7 @@ use featuregrid_actors::snapshot::RebuildError;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::memory;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use futures_util::future::try_join_all;
@@ -21,9 +21,6 @@ use thiserror::Error;
 use super::ReplicaContext;
 use crate::cluster::ownership::{SnapshotLoadError, StoredSnapshot};
 use crate::ingest::pause::memory_advice;
-
-/// The pause while memory is full, and before a snapshot is read again that the end of a backfill has overtaken.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Why ranges were not restored. Their snapshots are unchanged.
 #[derive(Debug, Error)]
@@ -94,6 +91,7 @@ impl ReplicaContext {
         mut stored: StoredSnapshot,
     ) -> Result<(), RestoreError> {
         self.wait_for_memory().await;
+        let mut backoff = RetryPolicy::OUTAGE.backoff();
         loop {
             match self.try_install(shard, range, stored).await {
                 Err(error @ RestoreError::Rebuild(RebuildError::Install(InstallError::Outdated { .. }))) => {
@@ -101,18 +99,19 @@ impl ReplicaContext {
                 }
                 result => return result,
             }
-            tokio::time::sleep(RETRY_DELAY).await;
+            backoff.pause().await;
             stored = self.ownership.restore(range).await?;
         }
     }
 
     async fn wait_for_memory(&self) {
         let obstacle = ObstacleReporter::new(ObstacleCause::Memory);
+        let mut backoff = RetryPolicy::TRANSITION.backoff();
         while memory::is_above(FULL_PERCENT) {
             let budget = self.ingest.memory_budget;
             let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state: self.router.bytes() };
             obstacle.report("memory to restore ranges", memory_advice(load));
-            tokio::time::sleep(RETRY_DELAY).await;
+            backoff.pause().await;
         }
         obstacle.clear();
     }

@@ -1,20 +1,18 @@
 //! Advances the offsets of idle ranges once per interval, in one batch. They are stored in the lease, so this costs
 //! one write, or none if they have not changed.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
-use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_base::clock;
 use featuregrid_protocol::range::RangeId;
-use parking_lot::Mutex;
 
 use super::{CHECK_INTERVAL, SnapshotContext};
 use crate::cluster::ownership::SnapshotCommitError;
 
 /// Runs until it is aborted.
-pub(super) async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>) {
+pub(super) async fn run(context: &SnapshotContext) {
+    let scheduler = &context.scheduler;
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     loop {
         ticks.tick().await;

@@ -7,8 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_files::stored::manifests::read_manifests;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{StoreTimeoutError, get, list};
+use featuregrid_object_store::read::{get, list};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, offsets};
@@ -16,8 +18,6 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
 use tokio::task::JoinSet;
-
-use crate::state::manifests::read_manifests;
 
 #[derive(Debug, Error)]
 pub enum InventoryError {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use featuregrid_base::log::backoff::RetryBackoff;
 use featuregrid_base::memory;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
@@ -46,6 +47,7 @@ struct WriterState {
 /// A handle to the writer thread.
 pub struct DeadLetterWriter {
     shared: Arc<WriterState>,
+    _thread: ThreadHandle,
 }
 
 impl DeadLetterWriter {
@@ -56,13 +58,13 @@ impl DeadLetterWriter {
     pub fn start(store: Arc<dyn DeadLetterStore>) -> std::io::Result<Self> {
         let shared = Arc::new(WriterState::default());
         let own = Arc::clone(&shared);
-        std::thread::Builder::new().name("dead-letters".to_owned()).spawn(move || {
+        let thread = tasks::spawn_thread_once(TaskKind::DeadLetters, move |_| {
             run(&own, &*store);
             drop(store);
             own.queue.lock().has_ended = true;
             own.changed.notify_all();
         })?;
-        Ok(Self { shared })
+        Ok(Self { shared, _thread: thread })
     }
 
     /// Whether partitions with unwritten dead letters must stop reading.
@@ -143,7 +145,7 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
         let dead_letters = std::mem::take(&mut queue.dead_letters);
         queue.bytes = 0;
         let ticket = queue.submitted;
-        let mut backoff = RetryBackoff::default();
+        let mut backoff = RetryPolicy::OUTAGE.backoff();
         while let Err(error) = MutexGuard::unlocked(&mut queue, || store.write(&dead_letters)) {
             match error {
                 DeadLetterError::Topic(error) => error.report(&obstacle),

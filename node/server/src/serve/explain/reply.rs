@@ -5,6 +5,7 @@ use std::ops::Range;
 use featuregrid_actors::entity::PartKind;
 use featuregrid_actors::explain::EventListing;
 use featuregrid_actors::shard::{EntityExplanation, TileFacts};
+use featuregrid_base::convert::encode;
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::{FieldKind, FormulaInput, ReadableView, RequestValue, ViewPlan, Window};
 use featuregrid_protocol::time::Timestamp;
@@ -14,7 +15,6 @@ use featuregrid_protocol::wire::v1::request_column::Values;
 use serde_json::Value as Json;
 
 use super::Explainer;
-use crate::convert::encode;
 use crate::serve::service::event_micros;
 
 pub(super) fn of_entity(

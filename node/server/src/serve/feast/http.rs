@@ -16,6 +16,7 @@ use axum::{Router, http};
 use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
+use featuregrid_base::retry::RetryPolicy;
 use featuregrid_protocol::limits::{FEAST_BODY_BYTES_MAX, FEAST_REQUEST_TIME_MAX, FEAST_REQUESTS_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -30,7 +31,7 @@ use super::request::{FeastQuery, parse_query};
 use crate::joins::{ReadConditions, RequestAnswers};
 use crate::node::Node;
 use crate::node::clock_check::WrongClock;
-use crate::routing::{RETRY_INTERVAL, ReadError};
+use crate::routing::ReadError;
 use crate::telemetry::{ClientLibrary, RequestOutcome, feature_status, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
@@ -135,6 +136,7 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
     let wrong_clock = |error: WrongClock| FeastError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
     state.node.clock.require_right().map_err(wrong_clock)?;
     let deadline = deadline - DEADLINE_MARGIN;
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let plan = state.node.router.plan();
         let query = parse_query(&plan, &body)?;
@@ -142,16 +144,13 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
         tracing::Span::current().record("entities", entities);
         let (evaluation_time, answers) = match read_at_common_time(&state.node, &plan, &query, deadline).await {
             // The definitions changed during the read: resolve the names again.
-            Err(ReadError::Redefined) if Instant::now() + RETRY_INTERVAL < deadline => {
-                tokio::time::sleep(RETRY_INTERVAL).await;
-                continue;
-            }
+            Err(ReadError::Redefined) if backoff.pause_before(deadline).await => continue,
             answered => answered?,
         };
         state.node.sinks.log_answers(&plan, &answers);
         let (selections, answers) = answers.columns();
         let sampler = &state.node.health.sampler;
-        sampler.sample_read((&plan, &state.node.progress), &query.requested.results, &selections, &answers);
+        sampler.sample_read(&plan, &state.node.progress, &query.requested.results, &selections, &answers);
         count(&state.node.metrics.feature_status(&plan), &query, &selections, &answers);
         return Ok((evaluation_time, reply::encode(&query, &selections, &answers)));
     }

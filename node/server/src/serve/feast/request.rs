@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use featuregrid_actors::joins::JoinedRead;
+use featuregrid_base::convert::json;
 use featuregrid_protocol::limits::{FEAST_VALUES_MAX, KEY_PART_BYTES_MAX, READ_ENTITIES_MAX, SERVICE_ENTRIES_MAX};
 use featuregrid_protocol::plan::ReadableView;
 use featuregrid_protocol::plan::{Plan, ReadingVersion, ServiceResult, ViewPlan};
@@ -17,7 +18,6 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::error::FeastError;
-use crate::convert::json;
 use crate::joins::{ViewGroup, group_by_join_keys};
 use crate::serve::requested::RequestedResults;
 

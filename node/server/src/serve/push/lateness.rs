@@ -42,9 +42,11 @@ impl PushLateness {
     /// `oldest` is the event's time, and `logged` that of its record.
     pub(super) fn of(
         source: &SourcePlan,
-        (oldest, logged): (Timestamp, Timestamp),
+        oldest: Timestamp,
+        logged: Timestamp,
         at: Position,
-        [before, after]: [&PartitionPositions; 2],
+        before: &PartitionPositions,
+        after: &PartitionPositions,
     ) -> Self {
         let is_behind = |clock: Timestamp| oldest < clock - source.allowed_lateness;
         let [before, after] = [before, after].map(|positions| positions.get(&at.partition));

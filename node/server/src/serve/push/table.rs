@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, RecordPart};
@@ -52,8 +53,8 @@ pub(super) async fn push(
     if record.key.is_none() && source.slots().all(|field| field.from != RecordPart::Key) {
         record.key = producer_key(&decoded);
     }
-    let producer = node.backfills.context.table_sources.producer(plan, table);
-    let (log, source) = producer.map_err(|error| Status::unavailable(error.to_string()))?;
+    let producer = node.table_sources.producer(plan, table);
+    let (log, source) = producer.map_err(ClassifiedError::from)?;
     let at = stage.append(log, NewRecord { source, ..record }, deadline).await?;
     Ok(v1::PushResponse {
         partition: at.partition.number(),

@@ -80,7 +80,7 @@ impl Requests<'_> {
         if self.to.batch > 1 {
             body = [b"[", &body[..], b"]"].concat();
         } else {
-            all_headers.extend(headers(&self.context.router.plan(), sink, &records[indexes[0]]));
+            all_headers.extend(headers(&self.context.services.router.plan(), sink, &records[indexes[0]]));
         }
         self.context.check_rights(self.batch)?;
         self.endpoint.post(all_headers, body).await.map(drop)

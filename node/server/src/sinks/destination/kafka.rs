@@ -59,7 +59,7 @@ impl KafkaSink {
             |node: &NodeId| SinkProducer::new(&cluster, Some(&format!("{}{node}", id_prefix(context, sink))));
         let producer = std::thread::scope(|scope| {
             let others: Vec<_> = fence.iter().map(|node| scope.spawn(move || initialize(node).map(drop))).collect();
-            let own = initialize(&context.ingest.me.node);
+            let own = initialize(&context.services.me.node);
             others
                 .into_iter()
                 .try_for_each(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
@@ -108,7 +108,7 @@ impl KafkaSink {
         format: &MessageFormat,
         batch: &SinkBatch,
     ) -> anyhow::Result<Vec<DeliveryOutcome>> {
-        let plan = context.router.plan();
+        let plan = context.services.router.plan();
         let messages: Vec<_> = batch.records.iter().map(|record| format.encode(&plan, &batch.sink, record)).collect();
         let mut current = self.producer.lock();
         let session = batch.transaction.as_ref().map(|transaction| transaction.session);
@@ -131,7 +131,8 @@ impl KafkaSink {
         if let Err(error) = context.check_rights(batch) {
             return Ok(vec![Err(error); messages.len()]);
         }
-        let is_allowed = || to.is_exactly_once || batch.grants.is_empty() || context.router.replicas().is_leased();
+        let is_allowed =
+            || to.is_exactly_once || batch.grants.is_empty() || context.services.router.replicas().is_leased();
         if to.is_exactly_once {
             producer.begin()?;
         }
@@ -143,7 +144,7 @@ impl KafkaSink {
         *is_healthy = outcomes.iter().all(Result::is_ok);
         if let Some(SinkTransaction { positions, .. }) = &batch.transaction {
             if *is_healthy {
-                let key = format!("{}{}", id_prefix(context, &batch.sink), context.ingest.me.node);
+                let key = format!("{}{}", id_prefix(context, &batch.sink), context.services.me.node);
                 let message = SinkMessage { key, payload: codec::encode(positions)?, headers: Vec::new() };
                 producer
                     .send(&positions_topic(context), &[&message], &is_allowed)
@@ -159,6 +160,7 @@ impl KafkaSink {
 fn cluster(context: &SinkContext, connection: Option<&str>) -> anyhow::Result<KafkaCluster> {
     let Some(name) = connection else {
         return context
+            .services
             .kafka
             .clone()
             .context("this node has no Kafka; set --brokers, or name a `connection` in the sink");
@@ -169,10 +171,10 @@ fn cluster(context: &SinkContext, connection: Option<&str>) -> anyhow::Result<Ka
 }
 
 fn positions_topic(context: &SinkContext) -> String {
-    format!("featuregrid-{}-positions", context.router.plan().project)
+    format!("featuregrid-{}-positions", context.services.router.plan().project)
 }
 
 /// With a node's id it is its transactional id, and its key in the topic of positions.
 fn id_prefix(context: &SinkContext, sink: &SinkPlan) -> String {
-    format!("featuregrid-{}-{}-{:016x}-", context.router.plan().project, sink.name, context.cluster.0)
+    format!("featuregrid-{}-{}-{:016x}-", context.services.router.plan().project, sink.name, context.cluster.0)
 }

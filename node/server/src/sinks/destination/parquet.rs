@@ -1,19 +1,18 @@
 //! Writes a batch as one Parquet file to the object store. Columns have the types of a training set.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use anyhow::Context;
 use arrow_array::{
     ArrayRef, BooleanArray, Decimal128Array, Float64Array, Int64Array, RecordBatch, StringArray,
     TimestampMicrosecondArray,
 };
-use featuregrid_actors::ports::write::ConditionalWrite;
-use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::sinks::encode::{to_float, to_i64, to_text};
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch};
 use featuregrid_base::{background, clock, entropy};
-use featuregrid_object_store::drive_write::drive_write;
+use featuregrid_files::arrow::vectors;
+use featuregrid_object_store::write::create;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::ResultType;
 use featuregrid_protocol::plan::sink::SinkPlan;
@@ -24,7 +23,6 @@ use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 
-use crate::convert::arrow::vectors;
 use crate::sinks::{SinkContext, duration};
 
 pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Result<Vec<DeliveryOutcome>> {
@@ -39,11 +37,8 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
     if let Err(error) = context.check_rights(&batch) {
         return Ok(vec![Err(error); outcomes.len()]);
     }
-    let deadline = Instant::now() + duration(key.deadline());
-    let write = ConditionalWrite::new(key, file.into(), PutCondition::Absent);
-    let written =
-        drive_write(&*context.objects, &mut RequestIdAllocator::new(entropy::number(), 0), write, deadline).await;
-    written.map(|_| outcomes).context("the object store does not answer")
+    let written = create(&*context.services.objects, &key, file.into(), duration(key.deadline())).await;
+    written.ok().map(|_| outcomes).context("the object store does not answer")
 }
 
 fn check(sink: &SinkPlan, record: &SinkRecord) -> DeliveryOutcome {

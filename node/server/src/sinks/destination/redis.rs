@@ -139,7 +139,7 @@ fn script_call(
     }
     let names = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str());
     let entity = feast_layout::entity_key(&names.zip(parts.iter().map(String::as_str)).collect(), &to.entity_types)?;
-    call.key([&entity, context.router.plan().project.as_bytes()].concat()).arg(guard);
+    call.key([&entity, context.services.router.plan().project.as_bytes()].concat()).arg(guard);
     for view in &sink.views {
         call.arg(format!("_ts:{}", view.name)).arg(feast_layout::timestamp(record.at.0));
     }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
+/// Bounds `Retry-After`, so that a wrong header does not stop a sink for days.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long a request is repeated after a 409.
 const CONFLICT_PATIENCE: Duration = Duration::from_secs(30);

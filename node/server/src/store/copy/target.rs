@@ -7,7 +7,7 @@ use anyhow::{bail, ensure};
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{get, list};
-use featuregrid_object_store::write_once::get_stored;
+use featuregrid_object_store::record::get_stored;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::store_copy::CopyRecord;

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
 use featuregrid_actors::ports::ObjectKey;
-use featuregrid_object_store::drive_write::overwrite;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{delete, get};
+use featuregrid_object_store::read::get;
+use featuregrid_object_store::write::{delete, overwrite};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -103,11 +103,8 @@ impl<'p> ObjectTransfer<'p> {
 }
 
 pub(super) async fn put(store: &dyn ObjectStore, key: &ObjectKey, body: Arc<[u8]>) -> anyhow::Result<()> {
-    overwrite(store, (key, None), body, Instant::now() + WRITE_TIMEOUT).await.map(drop).with_context(|| {
+    overwrite(store, key, body, None, WRITE_TIMEOUT).await.map(drop).with_context(|| {
         let why = store.last_failure().unwrap_or_else(|| "no answer".to_owned());
-        format!(
-            "cannot write {}/{key}: {why}; check the store and its space, then run the command again",
-            store.location()
-        )
+        format!("cannot write {}/{key}: {why}", store.location())
     })
 }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use opentelemetry::{Key, KeyValue, global};
 use opentelemetry_otlp::{SpanExporter, WithTonicConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanExporter as _};
-use tokio::task::JoinHandle;
+use std::sync::Arc;
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 /// Spans may be rare, so the collector is tested with an empty export.
@@ -24,7 +25,7 @@ pub(super) fn setting(name: &str) -> Option<String> {
 /// Sends the spans of this process to a collector.
 pub struct TraceExporter {
     provider: Option<SdkTracerProvider>,
-    probe: JoinHandle<()>,
+    probe: TaskHandle,
 }
 
 impl TraceExporter {
@@ -39,12 +40,13 @@ impl TraceExporter {
             tracing::info!("sending spans of sampled traces to the OpenTelemetry collector");
             connect(&endpoint)
         });
-        Some(Self { provider, probe: tokio::spawn(probe(endpoint, for_probes)) })
+        let probe = tasks::spawn(TaskKind::TraceProbe, Arc::new(for_probes), move |it| probe(endpoint.clone(), it));
+        Some(Self { provider, probe })
     }
 
     /// Flushes pending spans.
     pub async fn stop(self) {
-        self.probe.abort();
+        drop(self.probe);
         let Some(provider) = self.provider else { return };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || provider.shutdown()).await {
             tracing::warn!(%error, "cannot send the last spans to the collector");
@@ -79,7 +81,7 @@ fn connect(endpoint: &str) -> anyhow::Result<SpanExporter> {
     Ok(builder.with_tls_config(tls).build()?)
 }
 
-async fn probe(endpoint: String, exporter: anyhow::Result<SpanExporter>) {
+async fn probe(endpoint: String, exporter: Arc<anyhow::Result<SpanExporter>>) {
     let obstacle = ObstacleReporter::new(ObstacleCause::TraceCollector);
     let help = match setting("PROTOCOL").filter(|protocol| protocol != "grpc") {
         Some(protocol) => format!("featuregrid sends spans by gRPC, not {protocol}; name that port, usually 4317"),
@@ -88,7 +90,7 @@ async fn probe(endpoint: String, exporter: anyhow::Result<SpanExporter>) {
     // Credentials in the URL must not reach `status`.
     let collector = endpoint.rsplit('@').next().unwrap_or_default();
     loop {
-        let result = match &exporter {
+        let result = match &*exporter {
             Ok(exporter) => exporter.export(Vec::new()).await.map_err(|error| error.to_string()),
             Err(error) => Err(format!("{error:#}").replace(&endpoint, collector)),
         };

@@ -71,7 +71,7 @@ pub(super) fn read(
     errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
     if let YamlValue::Map(_) = node.value {
-        return map(node, (hop, ttl), what, errors);
+        return map(node, hop, ttl, what, errors);
     }
     let word = node.word(what, errors)?;
     let parts: Vec<LocatedText> =
@@ -99,8 +99,8 @@ pub(super) fn read(
         (["session", _, "within", _, _], [_, gap, _, within, which]) => {
             session(gap, Some(within), Some(which), what, errors)
         }
-        (["last", _], [_, n]) => last(n, (None, ttl), what, errors),
-        (["last", _, "within", _], [_, n, _, within]) => last(n, (Some(within), ttl), what, errors),
+        (["last", _], [_, n]) => last(n, None, ttl, what, errors),
+        (["last", _, "within", _], [_, n, _, within]) => last(n, Some(within), ttl, what, errors),
         (["tumbling" | "hopping" | "series" | "calendar" | "session" | "last" | "last_n", ..], _) => {
             let advice = "write, for example, `tumbling 5m`, `tumbling 5m last`, `hopping 1h every 5m`, `series 1h count 24`, `calendar day Europe/Berlin`, `session 30m` or `last 10`";
             reject(errors, word.at, format!("{what}: {} is not a valid window; {advice}", quoted(&word.value)))
@@ -111,7 +111,8 @@ pub(super) fn read(
 
 fn map(
     node: &YamlNode,
-    (hop, ttl): (HopSetting, Option<Span>),
+    hop: HopSetting,
+    ttl: Option<Span>,
     what: &str,
     errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
@@ -160,7 +161,7 @@ fn map(
         "last" => {
             let n = need("last", "last: 10");
             let within = section.text("within", errors);
-            last(&n?, (within.as_ref(), ttl), what, errors)
+            last(&n?, within.as_ref(), ttl, what, errors)
         }
         _ => {
             let word = need("rolling", "rolling: 5m");
@@ -319,7 +320,8 @@ fn session(
 /// Without `within`, the window reaches as far back as a lifetime window.
 fn last(
     n: &LocatedText,
-    (within, ttl): (Option<&LocatedText>, Option<Span>),
+    within: Option<&LocatedText>,
+    ttl: Option<Span>,
     what: &str,
     errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {

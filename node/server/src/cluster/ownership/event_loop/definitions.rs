@@ -22,6 +22,7 @@ use crate::cluster::ownership::{OwnershipSettings, OwnershipTaskError};
 use crate::state::plans::ActiveEntry;
 use crate::state::plans::PlanRegistry;
 
+/// Several times what this node needs to read the decision on its proposal, or the entry of the winner.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl OwnershipEventLoop {

@@ -8,8 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{StoreTimeoutError, get};
+use featuregrid_object_store::read::get;
 use featuregrid_protocol::limits::{VERIFY_BYTES, VERIFY_RANGES_MAX};
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::position::all_offsets;

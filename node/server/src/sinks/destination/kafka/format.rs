@@ -24,7 +24,7 @@ impl MessageFormat {
         to: &KafkaDestination,
         sink: &SinkPlan,
     ) -> Result<Arc<Self>, SinkError> {
-        let project = &context.router.plan().project;
+        let project = &context.services.router.plan().project;
         Ok(Arc::new(match to.format {
             SinkFormat::Json => Self::Json,
             SinkFormat::Avro => Self::Avro { id: schema_id(context, to, "AVRO", avro::schema(project, sink)).await? },

@@ -1,6 +1,7 @@
 //! Tests that verification reports exactly the damage that a node would reject, with its location.
-use featuregrid_actors::ports::{PutCondition, RequestIdAllocator, StoreRequest};
+use featuregrid_actors::ports::PutCondition;
 use featuregrid_object_store::memory::MemoryStore;
+use featuregrid_object_store::write::try_put;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, ViewId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::snapshot::{PartWriter, read_part};
@@ -8,8 +9,7 @@ use featuregrid_protocol::snapshot::{PartWriter, read_part};
 use super::*;
 
 async fn put(store: &MemoryStore, key: ObjectKey, body: &[u8]) {
-    let id = RequestIdAllocator::new(featuregrid_base::entropy::number(), 0).next_id();
-    store.perform(StoreRequest::Put { id, key, body: body.into(), condition: PutCondition::Absent }).await;
+    try_put(store, &key, body.into(), PutCondition::Absent).await;
 }
 
 fn positions(next: u64) -> PartitionPositions {

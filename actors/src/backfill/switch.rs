@@ -1,0 +1,124 @@
+//! The conditions for the switch of a backfill (PROTOCOLS G R4): each node tracks its own, and one decides from all.
+
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
+use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::{BackfillPlan, Plan, ViewPlan};
+use featuregrid_protocol::position::{OffsetVector, RangePositions};
+use featuregrid_protocol::range::RangeSet;
+use featuregrid_protocol::time::Span;
+
+use super::BackfillProgress;
+use crate::ports::MonotonicTime;
+use crate::replicas::ReplicaView;
+use crate::tables::TableStaging;
+
+/// A snapshot can fail, or begin before its range is complete. So the request is repeated, after a time in which most
+/// snapshots end.
+const SNAPSHOT_REQUEST_INTERVAL: Span = Span::seconds(1);
+
+/// The node as a tick of its [`BackfillTracker`] sees it.
+pub struct BackfillEnvironment<'a> {
+    pub now: MonotonicTime,
+    pub served: &'a Plan,
+    /// See [`ReplicaView::has_started`].
+    pub has_started: bool,
+    /// See [`ReplicaView::wanted`].
+    pub replicas: &'a RangeSet,
+    /// Of the replicas that are in its shards.
+    pub positions: &'a RangePositions,
+    pub owned: Vec<&'a Manifest>,
+    /// Of the partitions that it reads.
+    pub log_ends: &'a OffsetVector,
+    pub halted: Vec<PartitionId>,
+    /// The offset after the staged load of a table; `None` until that has ended.
+    pub load_end: &'a dyn Fn(&ViewPlan) -> Option<Offset>,
+    /// Why the reader of past events pauses, if it does.
+    pub reader_waits_for: String,
+    pub rejected_rows: u64,
+}
+
+#[derive(Debug)]
+pub struct BackfillTick {
+    pub progress: BackfillProgress,
+    /// Whether the node has read the past events. Served tables begin their staged loads only then.
+    pub has_read: bool,
+    /// Whether all owned ranges should take a snapshot now.
+    pub wants_snapshots: bool,
+}
+
+/// Follows one backfill on one node.
+#[derive(Debug)]
+pub struct BackfillTracker {
+    has_read: bool,
+    next_snapshot_request: MonotonicTime,
+    /// The time and the offsets done at the first tick with a replica, from which the speed is measured.
+    first: Option<(MonotonicTime, u64)>,
+}
+
+impl Default for BackfillTracker {
+    fn default() -> Self {
+        Self { has_read: false, next_snapshot_request: MonotonicTime::MIN, first: None }
+    }
+}
+
+impl BackfillTracker {
+    pub fn tick(&mut self, backfill: &BackfillPlan, node: BackfillEnvironment<'_>) -> BackfillTick {
+        let mut progress = BackfillProgress::measure(backfill, &node);
+        self.has_read |= progress.is_complete;
+        let loading = loading_table(backfill, &node);
+        progress.is_complete &= loading.is_none();
+        let is_durable = progress.durable.len() == node.owned.len();
+        let wants_snapshots = progress.is_complete && !is_durable && self.next_snapshot_request <= node.now;
+        if wants_snapshots {
+            self.next_snapshot_request = node.now + SNAPSHOT_REQUEST_INTERVAL;
+        }
+        let halted = node.halted.iter().find(|partition| backfill.reads(partition.source()));
+        progress.is_complete &= halted.is_none() && node.has_started;
+        progress.waiting_for = match (halted, loading) {
+            (Some(partition), _) => format!("{}, which is halted", node.served.partition_name(*partition)),
+            (_, Some(table)) if self.has_read => format!("the load of `{}`; see `featuregrid tables`", table.name),
+            _ if progress.is_complete && is_durable => "the switch".to_owned(),
+            _ if progress.is_complete => "snapshots".to_owned(),
+            _ if node.positions.len() < node.replicas.len() => "replicas to be restored".to_owned(),
+            _ => node.reader_waits_for,
+        };
+        progress.rejected_rows = node.rejected_rows;
+        if !node.positions.is_empty() {
+            progress.seconds_left = self.seconds_left(node.now, &progress);
+        }
+        BackfillTick { progress, has_read: self.has_read, wants_snapshots }
+    }
+
+    fn seconds_left(&mut self, now: MonotonicTime, progress: &BackfillProgress) -> Option<u64> {
+        let (since, done) = *self.first.get_or_insert((now, progress.done));
+        let micros = u128::from((now - since).0.unsigned_abs()) * u128::from(progress.left);
+        micros.checked_div(progress.done.saturating_sub(done).into()).map(|micros| (micros / 1_000_000) as u64)
+    }
+}
+
+/// A table whose staged load has not reached all replicas of the node.
+fn loading_table<'b>(backfill: &'b BackfillPlan, node: &BackfillEnvironment<'_>) -> Option<&'b ViewPlan> {
+    let mut staged = backfill.target.tables().filter(|table| TableStaging::of(node.served, &table.name).is_some());
+    staged.find(|table| {
+        let end = (node.load_end)(table).unwrap_or(Offset::MAX);
+        let partition = PartitionId::of_table(table.source);
+        node.positions.values().any(|at| at.get(&partition).is_none_or(|position| position.next < end))
+    })
+}
+
+/// Whether this node proposes the switch. Any node could. One is enough, and the others would only pause ingest again.
+#[must_use]
+pub fn is_coordinator(view: &ReplicaView, now: MonotonicTime) -> bool {
+    view.rights.is_leased(now) && view.owned.iter().any(|range| range.index() == 0)
+}
+
+/// Whether the backfill of entry `index` may end with its switch. `members` has the progress of every live node.
+///
+/// Only the snapshots are needed for safety. A replica that is not complete would have to be restored.
+#[must_use]
+pub fn may_switch(index: ControlIndex, members: &[BackfillProgress], ranges: usize) -> bool {
+    let durable: RangeSet = members.iter().flat_map(|member| member.durable.iter()).collect();
+    members.iter().all(|member| member.index == index && member.is_complete)
+        && (durable.len() == ranges || enabled(Mutation::G7SwitchBeforeDurable))
+}

@@ -1,0 +1,160 @@
+//! Supervises all work in the background: tasks, threads and actors.
+//!
+//! ```no_run
+//! # use featuregrid_base::tasks::{self, TaskKind};
+//! # async fn measure(budget: usize) {}
+//! let handle = tasks::spawn(TaskKind::Memory, 1 << 30, measure); // runs until the handle is dropped
+//! ```
+//!
+//! Work that returns is done. What its panic or error means is declared by its `kind`, and decided in `failures`: a
+//! restart, or the end of the node. `thread` runs blocking work, and `plant` makes work panic for tests.
+//!
+//! Like the obstacles, supervision belongs to the process: gossip and sign-in run before the node has started.
+
+mod failures;
+mod kind;
+mod plant;
+mod thread;
+
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
+
+use featuregrid_actors::host::supervisor::{ChildStarter, SupervisedChild};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+
+use self::failures::TaskFailures;
+pub use self::failures::{failure_count, fatal_failure};
+pub use self::kind::{FailurePolicy, TaskKind, TaskPriority};
+pub use self::plant::panic_if_requested;
+pub use self::thread::{Cancellation, ThreadHandle, spawn_thread, spawn_thread_once};
+use crate::background;
+
+/// What work may return.
+pub trait TaskOutcome {
+    /// # Errors
+    /// Why it has failed.
+    fn into_result(self) -> Result<(), String>;
+}
+
+impl TaskOutcome for () {
+    fn into_result(self) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+impl<E: std::fmt::Display> TaskOutcome for Result<(), E> {
+    fn into_result(self) -> Result<(), String> {
+        self.map_err(|error| format!("{error:#}"))
+    }
+}
+
+/// Cancels its task on drop.
+#[derive(Debug)]
+#[must_use = "the task ends with its handle; keep it, or call `detach`"]
+pub struct TaskHandle(Option<JoinHandle<()>>);
+
+impl TaskHandle {
+    /// Waits until the work is done, or has failed for good.
+    pub async fn ended(&mut self) {
+        if let Some(task) = &mut self.0 {
+            let _ = task.await; // the only error is the end of the runtime
+            self.0 = None;
+        }
+    }
+
+    /// For work that ends by itself.
+    pub fn detach(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for TaskHandle {
+    fn drop(&mut self) {
+        self.0.iter().for_each(JoinHandle::abort);
+    }
+}
+
+/// Runs `work` with a clone of `state`, and again after each failure that its kind allows. Must be called within a tokio
+/// runtime, unless the priority is low.
+pub fn spawn<S, F>(kind: TaskKind, state: S, work: impl Fn(S) -> F + Send + 'static) -> TaskHandle
+where
+    S: Clone + Send + 'static,
+    F: Future<Output: TaskOutcome> + Send + 'static,
+{
+    supervise(kind, Box::new(move || Some(work(state.clone()).map(TaskOutcome::into_result).boxed())))
+}
+
+/// Like [`spawn`], for work that cannot begin again. Its kind must end the node.
+pub fn spawn_once(kind: TaskKind, work: impl Future<Output: TaskOutcome> + Send + 'static) -> TaskHandle {
+    assert_eq!(kind.policy(), FailurePolicy::EndNode, "work that runs once cannot be restarted");
+    let mut run = Some(work.map(TaskOutcome::into_result).boxed());
+    supervise(kind, Box::new(move || run.take()))
+}
+
+/// A child for the supervisor of actors, under the policy of its kind. `number` tells it from its siblings.
+pub fn actor(kind: TaskKind, number: usize, start: ChildStarter) -> SupervisedChild {
+    let mut failures = TaskFailures::new(kind, format!("{} {number}", kind.name()));
+    SupervisedChild { start, should_restart: Box::new(move |why| failures.record(why).is_some()) }
+}
+
+type NextRun = Box<dyn FnMut() -> Option<BoxFuture<'static, Result<(), String>>> + Send>;
+
+fn supervise(kind: TaskKind, mut next_run: NextRun) -> TaskHandle {
+    let runtime = match kind.priority() {
+        TaskPriority::Normal => Handle::current(),
+        TaskPriority::Low => background::handle(),
+    };
+    #[expect(clippy::disallowed_methods, reason = "this is the supervisor")]
+    let task = runtime.spawn(async move {
+        let mut failures = TaskFailures::new(kind, kind.name().to_owned());
+        while let Some(run) = next_run() {
+            let ended = AssertUnwindSafe(plant::watch(kind, run)).catch_unwind().await;
+            let Err(why) = ended.unwrap_or_else(|panic| Err(describe_panic(&*panic))) else { return };
+            let Some(delay) = failures.record(&why) else { return };
+            tokio::time::sleep(delay).await;
+        }
+    });
+    TaskHandle(Some(task))
+}
+
+fn describe_panic(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    format!("panic: {}", text.unwrap_or("without a message"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+    use crate::retry::wait_until;
+
+    #[tokio::test]
+    async fn work_begins_again_after_a_panic_and_after_an_error() {
+        let runs = Arc::new(AtomicU32::new(0));
+        let work = async |runs: Arc<AtomicU32>| match runs.fetch_add(1, Ordering::Relaxed) {
+            0 => panic!("on purpose"),
+            1 => Err("on purpose"),
+            _ => Ok(()),
+        };
+        spawn(TaskKind::Clock, Arc::clone(&runs), work).ended().await;
+        assert_eq!((runs.load(Ordering::Relaxed), failure_count(TaskKind::Clock)), (3, 2));
+    }
+
+    #[tokio::test]
+    async fn a_task_ends_with_its_handle() {
+        let state = Arc::new(());
+        drop(spawn(TaskKind::Health, Arc::clone(&state), |_| std::future::pending::<()>()));
+        wait_until(|| Arc::strong_count(&state) == 1).await;
+    }
+
+    #[tokio::test]
+    async fn work_that_cannot_begin_again_ends_the_node() {
+        let _task = spawn_once(TaskKind::Sinks, async { Err("on purpose") });
+        assert_eq!(fatal_failure().await, "the task `sinks` has failed: on purpose");
+    }
+}

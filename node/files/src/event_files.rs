@@ -1,0 +1,103 @@
+//! Reads files of events as blocks of records, for training sets, imports and backfills.
+//!
+//! A row is a log record if it has `payload` and `offset`, and otherwise an event. `json`, `tabular` and `imported` split a
+//! file into blocks, and pass them to a `feed`. Any thread can interpret a `block`, with `log_record`, `tabular_layout`,
+//! `columns`, `nested` and `added_members`.
+
+mod added_members;
+mod block;
+mod columns;
+mod feed;
+mod imported;
+mod json;
+mod log_record;
+mod nested;
+mod tabular;
+mod tabular_layout;
+mod visitor;
+
+use std::path::Path;
+
+use anyhow::Context;
+use bytes::Bytes;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{Plan, RecordFormat, SourcePlan};
+
+pub use self::block::{BlockRows, RecordBlock, SharedSchemas};
+pub use self::feed::{EventFeed, InputPiece};
+pub use self::imported::{ImportBlock, ImportReader};
+pub(crate) use self::imported::{ImportedRow, write_frame};
+pub use self::json::PayloadSender;
+pub use self::log_record::{FileRecord, LogColumn};
+pub use self::visitor::{RecordVisitor, RowOfBlock};
+use crate::input::{self, ExpectedRows, FileRows, InputFile, ParquetTable, ParquetTypes};
+
+/// What kcat writes beside each [`LogColumn`].
+const KCAT_COLUMNS: [&str; 4] = ["topic", "ts", "tstype", "broker"];
+
+/// A file and the default source of its records.
+pub struct EventFile<'p> {
+    input: InputFile,
+    plan: &'p Plan,
+    id: SourceId,
+    source: &'p SourcePlan,
+}
+
+impl<'p> EventFile<'p> {
+    pub fn new(plan: &'p Plan, id: SourceId, input: InputFile) -> Self {
+        Self { input, plan, id, source: &plan.sources[usize::from(id.0)] }
+    }
+
+    fn path(&self) -> &Path {
+        &self.input.path
+    }
+
+    pub fn read(self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let rows = self.open()?;
+        self.read_rows(rows, feed)
+    }
+
+    pub fn open(&self) -> anyhow::Result<FileRows> {
+        let fields = columns::named_slots(self.source).flat_map(|(name, field)| columns::candidates(name, field));
+        let log = LogColumn::ALL.map(|column| column.name().to_owned());
+        let columns: Vec<String> = fields.map(|(name, _)| name).chain(log).collect();
+        let plain_lines = matches!(self.source.format, RecordFormat::Csv(_) | RecordFormat::Text);
+        let expected = ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines };
+        input::open(self.path(), &expected)
+    }
+
+    /// For the file of a table, which may have columns `offset` and `payload` of its own. It is recognized by the others.
+    pub fn has_log_records(&self, rows: &mut FileRows) -> anyhow::Result<bool> {
+        let has = |columns: &[String], name: &str| input::names::find(columns.iter(), name).is_some();
+        let is_log =
+            |columns: &[String]| [LogColumn::Payload, LogColumn::Offset].iter().all(|it| has(columns, it.name()));
+        let columns: Vec<String> = match rows {
+            FileRows::Json(rows) => match rows.peek()? {
+                Some(first) if json::is_log_record(self, first) => input::members(first)?.into_keys().collect(),
+                _ => return Ok(false),
+            },
+            FileRows::Csv(table) => table.names.clone(),
+            FileRows::Parquet(table) => table.schema().fields().iter().map(|field| field.name().clone()).collect(),
+        };
+        let is_of_log = |name: &str| LogColumn::ALL.iter().any(|it| it.name() == name) || KCAT_COLUMNS.contains(&name);
+        // The event history has the declared columns too.
+        let has_rows = self.source.columns().into_iter().any(|name| !is_of_log(name) && has(&columns, name))
+            && !has(&columns, LogColumn::LogTimestamp.name());
+        Ok(!has_rows && (matches!(rows, FileRows::Json(_)) || is_log(&columns)))
+    }
+
+    pub fn read_rows(self, rows: FileRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        match rows {
+            FileRows::Json(rows) => json::read(self, rows, feed),
+            FileRows::Csv(rows) => tabular::read_csv(self, *rows, feed),
+            FileRows::Parquet(rows) => tabular::read_parquet(self, *rows, feed),
+        }
+    }
+
+    /// Reads a Parquet file that is in memory, such as one of the event history.
+    pub(crate) fn read_parquet(self, content: Bytes, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let rows =
+            ParquetTable::open(content, ParquetTypes::Plain).with_context(|| self.path().display().to_string())?;
+        tabular::read_parquet(self, rows, feed)
+    }
+}

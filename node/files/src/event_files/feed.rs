@@ -1,0 +1,69 @@
+//! What the thread that reads the files sends to those that decode them.
+
+use std::path::{Path, PathBuf};
+
+use featuregrid_actors::training::{EventOrder, PartitionStart, TrainingMode};
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+
+use super::block::{BlockRows, RecordBlock, SharedSchemas};
+use crate::input::TableNotation;
+
+pub enum InputPiece<'p> {
+    /// The order of the records that follow.
+    Order(EventOrder),
+    /// A partition that tokens may name even if it has no records, and where it continues.
+    Partition(PartitionId, Option<PartitionStart>),
+    /// The input lacks events of this source, of which none is newer than this time.
+    Missing(SourceId, Timestamp),
+    Warning {
+        path: PathBuf,
+        text: String,
+    },
+    Records(Box<RecordBlock<'p>>),
+}
+
+/// Its methods fail once the pieces are no longer consumed.
+pub struct EventFeed<'a, 'p> {
+    pub plan: &'p Plan,
+    pub mode: TrainingMode,
+    /// Whether the rows of tables have the columns that no field needs.
+    pub reads_all_columns: bool,
+    /// `None` selects the default of each file.
+    pub order: Option<EventOrder>,
+    pub notation: &'a TableNotation,
+    pub schemas: SharedSchemas,
+    pub send: &'a mut dyn FnMut(InputPiece<'p>) -> anyhow::Result<()>,
+}
+
+impl<'p> EventFeed<'_, 'p> {
+    /// Sets and returns the order of the next file. `is_unordered` holds for tables without offsets.
+    pub fn begin_file(&mut self, is_unordered: bool) -> anyhow::Result<EventOrder> {
+        let by_time = is_unordered && self.mode == TrainingMode::AsHappened;
+        let order = self.order.unwrap_or(if by_time { EventOrder::Time } else { EventOrder::Arrival });
+        (self.send)(InputPiece::Order(order))?;
+        Ok(order)
+    }
+
+    pub fn register_partition(&mut self, partition: PartitionId) -> anyhow::Result<()> {
+        (self.send)(InputPiece::Partition(partition, None))
+    }
+
+    pub fn start_partition(&mut self, partition: PartitionId, start: PartitionStart) -> anyhow::Result<()> {
+        (self.send)(InputPiece::Partition(partition, Some(start)))
+    }
+
+    pub fn missing(&mut self, source: SourceId, newest: Timestamp) -> anyhow::Result<()> {
+        (self.send)(InputPiece::Missing(source, newest))
+    }
+
+    pub fn warn(&mut self, path: &Path, text: String) -> anyhow::Result<()> {
+        (self.send)(InputPiece::Warning { path: path.to_owned(), text })
+    }
+
+    /// `order` is that of their file.
+    pub fn records(&mut self, rows: BlockRows<'p>, order: EventOrder) -> anyhow::Result<()> {
+        (self.send)(InputPiece::Records(Box::new(RecordBlock { rows, order, schemas: self.schemas.clone() })))
+    }
+}

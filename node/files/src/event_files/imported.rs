@@ -1,0 +1,203 @@
+//! The files of an import: their format, and how their rows become records.
+//!
+//! A file is zstd. It holds one frame for each row: the event time (i64), a length (u32), both little-endian, and an
+//! [`ImportedRow`] in bincode. A row of a table has all its cells, so that later definitions can use other columns.
+
+use std::io::{self, Write};
+use std::ops::Range;
+use std::path::PathBuf;
+
+use anyhow::Context;
+use featuregrid_actors::decode::DecodedField;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::import::ImportTable;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::columns::FieldColumn;
+use super::log_record::{FileRecord, HeaderList};
+use super::visitor::{RecordVisitor, RowOfBlock};
+use crate::input::RowLocation;
+use crate::input::cell::TableCell;
+
+const ROW: &str = "row of an import";
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum ImportedRow<'a> {
+    Record {
+        payload: Option<&'a [u8]>,
+        is_json: bool,
+        key: Option<&'a [u8]>,
+        headers: HeaderList,
+        log_timestamp: Option<Timestamp>,
+    },
+    Cells {
+        /// Its index in the tables of the import.
+        table: usize,
+        #[serde(borrow)]
+        cells: Vec<TableCell<'a>>,
+    },
+}
+
+impl<'a> ImportedRow<'a> {
+    pub(crate) fn of(record: &'a FileRecord<'_>) -> Self {
+        Self::Record {
+            payload: record.payload.as_deref(),
+            is_json: record.is_json,
+            key: record.key.as_deref(),
+            headers: record.headers.clone(),
+            log_timestamp: record.log_timestamp,
+        }
+    }
+
+    pub(crate) fn encode(&self) -> anyhow::Result<Vec<u8>> {
+        Ok(codec::encode_body(self, ROW)?)
+    }
+}
+
+pub(crate) fn write_frame(out: &mut impl Write, time: Timestamp, row: &[u8]) -> io::Result<()> {
+    out.write_all(&time.0.to_le_bytes())?;
+    out.write_all(&(row.len() as u32).to_le_bytes())?;
+    out.write_all(row)
+}
+
+/// Interprets encoded rows under one plan.
+pub struct ImportReader<'p> {
+    source: SourceId,
+    /// For each table, its number of typed columns and the place of each slot.
+    tables: Vec<(usize, Vec<Result<FieldColumn<'p>, String>>)>,
+}
+
+impl<'p> ImportReader<'p> {
+    pub fn new(plan: &'p Plan, source: SourceId, tables: &[ImportTable]) -> Self {
+        let declared = &plan.sources[usize::from(source.0)];
+        let places = |table: &ImportTable| (table.typed, FieldColumn::each(plan, source, declared, &table.columns));
+        Self { source, tables: tables.iter().map(places).collect() }
+    }
+
+    /// The columns that a table lacks. Their fields are null.
+    pub fn missing_columns(&self) -> impl Iterator<Item = &String> {
+        self.tables.iter().flat_map(|(_, places)| places).filter_map(|place| place.as_ref().err())
+    }
+
+    /// Passes on row number `offset` of the import, which is known from `time` on.
+    pub fn read(
+        &self,
+        encoded: &[u8],
+        offset: Offset,
+        time: Timestamp,
+        row: RowOfBlock<'_>,
+        visitor: &mut impl RecordVisitor,
+    ) -> anyhow::Result<()> {
+        let place = FileRecord {
+            partition: PartitionId::import(self.source).number(),
+            offset: Some(offset),
+            applied_at: Some(time),
+            admit: true,
+            ..FileRecord::default()
+        };
+        match codec::decode_body(encoded, ROW)? {
+            ImportedRow::Record { payload, is_json, key, headers, log_timestamp } => {
+                let [payload, key] = [payload, key].map(|bytes| bytes.map(Into::into));
+                visitor.record(self.source, &FileRecord { payload, is_json, key, headers, log_timestamp, ..place }, row)
+            }
+            ImportedRow::Cells { table, cells } => {
+                let (typed, places) = self.tables.get(table).context("its table is not in the index")?;
+                let field = |place: &FieldColumn<'_>| {
+                    Some(place.read_cell(cells.get(place.column)?.clone(), place.column >= *typed))
+                };
+                let fields =
+                    places.iter().map(|place| place.as_ref().ok().and_then(field).unwrap_or(DecodedField::Missing));
+                visitor.event(self.source, &place, &fields.collect::<Vec<_>>(), row)
+            }
+        }
+    }
+}
+
+/// One file of an import.
+pub struct ImportBlock<'p> {
+    reader: ImportReader<'p>,
+    path: PathBuf,
+    first_row: Offset,
+    frames: Vec<u8>,
+    /// The time of each row, and its place in `frames`.
+    rows: Vec<(Timestamp, Range<usize>)>,
+}
+
+impl<'p> ImportBlock<'p> {
+    pub fn new(reader: ImportReader<'p>, path: PathBuf, first_row: Offset, file: &[u8]) -> anyhow::Result<Self> {
+        let damaged = || format!("{} is damaged", path.display());
+        let frames = zstd::decode_all(file).with_context(damaged)?;
+        let mut rows = Vec::new();
+        let mut rest = &frames[..];
+        while let Some((time, after)) = rest.split_first_chunk() {
+            let (length, after) = after.split_first_chunk().with_context(damaged)?;
+            let from = frames.len() - after.len();
+            rest = after.get(u32::from_le_bytes(*length) as usize..).with_context(damaged)?;
+            rows.push((Timestamp(i64::from_le_bytes(*time)), from..frames.len() - rest.len()));
+        }
+        Ok(Self { reader, path, first_row, frames, rows })
+    }
+
+    /// Only these of its rows, the first of which then has the number of the block's first row.
+    pub fn slice(mut self, rows: Range<usize>) -> Self {
+        self.rows.truncate(rows.end);
+        self.rows.drain(..rows.start.min(self.rows.len()));
+        self
+    }
+
+    pub fn row_count(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// The time of each row.
+    pub fn times(&self) -> impl Iterator<Item = Timestamp> {
+        self.rows.iter().map(|(time, _)| *time)
+    }
+
+    pub fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
+        for index in rows {
+            let (time, place) = self.rows[index].clone();
+            let at = &RowLocation::Row(&self.path, index);
+            self.reader
+                .read(&self.frames[place], self.first_row + index as u64, time, RowOfBlock { index, at }, visitor)
+                .with_context(|| at.to_string())?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_have_their_stored_bytes() {
+        let cells = vec![
+            TableCell::Null,
+            TableCell::Bool(true),
+            TableCell::Int(-1),
+            TableCell::Float(2.0),
+            TableCell::Number("1".into()),
+            TableCell::Text("a".into()),
+            TableCell::Bytes(b"b"),
+            TableCell::Time(Timestamp(1)),
+            TableCell::Date(Timestamp(0)),
+            TableCell::Nested("[]".into()),
+        ];
+        let record = FileRecord { payload: Some(b"{}"[..].into()), is_json: true, ..FileRecord::default() };
+        for (row, stored) in [
+            (ImportedRow::of(&record), &b"\0\x01\x02{}\x01\0\0\0"[..]),
+            (
+                ImportedRow::Cells { table: 3, cells },
+                b"\x01\x03\n\0\x01\x01\x02\x01\x03\0\0\0\0\0\0\0@\x04\x011\x05\x01a\x06\x01b\x07\x02\x08\0\t\x02[]",
+            ),
+        ] {
+            assert_eq!(row.encode().unwrap(), stored);
+            let read: ImportedRow<'_> = codec::decode_body(stored, ROW).unwrap();
+            assert_eq!(read, row);
+        }
+    }
+}

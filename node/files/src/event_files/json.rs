@@ -1,0 +1,172 @@
+//! Reads events from JSON: payloads, or log records. The first row determines which.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use featuregrid_actors::decode::{DecodedField, follow_json};
+use featuregrid_actors::training::EventOrder;
+use featuregrid_protocol::plan::{RecordFormat, RecordPart};
+use serde_json::value::RawValue;
+
+use super::EventFile;
+use super::added_members::AddedMembers;
+use super::block::BlockRows;
+use super::feed::EventFeed;
+use super::log_record::{FileRecord, LogColumn};
+use super::visitor::{RecordVisitor, RowOfBlock};
+use crate::input::cell::TableCell;
+use crate::input::{BATCH_BYTES, BATCH_ROWS, JsonLayout, JsonRows, RowLocation, members};
+
+pub(super) type JsonMembers<'a> = BTreeMap<String, &'a RawValue>;
+
+/// The member in which `kcat -J` prints the log timestamp.
+const KCAT_TIMESTAMP: &str = "ts";
+
+pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+    let Some(first) = rows.next().transpose()? else { return Ok(()) };
+    let first_members = members(&first.1).unwrap_or_default();
+    let is_log = is_log_record(&file, &first.1);
+    let is_table = rows.layout == JsonLayout::Array && !is_log;
+    let order = feed.begin_file(is_table)?;
+    let added =
+        if is_log { AddedMembers::default() } else { AddedMembers::new(&file, &first_members, is_table, feed)? };
+    let is_json = match file.source.format {
+        RecordFormat::Text => false,
+        // kcat prints Avro as JSON if it has the registry.
+        _ if is_log => member(&first_members, "payload").is_some_and(|payload| payload.starts_with('{')),
+        RecordFormat::Csv(_) => !first_members.is_empty(),
+        RecordFormat::Json | RecordFormat::Binary(_) => true,
+    };
+    // A producer that sends the file line by line sends the mark too, so `reading` determines its effect, as in a topic.
+    let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !is_log;
+    let reader = Arc::new(JsonReader { file, order, is_log, is_json, restores_mark, added });
+    let mut rows = [Ok(first)].into_iter().chain(rows).peekable();
+    while rows.peek().is_some() {
+        let mut block = JsonBlock { reader: Arc::clone(&reader), text: String::new(), rows: Vec::new() };
+        // The rows before an unreadable one are sent, because one of them may have the first error.
+        let filled = block.fill(&mut rows);
+        feed.records(BlockRows::Json(block), order)?;
+        filled?;
+    }
+    Ok(())
+}
+
+/// Sends the payloads that the loader of a table would make of a file, in blocks.
+pub struct PayloadSender<'p>(JsonBlock<'p>);
+
+impl<'p> PayloadSender<'p> {
+    pub fn new(file: EventFile<'p>, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<Self> {
+        let order = feed.begin_file(false)?;
+        let added = AddedMembers::default();
+        let reader = Arc::new(JsonReader { file, order, is_log: false, is_json: true, restores_mark: false, added });
+        Ok(Self(JsonBlock { reader, text: String::new(), rows: Vec::new() }))
+    }
+
+    pub fn push(&mut self, line: usize, payload: &[u8], feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        self.0.fill([Ok((line, str::from_utf8(payload)?.to_owned()))].into_iter())?;
+        if self.0.len() < BATCH_ROWS && self.0.text.len() < BATCH_BYTES { Ok(()) } else { self.flush(feed) }
+    }
+
+    pub fn flush(&mut self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let empty = JsonBlock { reader: Arc::clone(&self.0.reader), text: String::new(), rows: Vec::new() };
+        feed.records(BlockRows::Json(std::mem::replace(&mut self.0, empty)), self.0.reader.order)
+    }
+}
+
+/// What the blocks of one file share.
+struct JsonReader<'p> {
+    file: EventFile<'p>,
+    order: EventOrder,
+    is_log: bool,
+    /// The payloads are JSON, whatever the format of their source is.
+    is_json: bool,
+    restores_mark: bool,
+    added: AddedMembers<'p>,
+}
+
+pub struct JsonBlock<'p> {
+    reader: Arc<JsonReader<'p>>,
+    text: String,
+    /// The first line of each row in the file, and its place in `text`.
+    rows: Vec<(usize, Range<usize>)>,
+}
+
+impl JsonBlock<'_> {
+    fn fill(&mut self, rows: impl Iterator<Item = anyhow::Result<(usize, String)>>) -> anyhow::Result<()> {
+        for row in rows.take(BATCH_ROWS) {
+            let (line, text) = row?;
+            self.rows.push((line, self.text.len()..self.text.len() + text.len()));
+            self.text.push_str(&text);
+            if self.text.len() >= BATCH_BYTES {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
+        let JsonReader { ref file, order, is_log, is_json, restores_mark, ref added } = *self.reader;
+        for index in rows {
+            let (line, place) = self.rows[index].clone();
+            let at = RowLocation::Line(file.path(), line);
+            let text = &self.text[place];
+            let mut text = added.extend(text).map_or(Cow::Borrowed(text), Cow::Owned);
+            if restores_mark && line == 1 {
+                text.to_mut().insert(0, '\u{feff}');
+            }
+            let record = if is_log {
+                log_record(&text, order)
+            } else {
+                Ok(FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() })
+            };
+            record
+                .and_then(|record| {
+                    visitor.record(file.id, &FileRecord { is_json, ..record }, RowOfBlock { index, at: &at })
+                })
+                .with_context(|| at.to_string())?;
+        }
+        Ok(())
+    }
+}
+
+fn member<'a>(row: &JsonMembers<'a>, name: &str) -> Option<&'a str> {
+    let value = row.get(name).or_else(|| Some(row.iter().find(|(own, _)| own.eq_ignore_ascii_case(name))?.1));
+    value.map(|value| value.get())
+}
+
+fn has_offset_and_payload(row: &JsonMembers<'_>) -> bool {
+    let has = |column: LogColumn| member(row, column.name()).is_some();
+    has(LogColumn::Offset) && [LogColumn::Payload, LogColumn::PayloadBase64].into_iter().any(has)
+}
+
+/// An event may have members `offset` and `payload` of its own. It is recognized by its time.
+pub(super) fn is_log_record(file: &EventFile<'_>, text: &str) -> bool {
+    let row = &members(text).unwrap_or_default();
+    let time = &file.source.event_timestamp;
+    let has_time = time.from == RecordPart::Payload && follow_json(text, &time.path) != DecodedField::Missing;
+    let is_of_kcat = ["topic", "partition", KCAT_TIMESTAMP].iter().all(|name| row.contains_key(*name));
+    let has_others = row.keys().any(|name| LogColumn::ALL.iter().all(|column| column.name() != name));
+    has_offset_and_payload(row) && (is_of_kcat || !has_others || !has_time)
+}
+
+fn log_record(text: &str, order: EventOrder) -> anyhow::Result<FileRecord<'_>> {
+    let row = members(text)?;
+    if member(&row, LogColumn::Offset.name()).is_none() {
+        bail!("`offset` is missing; the first row is a log record, so all rows must be");
+    }
+    let mut record = FileRecord::default();
+    let columns = LogColumn::ALL.into_iter().filter(|column| column.applies_to(order));
+    for column in columns {
+        let value = member(&row, column.name());
+        let value = if column == LogColumn::LogTimestamp { value.or(member(&row, KCAT_TIMESTAMP)) } else { value };
+        record.set(column, value.map_or(TableCell::Null, TableCell::of_json))?;
+    }
+    Ok(record)
+}

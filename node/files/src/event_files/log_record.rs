@@ -1,0 +1,252 @@
+//! Reads the parts of a log record from named cells: a row of the event history, a line of `kcat -J`, or the like.
+
+use std::borrow::Cow;
+
+use anyhow::{Context, bail};
+use arrow_array::Array;
+use arrow_array::cast::AsArray as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordHeaders};
+use featuregrid_actors::training::EventOrder;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::{LatenessClock, Plan};
+use featuregrid_protocol::time::{Timestamp, civil};
+use serde_json::Value as Json;
+
+use crate::input::cell::TableCell;
+use crate::input::column::TableColumn;
+
+pub(crate) type HeaderList = Vec<(String, Option<Vec<u8>>)>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogColumn {
+    Source,
+    Partition,
+    Offset,
+    LogTimestamp,
+    AppliedAt,
+    Admit,
+    Payload,
+    PayloadBytes,
+    PayloadBase64,
+    Key,
+    Headers,
+}
+
+impl LogColumn {
+    /// In order of declaration.
+    pub const ALL: [Self; 11] = [
+        Self::Source,
+        Self::Partition,
+        Self::Offset,
+        Self::LogTimestamp,
+        Self::AppliedAt,
+        Self::Admit,
+        Self::Payload,
+        Self::PayloadBytes,
+        Self::PayloadBase64,
+        Self::Key,
+        Self::Headers,
+    ];
+    pub const PAYLOADS: [Self; 3] = [Self::Payload, Self::PayloadBytes, Self::PayloadBase64];
+
+    /// In order of time, it does not matter when a record arrived.
+    pub(crate) fn applies_to(self, order: EventOrder) -> bool {
+        order == EventOrder::Arrival || !matches!(self, Self::Offset | Self::AppliedAt)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Source => "source",
+            Self::Partition => "partition",
+            Self::Offset => "offset",
+            Self::LogTimestamp => "log_timestamp",
+            Self::AppliedAt => "applied_at",
+            Self::Admit => "admit",
+            Self::Payload => "payload",
+            Self::PayloadBytes => "payload_bytes",
+            Self::PayloadBase64 => "payload_base64",
+            Self::Key => "key",
+            Self::Headers => "headers",
+        }
+    }
+}
+
+/// A record with the parts that its file has.
+#[derive(Default)]
+pub struct FileRecord<'a> {
+    pub source: Option<Cow<'a, str>>,
+    pub partition: u32,
+    pub offset: Option<Offset>,
+    pub log_timestamp: Option<Timestamp>,
+    pub applied_at: Option<Timestamp>,
+    pub admit: bool,
+    pub payload: Option<Cow<'a, [u8]>>,
+    /// The payload is JSON, whatever the format of its source is.
+    pub is_json: bool,
+    pub key: Option<Cow<'a, [u8]>>,
+    pub headers: HeaderList,
+}
+
+impl<'a> FileRecord<'a> {
+    /// The source that it names, or else `default`.
+    pub fn source(&self, plan: &Plan, default: SourceId) -> anyhow::Result<SourceId> {
+        let Some(name) = &self.source else { return Ok(default) };
+        plan.source_id(name).with_context(|| format!("there is no source `{name}`; available: {}", plan.source_names()))
+    }
+
+    /// Supplies the parts that it lacks. `next` gives the offset if it has none.
+    #[inline]
+    pub fn to_raw(
+        &self,
+        plan: &Plan,
+        source: SourceId,
+        next: impl FnOnce(PartitionId) -> Offset,
+    ) -> anyhow::Result<(PartitionId, RawRecord<'_>)> {
+        let number = self.partition;
+        let partition = PartitionId::of(source, number).with_context(|| format!("there is no partition {number}"))?;
+        let by_append_time = plan.source(source).is_some_and(|it| it.lateness_clock == LatenessClock::AppendTime);
+        let raw = RawRecord {
+            offset: self.offset.unwrap_or_else(|| next(partition)),
+            // Without a log timestamp, a record is neither in the future nor late by append time.
+            log_timestamp: self.log_timestamp.unwrap_or(Timestamp::MAX),
+            admit: self.admit || self.log_timestamp.is_none() && by_append_time,
+            payload: self.payload.as_deref(),
+            key: self.key.as_deref(),
+            headers: RecordHeaders::new(&self.headers),
+            leader_epoch: None,
+        };
+        Ok((partition, raw))
+    }
+
+    /// Like [`Self::to_raw`], with a value for each slot of the source in place of a payload.
+    #[inline]
+    pub fn to_event<'f>(
+        &self,
+        plan: &Plan,
+        source: SourceId,
+        fields: &'f [DecodedField<'f>],
+        next: impl FnOnce(PartitionId) -> Offset,
+    ) -> anyhow::Result<(PartitionId, ParsedRecord<'f>)> {
+        let (partition, RawRecord { offset, log_timestamp, admit, .. }) = self.to_raw(plan, source, next)?;
+        let source = &plan.sources[usize::from(source.0)];
+        let event_time = fields[source.fields.len()].event_time(&source.event_timestamp.rules, source.level);
+        Ok((partition, ParsedRecord { offset, log_timestamp, admit, event_time, fields }))
+    }
+
+    pub fn set(&mut self, column: LogColumn, cell: TableCell<'a>) -> anyhow::Result<()> {
+        self.parse(column, cell).with_context(|| format!("column `{}`", column.name()))
+    }
+
+    /// Like [`Self::set`], with short cuts for the types of the event history.
+    #[inline(always)]
+    pub(crate) fn set_from(&mut self, column: LogColumn, cells: &'a TableColumn, row: usize) -> anyhow::Result<()> {
+        if column == LogColumn::Headers && self.set_header_list(&*cells.array, row) {
+            return Ok(());
+        }
+        cells.with_cell(
+            row,
+            #[inline(always)]
+            |cell| {
+                match (column, cell) {
+                    (LogColumn::Partition, TableCell::Int(number)) if let Ok(number) = number.try_into() => {
+                        self.partition = number;
+                    }
+                    (LogColumn::Offset, TableCell::Int(offset @ 0..)) => self.offset = Some(offset as Offset),
+                    (LogColumn::LogTimestamp, TableCell::Time(time)) => self.log_timestamp = Some(time),
+                    (LogColumn::AppliedAt, TableCell::Time(time)) => self.applied_at = Some(time),
+                    (_, cell) => return self.set(column, cell),
+                }
+                Ok(())
+            },
+        )
+    }
+
+    /// Reads a list of headers without the detour through JSON, which cannot hold bytes. Returns whether it is one.
+    fn set_header_list(&mut self, array: &dyn Array, row: usize) -> bool {
+        let Some(lists) = array.as_list_opt::<i32>() else { return false };
+        // Most records have no headers, and slicing a list allocates.
+        if lists.value_length(row) == 0 {
+            return true;
+        }
+        let list = lists.value(row);
+        let Some([names, values]) = list.as_struct_opt().map(|headers| headers.columns()) else { return false };
+        let header =
+            |at| (TableCell::of(names, at).into_text().into(), bytes(TableCell::of(values, at)).map(Vec::from));
+        self.headers = (0..list.len()).map(header).collect();
+        true
+    }
+
+    fn parse(&mut self, column: LogColumn, cell: TableCell<'a>) -> anyhow::Result<()> {
+        match column {
+            _ if matches!(cell, TableCell::Null) => {}
+            LogColumn::Source => self.source = Some(cell.into_text()),
+            LogColumn::Partition => self.partition = whole(cell)?.try_into()?,
+            LogColumn::Offset => self.offset = Some(whole(cell)?),
+            // Kafka marks a record without a timestamp with -1.
+            LogColumn::LogTimestamp if matches!(cell, TableCell::Int(-1)) => {}
+            LogColumn::LogTimestamp => self.log_timestamp = Some(timestamp(cell)?),
+            LogColumn::AppliedAt => self.applied_at = Some(timestamp(cell)?),
+            LogColumn::Admit => {
+                self.admit = match cell {
+                    TableCell::Bool(admit) => admit,
+                    other => other.into_text().to_lowercase().parse().ok().context("it must be true or false")?,
+                }
+            }
+            LogColumn::Payload => self.payload = bytes(cell),
+            // Next to a payload, a column of this name is a field, such as a size.
+            LogColumn::PayloadBytes | LogColumn::PayloadBase64 if self.payload.is_some() => {}
+            LogColumn::PayloadBytes => self.payload = bytes(cell),
+            LogColumn::PayloadBase64 => self.payload = Some(BASE64_STANDARD.decode(&*cell.into_text())?.into()),
+            LogColumn::Key => self.key = bytes(cell),
+            LogColumn::Headers => {
+                self.headers = headers(&cell.into_text()).context(r#"write {"NAME": "VALUE"} or ["NAME", "VALUE"]"#)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn whole(cell: TableCell<'_>) -> anyhow::Result<u64> {
+    let number = match cell.clone().with_whole_floats() {
+        TableCell::Int(int) => Some(int),
+        other => other.into_text().parse().ok(),
+    };
+    match number {
+        Some(number @ 0..) => Ok(number as u64),
+        _ => bail!("{:.60} is not a position in a log; to ignore the column, add `--order time`", cell.into_json()),
+    }
+}
+
+/// A timestamp, RFC 3339, a time as warehouses export it, or milliseconds since 1970.
+fn timestamp(cell: TableCell<'_>) -> anyhow::Result<Timestamp> {
+    if let TableCell::Time(time) = cell {
+        return Ok(time);
+    }
+    let text = cell.into_text();
+    let time = text.parse().ok().and_then(Timestamp::from_millis).map_or_else(|| Timestamp::parse(&text), Ok);
+    Ok(time.or_else(|error| civil::parse_exported(&text).ok_or(error))?)
+}
+
+/// A text loses its quotes; any other JSON value stays as written.
+fn bytes(cell: TableCell<'_>) -> Option<Cow<'_, [u8]>> {
+    Some(match cell {
+        TableCell::Null => return None,
+        TableCell::Bytes(bytes) => bytes.into(),
+        other => match other.into_text() {
+            Cow::Borrowed(text) => text.as_bytes().into(),
+            Cow::Owned(text) => text.into_bytes().into(),
+        },
+    })
+}
+
+/// An object, or names and values in turn as kcat prints them.
+fn headers(json: &str) -> Option<HeaderList> {
+    let header =
+        |name: &str, value: &Json| (name.to_owned(), bytes(TableCell::of_json(&value.to_string())).map(Vec::from));
+    match serde_json::from_str(json).ok()? {
+        Json::Object(members) => Some(members.iter().map(|(name, value)| header(name, value)).collect()),
+        Json::Array(items) => items.chunks(2).map(|pair| Some(header(pair[0].as_str()?, pair.get(1)?))).collect(),
+        _ => None,
+    }
+}

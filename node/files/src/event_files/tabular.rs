@@ -1,0 +1,140 @@
+//! Reads events from CSV and Parquet: log records with a payload, or events with a column for each field.
+
+use std::cell::OnceCell;
+use std::iter::repeat_n;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use arrow_array::{ArrayRef, NullArray, StringArray};
+use featuregrid_protocol::import::ImportTable;
+use parquet::file::reader::ChunkReader;
+
+use super::EventFile;
+use super::block::BlockRows;
+use super::feed::EventFeed;
+use super::log_record::FileRecord;
+use super::tabular_layout::TableLayout;
+use super::visitor::{RecordVisitor, RowOfBlock};
+use crate::input::cell::TableCell;
+use crate::input::column::TableColumn;
+use crate::input::{CsvTable, ParquetTable, RowLocation, TableBatch};
+
+pub(super) fn read_csv<'p>(
+    file: EventFile<'p>,
+    mut table: CsvTable,
+    feed: &mut EventFeed<'_, 'p>,
+) -> anyhow::Result<()> {
+    let layout = TableLayout::new(file, table.names.clone(), Vec::new(), feed)?;
+    let selected = (0..table.names.len()).collect();
+    table.rewrite(layout.notations(), feed.notation);
+    let reader = Arc::new(TableReader { layout, selected, location: |path, line| RowLocation::Line(path, line) });
+    reader.send(&mut table, feed)?;
+    table.warning().map_or(Ok(()), |text| feed.warn(reader.layout.file.path(), text))
+}
+
+pub(super) fn read_parquet<'p>(
+    file: EventFile<'p>,
+    table: ParquetTable<impl ChunkReader + 'static>,
+    feed: &mut EventFeed<'_, 'p>,
+) -> anyhow::Result<()> {
+    let schema = table.schema();
+    let (names, types) = schema.fields().iter().map(|field| (field.name().clone(), field.data_type().clone())).unzip();
+    let layout = TableLayout::new(file, names, types, feed)?;
+    let selected =
+        (0..schema.fields().len()).filter(|column| layout.reads_all_columns || layout.uses(*column)).collect();
+    let reader = Arc::new(TableReader { layout, selected, location: |path, row| RowLocation::Row(path, row) });
+    reader.send(table.batches(reader.layout.file.path(), reader.selected.clone())?, feed)
+}
+
+/// What the blocks of one file share.
+struct TableReader<'p> {
+    layout: TableLayout<'p>,
+    /// The index of each column of a batch among those of the file.
+    selected: Vec<usize>,
+    location: fn(&Path, usize) -> RowLocation<'_>,
+}
+
+impl<'p> TableReader<'p> {
+    fn send(
+        self: &Arc<Self>,
+        batches: impl Iterator<Item = anyhow::Result<TableBatch>>,
+        feed: &mut EventFeed<'_, 'p>,
+    ) -> anyhow::Result<()> {
+        for batch in batches {
+            let block = TableBlock { reader: Arc::clone(self), batch: batch?, columns: OnceCell::new() };
+            feed.records(BlockRows::Table(block), self.layout.order)?;
+        }
+        Ok(())
+    }
+}
+
+pub struct TableBlock<'p> {
+    reader: Arc<TableReader<'p>>,
+    batch: TableBatch,
+    /// Parallel to the names of the layout. Built by the first thread that reads rows.
+    columns: OnceCell<Vec<TableColumn>>,
+}
+
+impl TableBlock<'_> {
+    pub(super) fn len(&self) -> usize {
+        self.batch.numbers.len()
+    }
+
+    pub fn header(&self) -> ImportTable {
+        ImportTable { columns: self.reader.layout.names.clone(), typed: self.reader.layout.types.len() }
+    }
+
+    pub fn cells(&self, row: usize) -> Vec<TableCell<'_>> {
+        self.columns.get_or_init(|| self.all_columns()).iter().map(|column| column.cell(row)).collect()
+    }
+
+    fn all_columns(&self) -> Vec<TableColumn> {
+        let TableLayout { names, constants, .. } = &self.reader.layout;
+        let mut arrays = vec![Arc::new(NullArray::new(self.len())) as ArrayRef; names.len() - constants.len()];
+        for (column, array) in self.reader.selected.iter().zip(&self.batch.columns) {
+            arrays[*column] = Arc::clone(array);
+        }
+        for value in constants {
+            arrays.push(Arc::new(repeat_n(value.as_deref(), self.len()).collect::<StringArray>()));
+        }
+        arrays.into_iter().map(TableColumn::new).collect()
+    }
+
+    pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
+        let TableLayout { file, types, fields: places, log, list, row_number, .. } = &self.reader.layout;
+        let columns = self.columns.get_or_init(|| self.all_columns());
+        let mut fields = Vec::with_capacity(places.len());
+        let others = if self.reader.layout.reads_all_columns { &self.reader.layout.names[..] } else { &[] };
+        for index in rows {
+            let at = &(self.reader.location)(file.path(), self.batch.numbers[index]);
+            let row = RowOfBlock { index, at };
+            let mut record = FileRecord::default();
+            for (part, column) in log {
+                record.set_from(*part, &columns[*column], index).with_context(|| at.to_string())?;
+            }
+            let is_further_row = |column: usize| matches!(columns[column].cell(index), TableCell::Int(1..));
+            if record.payload.is_none() && row_number.is_some_and(is_further_row) {
+                continue;
+            }
+            if let Some(list) = list {
+                record.payload = Some(list.payload(places, others, columns, types.len(), index).into_bytes().into());
+                record.is_json = true;
+            }
+            if places.is_empty() || list.is_some() {
+                visitor.record(file.id, &record, row).with_context(|| at.to_string())?;
+                continue;
+            }
+            if record.source.as_ref().and_then(|name| file.plan.source_id(name)).is_some_and(|id| id != file.id) {
+                bail!("{at}: the row is of another source than its file; write one file for each, as SOURCE=FILE");
+            }
+            fields.clear();
+            for field in places {
+                field.read(&columns[field.column], index, field.column >= types.len(), &mut fields);
+            }
+            visitor.event(file.id, &record, &fields, row).with_context(|| at.to_string())?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,20 @@
+//! Imports: events from files that replace the log of a source before a time.
+//!
+//! `featuregrid import` checks the rows (`rows`), orders them by event time on the local disk (`sort`), and packs them
+//! into files (`prepare`), while `holes` looks for missing times. A node writes these to the object store, where
+//! backfills and training sets read them (`stored`). Their format is in [`crate::event_files`].
+
+mod holes;
+mod prepare;
+mod record_sort;
+mod rows;
+mod sort;
+mod stored;
+#[cfg(test)]
+mod tests;
+
+pub use self::prepare::PreparedImport;
+pub use self::record_sort::DiskSort;
+pub use self::rows::{ImportCounts, ImportOptions};
+pub(crate) use self::stored::damaged_imports;
+pub use self::stored::{ImportCleaner, ImportCut, StoredImport, put_file, stored_rows};

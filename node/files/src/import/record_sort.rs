@@ -1,0 +1,41 @@
+//! The sort on disk for the rows of a table.
+
+use std::io;
+
+use featuregrid_actors::tables::{LoadError, RecordSort};
+use featuregrid_base::memory;
+use featuregrid_protocol::time::Timestamp;
+
+use super::sort::RowSorter;
+
+/// The memory of each sort. A load has two at a time.
+const SORT_BYTES_MAX: usize = 32 << 20;
+
+pub struct DiskSort(RowSorter);
+
+impl DiskSort {
+    pub fn new() -> Result<Self, LoadError> {
+        RowSorter::new(memory::share(128, SORT_BYTES_MAX)).map(Self).map_err(no_space)
+    }
+}
+
+impl RecordSort for DiskSort {
+    fn push(&mut self, order: u64, item: &[u8]) -> Result<(), LoadError> {
+        self.0.push(Timestamp(flip(order) as i64), item).map_err(no_space)
+    }
+
+    fn finish(self, mut take: impl FnMut(u64, &[u8]) -> Result<(), LoadError>) -> Result<(), LoadError> {
+        self.0.finish(|time, item| take(flip(time.0 as u64), item).map_err(io::Error::other)).map_err(no_space)
+    }
+}
+
+fn no_space(error: io::Error) -> LoadError {
+    error.downcast().unwrap_or_else(|error| {
+        LoadError::Waiting(format!("a temporary file: {error}; set TMPDIR to a folder with space for the source"))
+    })
+}
+
+/// The sorter orders signed times.
+fn flip(order: u64) -> u64 {
+    order ^ 1 << 63
+}

@@ -1,0 +1,247 @@
+//! Checks each row of an import by reading it as a backfill will, and passes the usable ones to the sort.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use featuregrid_actors::decode::{DecodedField, InputReport, RawRecord, RecordDecoder, RecordOutcome};
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::import::ImportTable;
+use featuregrid_protocol::limits::RECORD_BYTES_MAX;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::time::{Span, Timestamp, epoch};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::sort::RowSorter;
+use crate::event_files::{
+    BlockRows, FileRecord, ImportReader, ImportedRow, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas,
+};
+use crate::input::TableNotation;
+use crate::schemas::RegistryClient;
+
+/// The ids of so many rows are compared. If rows share ids at all, some of them are closer than that.
+const RECENT_IDS_MAX: usize = 1 << 16;
+
+#[derive(Clone, Debug)]
+pub struct ImportOptions {
+    /// [`Timestamp::MIN`] if the import replaces all earlier ones.
+    pub from: Timestamp,
+    pub until: Timestamp,
+    pub skip_invalid: bool,
+    /// The approximate limit in bytes for the sort.
+    pub memory: usize,
+    pub registry: Option<RegistryClient>,
+    pub notation: TableNotation,
+}
+
+/// Invariant: `rows = imported + before_from + after_until + invalid`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ImportCounts {
+    pub rows: u64,
+    pub imported: u64,
+    pub before_from: u64,
+    pub after_until: u64,
+    pub invalid: u64,
+    /// Imported rows in the hour before `until`.
+    pub last_hour: u64,
+    /// The time of the oldest imported event.
+    pub oldest: Option<Timestamp>,
+    /// The times of the oldest and the newest valid row, also outside of the interval.
+    pub times: Option<(Timestamp, Timestamp)>,
+}
+
+pub(super) struct RowChecker<'p> {
+    plan: &'p Plan,
+    options: &'p ImportOptions,
+    reader: ImportReader<'p>,
+    trial: TrialDecoder<'p>,
+    recent_ids: BTreeSet<u64>,
+    pub(super) tables: Vec<ImportTable>,
+    pub(super) sorter: RowSorter,
+    pub(super) counts: ImportCounts,
+}
+
+/// Decodes rows to find their times and their problems.
+struct TrialDecoder<'p> {
+    plan: &'p Plan,
+    decoder: RecordDecoder,
+    schemas: SharedSchemas,
+    report: InputReport,
+    /// The event times of the last row.
+    times: Vec<Timestamp>,
+    /// Why the last row cannot be used.
+    problem: Option<String>,
+}
+
+impl<'p> RowChecker<'p> {
+    pub(super) fn new(
+        plan: &'p Arc<Plan>,
+        source: SourceId,
+        options: &'p ImportOptions,
+        schemas: SharedSchemas,
+    ) -> anyhow::Result<Self> {
+        let decoder = RecordDecoder::new(Arc::clone(plan), PartitionId::import(source), PartitionPosition::start(0));
+        Ok(Self {
+            plan,
+            options,
+            reader: ImportReader::new(plan, source, &[]),
+            trial: TrialDecoder {
+                plan,
+                decoder,
+                schemas,
+                report: InputReport::default(),
+                times: Vec::new(),
+                problem: None,
+            },
+            recent_ids: BTreeSet::new(),
+            tables: Vec::new(),
+            sorter: RowSorter::new(options.memory).context(NO_SPACE)?,
+            counts: ImportCounts::default(),
+        })
+    }
+
+    pub(super) fn report(&self) -> &InputReport {
+        &self.trial.report
+    }
+
+    pub(super) fn take_rounding(&mut self) -> Vec<String> {
+        self.trial.decoder.take_rounding().lines(self.trial.decoder.source_plan())
+    }
+
+    pub(super) fn add_block(&mut self, block: &RecordBlock<'_>) -> anyhow::Result<()> {
+        block.read(0..block.row_count(), &mut BlockChecker { checker: self, block, table: None })?;
+        self.trial.decoder.cut();
+        Ok(())
+    }
+
+    fn table_number(&mut self, header: ImportTable) -> usize {
+        self.tables.iter().position(|known| *known == header).unwrap_or_else(|| {
+            self.tables.push(header);
+            self.reader = ImportReader::new(self.plan, self.trial.decoder.partition().source(), &self.tables);
+            self.tables.len() - 1
+        })
+    }
+
+    fn add(&mut self, imported: &ImportedRow<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        let Self { trial, counts, options: ImportOptions { from, until, skip_invalid, .. }, .. } = self;
+        let encoded = imported.encode()?;
+        trial.times.clear();
+        self.reader.read(&encoded, counts.rows, Timestamp::MIN, row, trial)?;
+        counts.rows += 1;
+        let too_large =
+            || (encoded.len() > RECORD_BYTES_MAX).then(|| format!("it has more than {RECORD_BYTES_MAX} bytes"));
+        let problem = trial.problem.take().or_else(too_large);
+        if let Some(problem) = problem.as_ref().filter(|_| !*skip_invalid) {
+            bail!("{problem}; correct the row, or add --skip-invalid");
+        }
+        // A tombstone or an empty list is no mistake, but has no event.
+        if problem.is_some() || trial.times.is_empty() {
+            counts.invalid += 1;
+            return Ok(());
+        }
+        for time in &trial.times {
+            counts.times = Some(counts.times.map_or((*time, *time), |(old, new)| (old.min(*time), new.max(*time))));
+        }
+        let inside = trial.times.iter().copied().filter(|time| (*from..*until).contains(time));
+        let Some(time) = inside.clone().max() else {
+            match trial.times[0] < *from {
+                true => counts.before_from += 1,
+                false => counts.after_until += 1,
+            }
+            return Ok(());
+        };
+        counts.oldest = inside.chain(counts.oldest).min();
+        counts.imported += 1;
+        counts.last_hour += u64::from(time >= *until - Span::seconds(3600));
+        self.sorter.push(time, &encoded).context(NO_SPACE)
+    }
+
+    /// Each row of a flat table is a record, so rows of one record would count as duplicates.
+    fn check_id(&mut self, fields: &[DecodedField<'_>]) -> anyhow::Result<()> {
+        let source = self.trial.decoder.source_plan();
+        let plan = source.event_id.as_ref().filter(|_| source.rows_share_ids());
+        let Some(id) = plan.zip(fields.last()).and_then(|(plan, id)| id.text().or_else(|| id.key(plan))) else {
+            return Ok(());
+        };
+        if self.recent_ids.len() == RECENT_IDS_MAX {
+            self.recent_ids.clear();
+        }
+        if !self.recent_ids.insert(xxh3_64(id.as_bytes())) {
+            bail!(
+                "an earlier row has the event id `{id}` too, so this one would be a duplicate; export one row for each record, with the list of `explode` in a column, or make the ids unique"
+            );
+        }
+        Ok(())
+    }
+}
+
+pub(super) const NO_SPACE: &str = "cannot write a temporary file; set TMPDIR to a folder with space for the events";
+
+struct BlockChecker<'a, 'p, 'b> {
+    checker: &'a mut RowChecker<'p>,
+    block: &'a RecordBlock<'b>,
+    table: Option<usize>,
+}
+
+impl RecordVisitor for BlockChecker<'_, '_, '_> {
+    fn record(&mut self, source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        if record.source(self.checker.plan, source)? != source {
+            bail!("the row is of another source; import the files of each source separately");
+        }
+        self.checker.add(&ImportedRow::of(record), row)
+    }
+
+    fn event(
+        &mut self,
+        _: SourceId,
+        _: &FileRecord<'_>,
+        fields: &[DecodedField<'_>],
+        row: RowOfBlock<'_>,
+    ) -> anyhow::Result<()> {
+        let BlockRows::Table(block) = &self.block.rows else { bail!("the row has neither a payload nor columns") };
+        let table = *self.table.get_or_insert_with(|| self.checker.table_number(block.header()));
+        self.checker.check_id(fields)?;
+        self.checker.add(&ImportedRow::Cells { table, cells: block.cells(row.index) }, row)
+    }
+}
+
+impl TrialDecoder<'_> {
+    fn judge(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>, row: RowOfBlock<'_>) {
+        let Some(outcome) = outcome else { return };
+        self.report.record(&self.decoder, record, outcome, || row.at.to_string());
+        self.problem = match outcome {
+            RecordOutcome::Dead(_) if !outcome.is_accepted() => {
+                self.decoder.explain(record, outcome).or(Some("it is invalid".to_owned()))
+            }
+            _ => self.times.iter().find_map(|time| {
+                let when = epoch::implausibility(*time)?;
+                self.decoder.explain_implausible_time().or_else(|| Some(format!("its time is {time}, {when}")))
+            }),
+        };
+    }
+}
+
+impl RecordVisitor for TrialDecoder<'_> {
+    fn record(&mut self, source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
+        self.schemas.prepare(&mut self.decoder, record, &raw)?;
+        let outcome = self.decoder.record_and_inspect(&raw, |event| self.times.extend(event.event_time));
+        self.judge(&raw, outcome, row);
+        Ok(())
+    }
+
+    fn event(
+        &mut self,
+        source: SourceId,
+        record: &FileRecord<'_>,
+        fields: &[DecodedField<'_>],
+        row: RowOfBlock<'_>,
+    ) -> anyhow::Result<()> {
+        let (_, event) = record.to_event(self.plan, source, fields, |_| 0)?;
+        self.times.extend(event.event_time);
+        let outcome = self.decoder.event(&event);
+        self.judge(&RawRecord { log_timestamp: event.log_timestamp, ..RawRecord::default() }, outcome, row);
+        Ok(())
+    }
+}

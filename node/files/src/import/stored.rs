@@ -1,0 +1,285 @@
+//! Imports in the object store: writes and reads their files, and deletes those that no plan names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::{get, list, try_list};
+use featuregrid_object_store::write::{create, try_delete};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::ids::{Offset, SourceId};
+use featuregrid_protocol::import::{ImportFile, ImportId, ImportIndex, ImportInterval, ImportTable, ImportedPast};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::{Span, Timestamp};
+use futures_util::future::join_all;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::event_files::{ImportBlock, ImportReader};
+use crate::stored::DamagedObject;
+
+/// The indexes that are requested at a time. Years of daily appends have thousands.
+const INDEX_REQUESTS_MAX: usize = 32;
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an unused import remains, for a command that is still writing it and training sets that still read it.
+const UNUSED_MAX: Duration = Duration::from_secs(86_400);
+
+/// The files of all intervals of a source's import, as one sequence.
+#[derive(Debug)]
+pub struct StoredImport {
+    source: String,
+    /// Its rows are numbered as in [`ImportedPast`], and its tables are those of all intervals.
+    pub index: ImportIndex,
+    /// By the first row of each file of `index`.
+    origins: BTreeMap<Offset, FileOrigin>,
+}
+
+/// The stored file that has some rows of an interval.
+#[derive(Debug)]
+struct FileOrigin {
+    id: ImportId,
+    /// As its own index has it.
+    first_row: Offset,
+    /// Its rows before those of the interval.
+    skipped: usize,
+    tables: Arc<[ImportTable]>,
+}
+
+/// Where a time divides the rows of an import.
+#[derive(Clone, Copy, Debug)]
+pub struct ImportCut {
+    /// The first row from that time on.
+    pub row: Offset,
+    /// No earlier row is newer.
+    pub newest_before: Timestamp,
+    /// The time of `row`, if a file was read to find it.
+    pub oldest_after: Option<Timestamp>,
+}
+
+impl StoredImport {
+    /// Unless an error is a [`StoreTimeoutError`], an index is damaged or gone.
+    pub async fn open(store: &dyn ObjectStore, source: &str, import: &ImportedPast) -> anyhow::Result<Self> {
+        Self::open_intervals(store, source, import.intervals().collect(), None).await
+    }
+
+    /// Has only the files of some intervals. `unstored` is the index of an import that is being checked.
+    pub async fn open_intervals(
+        store: &dyn ObjectStore,
+        source: &str,
+        mut intervals: Vec<&ImportInterval>,
+        unstored: Option<(ImportId, &ImportIndex)>,
+    ) -> anyhow::Result<Self> {
+        let until = intervals.last().map_or(Timestamp::MIN, |last| last.until);
+        let index = ImportIndex { until, files: Vec::new(), tables: Vec::new() };
+        let mut import = Self { source: source.to_owned(), index, origins: BTreeMap::new() };
+        intervals.retain(|interval| interval.rows() > 0);
+        for batch in intervals.chunks(INDEX_REQUESTS_MAX) {
+            let indexes = join_all(batch.iter().map(|interval| read_index(store, source, interval.id, unstored))).await;
+            for (interval, index) in batch.iter().zip(indexes) {
+                import.add(interval, index?);
+            }
+        }
+        Ok(import)
+    }
+
+    fn add(&mut self, interval: &ImportInterval, index: ImportIndex) {
+        let tables: Arc<[ImportTable]> = index.tables.into();
+        let new: Vec<ImportTable> = tables.iter().filter(|it| !self.index.tables.contains(it)).cloned().collect();
+        self.index.tables.extend(new);
+        for file in index.files {
+            let start = file.first_row.max(interval.stored.start);
+            let rows = (file.first_row + file.rows).min(interval.stored.end).saturating_sub(start);
+            if rows > 0 {
+                let first_row = interval.first_row + start - interval.stored.start;
+                self.index.files.push(ImportFile { first_row, rows, newest: file.newest.min(interval.newest), ..file });
+                let skipped = (start - file.first_row) as usize;
+                let origin =
+                    FileOrigin { id: interval.id, first_row: file.first_row, skipped, tables: Arc::clone(&tables) };
+                self.origins.insert(first_row, origin);
+            }
+        }
+    }
+
+    /// Divides the import that a source has in `plan`. That reads one file, unless the time lies between two intervals.
+    pub async fn cut(store: &dyn ObjectStore, plan: &Plan, id: SourceId, time: Timestamp) -> anyhow::Result<ImportCut> {
+        let source = &plan.sources[usize::from(id.0)];
+        let import = source.past.import.as_ref().context("the source has no import")?;
+        let mut cut = ImportCut { row: import.rows(), newest_before: time - Span::TICK, oldest_after: None };
+        let Some(interval) = import.intervals().find(|it| it.rows() > 0 && it.newest >= time) else {
+            return Ok(ImportCut { newest_before: import.newest(), ..cut });
+        };
+        cut.row = interval.first_row;
+        if import.oldest.is_some_and(|oldest| time <= oldest) || Timestamp::MIN < time && time <= interval.from {
+            return Ok(cut);
+        }
+        let stored = Self::open_intervals(store, &source.name, vec![interval], None).await?;
+        let (before, after) = stored.index.split_at(time);
+        cut.newest_before = before.last().map_or(cut.newest_before, |file| file.newest);
+        let Some(file) = after.first() else { return Ok(ImportCut { row: interval.end_row(), ..cut }) };
+        cut.row = file.first_row;
+        for row in stored.block(plan, id, file, &stored.read(store, file).await?)?.times() {
+            if row >= time {
+                return Ok(ImportCut { oldest_after: Some(row), ..cut });
+            }
+            cut = ImportCut { row: cut.row + 1, newest_before: row, ..cut };
+        }
+        Ok(cut)
+    }
+
+    /// `file` must be one of its index.
+    pub fn key(&self, file: &ImportFile) -> ObjectKey {
+        let FileOrigin { id, first_row, .. } = self.origins[&file.first_row];
+        ObjectKey::Import(self.source.clone(), id, Some(first_row))
+    }
+
+    pub async fn read(&self, store: &dyn ObjectStore, file: &ImportFile) -> anyhow::Result<Vec<u8>> {
+        read_checked(store, self.key(file), file.checksum).await
+    }
+
+    pub fn block<'p>(
+        &self,
+        plan: &'p Plan,
+        source: SourceId,
+        file: &ImportFile,
+        content: &[u8],
+    ) -> anyhow::Result<ImportBlock<'p>> {
+        let FileOrigin { skipped, tables, .. } = &self.origins[&file.first_row];
+        let reader = ImportReader::new(plan, source, tables);
+        let block = ImportBlock::new(reader, self.key(file).path().into(), file.first_row, content)?;
+        Ok(block.slice(*skipped..skipped + file.rows as usize))
+    }
+}
+
+async fn read_index(
+    store: &dyn ObjectStore,
+    source: &str,
+    id: ImportId,
+    unstored: Option<(ImportId, &ImportIndex)>,
+) -> anyhow::Result<ImportIndex> {
+    match unstored {
+        Some((new, index)) if new == id => Ok(index.clone()),
+        _ => Ok(codec::decode(&read_checked(store, ObjectKey::Import(source.to_owned(), id, None), id.0).await?)?),
+    }
+}
+
+async fn read_checked(store: &dyn ObjectStore, key: ObjectKey, checksum: u64) -> anyhow::Result<Vec<u8>> {
+    let problem = match get(store, &key, None).await? {
+        Some(object) if xxh3_64(&object.bytes) == checksum => return Ok(object.bytes.to_vec()),
+        Some(_) => "is damaged",
+        None => "is gone",
+    };
+    let remedy = "restore it from a copy of the object store, or delete what is left of it and repeat the import; if the source has several intervals, import the current files of all its time in one command, with --from and --until (`featuregrid status` lists the intervals)";
+    Err(DamagedObject::new(store, key, problem.to_owned(), remedy).into())
+}
+
+/// The stored objects of imports that differ from their checksums, apart from those that are `checked`. Training sets
+/// from tokens read replaced imports while they exist. One that is gone is no damage, because [`ImportCleaner`] deletes
+/// them.
+pub(crate) async fn damaged_imports(
+    store: &dyn ObjectStore,
+    checked: &BTreeSet<ObjectKey>,
+) -> Result<Vec<DamagedObject>, StoreTimeoutError> {
+    let remedy = "restore it from a copy of the object store, or delete it if its rows were replaced";
+    let mut damaged = Vec::new();
+    let mut read = async |key: ObjectKey, checksum: u64| {
+        let Some(object) = get(store, &key, None).await? else { return Ok(None) };
+        if xxh3_64(&object.bytes) != checksum {
+            damaged.push(DamagedObject::new(store, key, "is damaged".to_owned(), remedy));
+            return Ok(None);
+        }
+        Ok::<_, StoreTimeoutError>(Some(object.bytes))
+    };
+    let listed = list(store, ObjectPrefix::Imports).await?;
+    let unchecked = listed.into_iter().filter(|it| !checked.contains(&it.key)).filter_map(|it| match it.key {
+        ObjectKey::Import(source, id, _) => Some((source, id)),
+        _ => None,
+    });
+    for (source, id) in unchecked.collect::<BTreeSet<_>>() {
+        let index = read(ObjectKey::Import(source.clone(), id, None), id.0).await?;
+        let index = index.and_then(|bytes| codec::decode::<ImportIndex>(&bytes).ok());
+        for file in index.map(|index| index.files).unwrap_or_default() {
+            let key = ObjectKey::Import(source.clone(), id, Some(file.first_row));
+            if !checked.contains(&key) {
+                read(key, file.checksum).await?;
+            }
+        }
+    }
+    Ok(damaged)
+}
+
+/// Writes a file or the index. Its name follows from its content, so an existing one stays.
+pub async fn put_file(store: &dyn ObjectStore, key: ObjectKey, content: Vec<u8>) -> Result<(), StoreTimeoutError> {
+    create(store, &key, content.into(), WRITE_TIMEOUT).await.map(drop)
+}
+
+/// The first row of each stored file of an import.
+pub async fn stored_rows(
+    store: &dyn ObjectStore,
+    source: &str,
+    id: ImportId,
+) -> Result<BTreeSet<Offset>, StoreTimeoutError> {
+    let rows = list(store, ObjectPrefix::Imports).await?.into_iter().filter_map(|listed| match listed.key {
+        ObjectKey::Import(of, import, row) if of == source && import == id => row,
+        _ => None,
+    });
+    Ok(rows.collect())
+}
+
+/// Remembers since when each import has been unused.
+#[derive(Debug, Default)]
+pub struct ImportCleaner(BTreeMap<ImportId, Instant>);
+
+impl ImportCleaner {
+    pub async fn delete_unused(&mut self, store: &dyn ObjectStore, plan: &Plan, now: Instant) {
+        let Some(listed) = try_list(store, ObjectPrefix::Imports).await else { return };
+        let sources = plan.sources.iter().chain(plan.backfill().into_iter().flat_map(|it| &it.target.sources));
+        let intervals = sources.filter_map(|source| source.past.import.as_ref()).flat_map(ImportedPast::intervals);
+        let used: BTreeSet<ImportId> = intervals.filter(|it| it.rows() > 0).map(|it| it.id).collect();
+        let earlier = std::mem::take(&mut self.0);
+        for key in listed.into_iter().map(|listed| listed.key) {
+            if let ObjectKey::Import(_, id, _) = key
+                && !used.contains(&id)
+                && now - *self.0.entry(id).or_insert(earlier.get(&id).copied().unwrap_or(now)) >= UNUSED_MAX
+            {
+                try_delete(store, &key).await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_object_store::local::LocalStore;
+    use featuregrid_protocol::definition;
+    use featuregrid_protocol::ids::ControlIndex;
+    use featuregrid_protocol::import::{ImportChange, SourceImport};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn import_is_deleted_a_day_after_its_last_use() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = LocalStore::open(folder.path()).unwrap();
+        let mut plan = definition::compile(featuregrid_fixtures::DEFINITIONS, "", None, ControlIndex(0)).unwrap();
+        let time = Timestamp(0);
+        for id in [1, 2].map(ImportId) {
+            put_file(&store, ObjectKey::Import("a".to_owned(), id, Some(0)), vec![1]).await.unwrap();
+        }
+        let mut cleaner = ImportCleaner::default();
+        let began = Instant::now();
+        for (hours, used, stored) in
+            [(0, 1, [1, 1]), (23, 2, [1, 1]), (46, 2, [1, 1]), (47, 2, [0, 1]), (99, 2, [0, 1])]
+        {
+            let id = ImportId(used);
+            let import = SourceImport { id, until: time, rows: 1, newest: time, newest_missing: time };
+            plan.sources[0].past.import = Some(ImportChange::replacing_all(SourceId(0), import).apply(None));
+            cleaner.delete_unused(&store, &plan, began + Duration::from_secs(3600 * hours)).await;
+            for (id, files) in (1..).map(ImportId).zip(stored) {
+                assert_eq!(stored_rows(&store, "a", id).await.unwrap().len(), files, "{id} after {hours} hours");
+            }
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! Reads CSV as batches of text columns. Detects the separator, and skips titles above the header, empty rows and
+//! repeated headers. `encoding` decodes the cells, `backslashes` rewrites Spark's quotes, and `quotes` finds stray ones.
+
+mod backslashes;
+mod encoding;
+mod quotes;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::io::{BufRead, Chain, Read, Take};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use anyhow::{Context, bail, ensure};
+use arrow_array::builder::StringBuilder;
+use arrow_array::{ArrayRef, StringArray};
+use csv::{ByteRecord, Reader, ReaderBuilder, Terminator};
+use featuregrid_actors::tables::UNCLEAR_BACKSLASHES;
+use featuregrid_protocol::limits::FILE_LINE_BYTES_MAX;
+
+use self::backslashes::StandardQuotes;
+use self::encoding::{CsvEncoding, windows_1252};
+use self::quotes::{RecordedInput, stray_quote};
+use super::notation::{ColumnKind, ColumnRewriter, TableNotation};
+use super::text_signs::TextSigns;
+use super::{BATCH_BYTES, BATCH_ROWS, RowLocation, TableBatch, names};
+
+const SEPARATORS: [u8; 4] = *b",;\t|";
+/// The header is among this many rows.
+const HEADER_ROWS_MAX: usize = 32;
+/// Appended to the file. The parser accepts a quote that is never closed, but then these bytes end up in a cell.
+const SENTINEL: &[u8] = b"\n\xFF\0\xFF";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CsvLayout {
+    separator: u8,
+    /// False if lines end with a carriage return alone.
+    has_line_feeds: bool,
+    title_rows: usize,
+    pub(super) known_columns: usize,
+}
+
+impl CsvLayout {
+    /// Chooses the separator and the row with the most `expected` names, or else those that look most like a table.
+    pub(super) fn detect(head: &[u8], expected: &[String]) -> Self {
+        let count = |wanted: u8| head.iter().filter(|byte| **byte == wanted).count();
+        let has_line_feeds = 2 * count(b'\n') >= count(b'\r');
+        let mut best = Self { separator: b',', has_line_feeds, title_rows: 0, known_columns: 0 };
+        let mut best_shape = (0, 0);
+        let is_known = |cell: &&[u8]| {
+            let cell = str::from_utf8(cell).map_or_else(|_| windows_1252(cell).unwrap_or_default().into(), Cow::from);
+            expected.iter().any(|name| names::are_alike(name, unpadded(&cell)))
+        };
+        for separator in SEPARATORS {
+            let rows = Self { separator, ..best }.parser(StandardQuotes::new(head, separator)).into_byte_records();
+            let rows: Vec<ByteRecord> = rows.map_while(Result::ok).take(HEADER_ROWS_MAX).collect();
+            for (title_rows, row) in rows.iter().enumerate() {
+                let known_columns = row.iter().filter(is_known).count();
+                let names = row.iter().filter(|cell| !cell.trim_ascii().is_empty()).count();
+                let rows_alike = rows[title_rows..].iter().filter(|other| other.len() == row.len()).count();
+                // A title has few cells, and the wrong separator does not split the header like the other rows.
+                let may_be_header = row.len() > 1 && 2 * names > row.len() || is_narrow_header(&rows[title_rows..]);
+                let shape = (if may_be_header { rows_alike } else { 0 }, row.len());
+                if known_columns > best.known_columns || best.known_columns == 0 && shape > best_shape {
+                    best = Self { separator, has_line_feeds, title_rows, known_columns };
+                    best_shape = shape;
+                }
+            }
+        }
+        best
+    }
+
+    fn parser<R: Read>(self, input: R) -> Reader<R> {
+        // If a row ended at the carriage return, the parser's line count would depend on the kind of line end.
+        let end = if self.has_line_feeds { Terminator::Any(b'\n') } else { Terminator::CRLF };
+        let mut builder = ReaderBuilder::new();
+        builder.has_headers(false).flexible(true).delimiter(self.separator).terminator(end).from_reader(input)
+    }
+}
+
+/// Whether the first row names the columns of the next, although notes beside the table give it many empty cells.
+fn is_narrow_header(rows: &[ByteRecord]) -> bool {
+    let is_value = |cell: &[u8]| cell.trim_ascii().first().is_some_and(u8::is_ascii_digit);
+    let names = |row: &ByteRecord| match row.iter().any(is_value) {
+        true => 0,
+        false => row.iter().take_while(|cell| !cell.trim_ascii().is_empty()).count(),
+    };
+    let [first, next, ..] = rows else { return false };
+    let own = names(first);
+    own > 1 && next.iter().take(own).any(is_value) && rows.iter().all(|row| names(row) <= own)
+}
+
+type BoundedInput = RecordedInput<Take<Chain<StandardQuotes<Box<dyn BufRead>>, &'static [u8]>>>;
+
+/// Yields batches in which empty cells are null.
+pub struct CsvTable {
+    pub names: Vec<String>,
+    pub signs: Rc<TextSigns>,
+    path: PathBuf,
+    layout: CsvLayout,
+    parser: Reader<BoundedInput>,
+    row: ByteRecord,
+    line: usize,
+    /// Whether the header has a space after each separator. Otherwise spaces belong to the values.
+    is_padded: bool,
+    encoding: CsvEncoding,
+    /// As it is written.
+    header: Vec<String>,
+    rewriter: ColumnRewriter,
+}
+
+impl CsvTable {
+    /// `is_marked` tells that the file began with the byte order mark of UTF-8.
+    pub(super) fn open(
+        path: &Path,
+        input: Box<dyn BufRead>,
+        layout: CsvLayout,
+        is_marked: bool,
+        signs: Rc<TextSigns>,
+    ) -> anyhow::Result<Self> {
+        let mut table = Self {
+            names: Vec::new(),
+            signs,
+            path: path.to_owned(),
+            layout,
+            parser: layout
+                .parser(RecordedInput::new(StandardQuotes::new(input, layout.separator).chain(SENTINEL).take(0))),
+            row: ByteRecord::new(),
+            line: 0,
+            is_padded: false,
+            encoding: if is_marked { CsvEncoding::Utf8 } else { CsvEncoding::Ascii },
+            header: Vec::new(),
+            rewriter: ColumnRewriter::default(),
+        };
+        for _ in 0..=layout.title_rows {
+            table.advance().context("it cannot be read as CSV, JSON or Parquet")?;
+        }
+        table.is_padded = table.row.len() > 1 && table.row.iter().skip(1).all(|name| name.starts_with(b" "));
+        let header = cells(&table.row, &mut table.encoding, table.is_padded)
+            .context("it cannot be read as CSV, JSON or Parquet")?;
+        let mut names = Vec::new();
+        let mut seen = BTreeSet::new();
+        for (number, name) in (1..).zip(&header[..filled(&header)]) {
+            let name = if name.trim().is_empty() { format!("column_{number}") } else { name.trim().to_owned() };
+            if layout.known_columns > 0 && !seen.insert(name.clone()) {
+                bail!("the header in line {} has two columns `{name}`; rename one", table.line);
+            }
+            names.push(name);
+        }
+        let header = header.into_iter().map(Cow::into_owned).collect();
+        Ok(Self { names, header, ..table })
+    }
+
+    /// Reads the notations of spreadsheets in these columns.
+    pub fn rewrite(&mut self, columns: impl Iterator<Item = (usize, ColumnKind)>, notation: &TableNotation) {
+        let own = columns.filter_map(|(column, kind)| Some((column, self.names.get(column)?.as_str(), kind)));
+        self.rewriter = ColumnRewriter::new(own, notation, self.layout.separator);
+    }
+
+    /// Like [`Self::rewrite`] for rows that were read before, in the columns that look like numbers or dates.
+    pub fn rewrite_sample(
+        &self,
+        columns: &mut [StringArray],
+        lines: &[usize],
+        notation: &TableNotation,
+    ) -> anyhow::Result<()> {
+        let kinds = columns.iter().zip(&self.names).enumerate();
+        let kinds = kinds.filter_map(|(at, (cells, name))| Some((at, name.as_str(), ColumnKind::guess(cells)?)));
+        ColumnRewriter::new(kinds, notation, self.layout.separator)
+            .rewrite(columns, |row| RowLocation::Line(&self.path, lines[row]))
+    }
+
+    /// What the user should know about the rows that were read.
+    pub fn warning(&self) -> Option<String> {
+        let encoding =
+            (self.encoding == CsvEncoding::Windows1252).then_some("it is not UTF-8, and is read as Windows-1252");
+        let backslashes = self.signs.has_unclear_backslashes.get().then_some(UNCLEAR_BACKSLASHES);
+        encoding.into_iter().chain(backslashes).map(str::to_owned).reduce(|one, other| format!("{one}; {other}"))
+    }
+
+    /// Reads the next row. Returns false at the end of the file.
+    fn advance(&mut self) -> anyhow::Result<bool> {
+        let start = self.parser.position().byte();
+        self.parser.get_mut().forget(start);
+        self.parser.get_mut().input.set_limit(FILE_LINE_BYTES_MAX as u64);
+        if !self.parser.read_byte_record(&mut self.row)? || self.row.as_slice() == &SENTINEL[1..] {
+            return Ok(false);
+        }
+        let bytes = self.row.as_slice();
+        let is_too_long = self.parser.get_ref().input.limit() == 0;
+        let is_open = bytes.ends_with(SENTINEL) || is_too_long;
+        self.line = if self.layout.has_line_feeds {
+            let line_feeds = bytes.iter().filter(|byte| **byte == b'\n').count() + usize::from(!is_open);
+            self.parser.position().line() as usize - line_feeds
+        } else {
+            self.line + 1
+        };
+        let spans_lines = bytes.contains(if self.layout.has_line_feeds { &b'\n' } else { &b'\r' });
+        if is_too_long && !spans_lines {
+            bail!("the line is longer than the limit of {} MiB", FILE_LINE_BYTES_MAX >> 20);
+        }
+        if is_open {
+            bail!("the row does not end; close its quote, and write a quote inside a value as \"\"");
+        }
+        let written = self.parser.get_ref().between(start, self.parser.position().byte());
+        if (spans_lines || bytes.contains(&b'\\'))
+            && let Some(quote) = stray_quote(written, self.layout.separator)
+        {
+            // Empty lines before the row are part of what was read.
+            self.line +=
+                written[..quote].iter().skip_while(|byte| **byte == b'\n').filter(|byte| **byte == b'\n').count();
+            ensure!(
+                spans_lines,
+                "a quote follows a backslash here, unlike in earlier rows; write a quote inside a value as \"\", which Spark does with the option escape=\""
+            );
+            bail!(
+                "a quote opens here, and the next one is lines later, inside a value; close it, and write a quote inside a value as \"\""
+            );
+        }
+        Ok(true)
+    }
+
+    /// The columns and the line of each row. There are no rows at the end of the file.
+    fn next_rows(&mut self) -> anyhow::Result<(Vec<StringArray>, Vec<usize>)> {
+        let mut columns: Vec<StringBuilder> = self.names.iter().map(|_| StringBuilder::with_capacity(0, 0)).collect();
+        let mut numbers = Vec::new();
+        let mut bytes = 0;
+        while numbers.len() < BATCH_ROWS && bytes < BATCH_BYTES && self.advance()? {
+            let cells = cells(&self.row, &mut self.encoding, self.is_padded)?;
+            // Exports that were joined have a header each.
+            let is_header = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}')).eq(&self.header);
+            // Cells beyond the last name of the header are notes beside the table.
+            let named = if cells.len() == self.header.len() { &cells[..columns.len()] } else { &cells[..] };
+            if filled(named) == 0 || is_header && self.layout.known_columns > 0 {
+                continue;
+            }
+            if !(filled(named)..=cells.len()).contains(&columns.len()) {
+                bail!(
+                    "the header has {} cells, but this row has {}; complete or remove it, and quote values that contain {:?}",
+                    if cells.len() < columns.len() { columns.len() } else { self.header.len() },
+                    cells.len(),
+                    char::from(self.layout.separator)
+                );
+            }
+            for (column, cell) in columns.iter_mut().zip(cells) {
+                column.append_option(Some(&cell).filter(|cell| !cell.is_empty()));
+                bytes += cell.len() + size_of::<i32>();
+            }
+            numbers.push(self.line);
+        }
+        Ok((columns.iter_mut().map(StringBuilder::finish).collect(), numbers))
+    }
+
+    fn next_batch(&mut self) -> anyhow::Result<Option<TableBatch>> {
+        let (mut columns, numbers) =
+            self.next_rows().with_context(|| RowLocation::Line(&self.path, self.line).to_string())?;
+        let (text, _) = self.parser.get_ref().input.get_ref().get_ref();
+        let is_of_spark = self.path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"part-"));
+        self.signs.has_unclear_backslashes.set(text.is_unclear && is_of_spark);
+        self.rewriter.rewrite(&mut columns, |row| RowLocation::Line(&self.path, numbers[row]))?;
+        let columns = columns.into_iter().map(|column| Arc::new(column) as ArrayRef).collect();
+        Ok((!numbers.is_empty()).then_some(TableBatch { columns, numbers }))
+    }
+}
+
+impl Iterator for CsvTable {
+    type Item = anyhow::Result<TableBatch>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_batch().transpose()
+    }
+}
+
+fn cells<'r>(row: &'r ByteRecord, encoding: &mut CsvEncoding, is_padded: bool) -> anyhow::Result<Vec<Cow<'r, str>>> {
+    let narrow = |cell: &mut Cow<'r, str>, part: fn(&str) -> &str| {
+        *cell = match cell {
+            Cow::Borrowed(text) => part(text).into(),
+            Cow::Owned(text) => part(text).to_owned().into(),
+        };
+    };
+    let mut cells = encoding.decode(row)?;
+    if let Some(last) = cells.last_mut() {
+        narrow(last, |cell| cell.trim_end_matches('\r'));
+    }
+    if is_padded {
+        cells.iter_mut().for_each(|cell| narrow(cell, unpadded));
+    }
+    Ok(cells)
+}
+
+/// The number of cells up to the last one that is not blank.
+fn filled(cells: &[Cow<'_, str>]) -> usize {
+    cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1)
+}
+
+/// Removes outer spaces, and the quotes that the parser did not recognize because of them.
+fn unpadded(cell: &str) -> &str {
+    let cell = cell.trim();
+    cell.strip_prefix('"').and_then(|cell| cell.strip_suffix('"')).unwrap_or(cell)
+}

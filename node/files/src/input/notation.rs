@@ -1,0 +1,281 @@
+//! Rewrites the `numbers` and `dates` of a CSV file, whose notation depends on the country in which it was saved.
+//!
+//! A cell such as `1,250` or `3/5/2026` has two readings. Its column decides: by a cell that has only one, in the same
+//! batch or an earlier one. If there is none, or if two cells disagree, the user must decide.
+
+mod dates;
+mod numbers;
+
+use std::borrow::Cow;
+
+use anyhow::bail;
+use arrow_array::StringArray;
+use featuregrid_protocol::plan::NULL_SPELLINGS;
+use featuregrid_protocol::time::{Timestamp, civil};
+
+use super::RowLocation;
+use super::cell::is_number;
+
+/// What the user has decided about the files of a command.
+#[derive(Clone, Debug, Default)]
+pub struct TableNotation {
+    pub decimal_mark: Option<DecimalMark>,
+    pub date_order: Option<DateOrder>,
+    /// That of times without an offset.
+    pub zone: Option<String>,
+    /// The column of a spine that has the evaluation times, unless it is `as_of`.
+    pub as_of_column: Option<String>,
+    /// Set for the loader of a table, whose messages must not advise flags.
+    pub lacks_flags: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum DecimalMark {
+    /// 1,250.75
+    Point,
+    /// 1.250,75
+    Comma,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum DateOrder {
+    /// 3/25/2026
+    MonthFirst,
+    /// 25/03/2026
+    DayFirst,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ColumnKind {
+    Number,
+    /// Whoever reads it knows its zone.
+    Time,
+    /// It gets an offset here. Without one, its rows do not count if `is_required`.
+    TimeWithoutZone {
+        is_required: bool,
+    },
+}
+
+impl ColumnKind {
+    /// What most cells are in some notation, apart from those that may stand for null.
+    pub(super) fn guess(cells: &StringArray) -> Option<Self> {
+        let values = || cells.iter().flatten().filter(|cell| !NULL_SPELLINGS.contains(cell));
+        let fits = |Convention { read, .. }: Convention, cell: &str| read(cell, 0).or_else(|| read(cell, 1)).is_some();
+        if 2 * values().filter(|cell| fits(NUMBERS, cell)).count() > values().count() {
+            return Some(Self::Number);
+        }
+        let is_time = |cell: &&str| fits(DATES, cell) || local_time(cell, "UTC").is_some();
+        (2 * values().filter(is_time).count() > values().count()).then_some(Self::Time)
+    }
+}
+
+/// Two ways to write something.
+struct Convention {
+    /// The usual notation of a cell, if it is valid in the first or the second way.
+    read: fn(&str, usize) -> Option<Cow<'_, str>>,
+    names: [&'static str; 2],
+    advice: &'static str,
+}
+
+const NUMBERS: Convention = Convention {
+    read: |cell, way| numbers::read(cell, ['.', ','][way]),
+    names: ["a decimal point", "a decimal comma"],
+    advice: "add `--decimal-mark point` or `--decimal-mark comma`",
+};
+
+const DATES: Convention = Convention {
+    read: |cell, way| dates::read(cell, way == 1),
+    names: ["the month first", "the day first"],
+    advice: "add `--date-order month-first` or `--date-order day-first`",
+};
+
+/// Which way of a convention a column has.
+#[derive(Debug)]
+enum Decision {
+    Open,
+    ByUser(usize),
+    /// With the cell and its place, for messages.
+    ByCell(usize, String),
+}
+
+#[derive(Debug)]
+struct RewrittenColumn {
+    index: usize,
+    name: String,
+    kind: ColumnKind,
+    numbers: Decision,
+    dates: Decision,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ColumnRewriter {
+    columns: Vec<RewrittenColumn>,
+    zone: Option<String>,
+    /// Spreadsheets separate cells with semicolons where numbers have decimal commas.
+    has_semicolons: bool,
+    lacks_flags: bool,
+}
+
+impl ColumnRewriter {
+    pub(super) fn new<'n>(
+        columns: impl Iterator<Item = (usize, &'n str, ColumnKind)>,
+        notation: &TableNotation,
+        separator: u8,
+    ) -> Self {
+        let column = |(index, name, kind): (usize, &str, ColumnKind)| RewrittenColumn {
+            index,
+            name: name.to_owned(),
+            kind,
+            numbers: notation.decimal_mark.map_or(Decision::Open, |mark| Decision::ByUser(mark as usize)),
+            dates: notation.date_order.map_or(Decision::Open, |order| Decision::ByUser(order as usize)),
+        };
+        Self {
+            columns: columns.map(column).collect(),
+            zone: notation.zone.clone(),
+            has_semicolons: separator == b';',
+            lacks_flags: notation.lacks_flags,
+        }
+    }
+
+    pub(super) fn rewrite<'p>(
+        &mut self,
+        batch: &mut [StringArray],
+        locate: impl Fn(usize) -> RowLocation<'p>,
+    ) -> anyhow::Result<()> {
+        let place = |name: &str, row| format!("{}, column `{name}`", locate(row));
+        let advised =
+            |convention, advice| if self.lacks_flags { Convention { advice, ..convention } } else { convention };
+        let of_numbers = &advised(NUMBERS, "give the table `decimal_mark: point` or `decimal_mark: comma`");
+        let of_dates = &advised(DATES, "give the table `date_order: month-first` or `date_order: day-first`");
+        let mut ambiguous = Vec::new();
+        for RewrittenColumn { index, name, numbers, .. } in &mut self.columns {
+            ambiguous.push(numbers.learn(of_numbers, &batch[*index], |row| place(name, row))?);
+        }
+        let has = |wanted| self.columns.iter().any(|column| column.numbers.way() == Some(wanted));
+        let may_have_commas = has(1) || self.has_semicolons && !has(0);
+        for (RewrittenColumn { index, name, kind, numbers, dates }, ambiguous) in self.columns.iter_mut().zip(ambiguous)
+        {
+            let cells = &mut batch[*index];
+            let place = |row| place(name, row);
+            // Without a sign of commas, `1.250` is what programs mean by it.
+            if let Some(row) = ambiguous.filter(|_| !may_have_commas && !cells.values().contains(&b',')) {
+                *numbers = Decision::by_cell(0, cells, row, place);
+            }
+            numbers.apply(of_numbers, cells, ambiguous, place)?;
+            if *kind != ColumnKind::Number {
+                let ambiguous = dates.learn(of_dates, cells, place)?;
+                dates.apply(of_dates, cells, ambiguous, place)?;
+            }
+            match (*kind, &self.zone) {
+                (ColumnKind::TimeWithoutZone { .. }, Some(zone)) => {
+                    replace(cells, |cell| Some(local_time(cell, zone)?.to_string().into()));
+                }
+                (ColumnKind::TimeWithoutZone { is_required: true }, None) => {
+                    require_offsets(cells, place)?;
+                    // Single rows without an offset are reported like other bad rows.
+                    *kind = ColumnKind::Time;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Decision {
+    fn by_cell(way: usize, cells: &StringArray, row: usize, place: impl Fn(usize) -> String) -> Self {
+        Self::ByCell(way, format!("`{:.60}` in {}", cells.value(row), place(row)))
+    }
+
+    fn way(&self) -> Option<usize> {
+        if let Self::ByUser(way) | Self::ByCell(way, _) = self { Some(*way) } else { None }
+    }
+
+    /// Returns the first row with two readings if the decision is still open.
+    fn learn(
+        &mut self,
+        convention: &Convention,
+        cells: &StringArray,
+        place: impl Fn(usize) -> String,
+    ) -> anyhow::Result<Option<usize>> {
+        let Convention { read, names, advice } = convention;
+        let mut ambiguous = None;
+        for (row, cell) in cells.iter().enumerate().filter_map(|(row, cell)| Some((row, cell?))) {
+            match &*self {
+                Self::ByUser(_) => break,
+                Self::ByCell(way, earlier) if read(cell, *way).is_none() && read(cell, 1 - way).is_some() => {
+                    let own = names[1 - way];
+                    let other = names[*way];
+                    bail!(
+                        "{}: `{cell:.60}` has {own}, but {earlier} has {other}; correct the file, or {advice}",
+                        place(row)
+                    );
+                }
+                Self::ByCell(..) => {}
+                Self::Open => match [0, 1].map(|way| read(cell, way)) {
+                    [first, second] if first == second => {}
+                    [Some(_), Some(_)] => ambiguous = ambiguous.or(Some(row)),
+                    [first, _] => *self = Self::by_cell(first.is_none().into(), cells, row, &place),
+                },
+            }
+        }
+        Ok(ambiguous.filter(|_| self.way().is_none()))
+    }
+
+    fn apply(
+        &self,
+        convention: &Convention,
+        cells: &mut StringArray,
+        ambiguous: Option<usize>,
+        place: impl Fn(usize) -> String,
+    ) -> anyhow::Result<()> {
+        let Convention { read, names: [first, second], advice } = convention;
+        if let (Self::Open, Some(row)) = (self, ambiguous) {
+            let cell = cells.value(row);
+            let [one, other] = [0, 1].map(|way| read(cell, way).unwrap_or_default());
+            bail!("{}: `{cell}` is {one} with {first}, and {other} with {second}; {advice}", place(row));
+        }
+        let way = self.way().unwrap_or_default();
+        // The decoder would read such a number with a decimal point.
+        let is_misread =
+            |cell: &str| read(cell, way).is_none() && is_number(cell.trim()) && read(cell, 1 - way).is_some();
+        if matches!(self, Self::ByUser(1))
+            && let Some(row) = cells.iter().position(|cell| cell.is_some_and(is_misread))
+        {
+            bail!(
+                "{}: `{:.60}` has {first}, although the command says {second}; correct one of them",
+                place(row),
+                cells.value(row)
+            );
+        }
+        replace(cells, |cell| read(cell, way));
+        Ok(())
+    }
+}
+
+/// The column is copied only if a cell changes.
+fn replace(cells: &mut StringArray, read: impl Fn(&str) -> Option<Cow<'_, str>>) {
+    if cells.iter().flatten().any(|cell| matches!(read(cell), Some(Cow::Owned(_)))) {
+        *cells = cells.iter().map(|cell| cell.map(|cell| read(cell).unwrap_or(cell.into()))).collect();
+    }
+}
+
+/// `None` unless the cell is a time without an offset.
+fn local_time(cell: &str, zone: &str) -> Option<Timestamp> {
+    if is_absolute(cell) { None } else { civil::parse(cell.trim(), zone) }
+}
+
+fn is_absolute(cell: &str) -> bool {
+    is_number(cell.trim()) || Timestamp::parse(cell.trim()).is_ok() || civil::parse_exported(cell).is_some()
+}
+
+fn require_offsets(cells: &StringArray, place: impl Fn(usize) -> String) -> anyhow::Result<()> {
+    let is_local = |cell: Option<&str>| cell.is_some_and(|cell| local_time(cell, "UTC").is_some());
+    if !cells.iter().flatten().any(is_absolute)
+        && let Some(row) = cells.iter().position(is_local)
+    {
+        let advice = "add, for example, `--zone UTC`, or write `zone: UTC` in the `event_timestamp` of the source";
+        bail!("{}: the time {} has no offset; {advice}", place(row), cells.value(row));
+    }
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! Reads selected columns of a Parquet file in batches.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use arrow_schema::{DataType, FieldRef, Schema, SchemaRef, TimeUnit};
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
+use parquet::basic::Type;
+use parquet::file::reader::ChunkReader;
+
+use super::{BATCH_BYTES, BATCH_ROWS, TableBatch};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ParquetTypes {
+    /// Parquet's own types, which are the cheapest to read.
+    Plain,
+    /// The Arrow types that the writer noted, with time zones, durations and categories.
+    Original,
+}
+
+pub struct ParquetTable<R: ChunkReader>(ParquetRecordBatchReaderBuilder<R>);
+
+impl<R: ChunkReader + 'static> ParquetTable<R> {
+    pub fn open(content: R, types: ParquetTypes) -> anyhow::Result<Self> {
+        let options = ArrowReaderOptions::new().with_skip_arrow_metadata(types == ParquetTypes::Plain);
+        let mut footer =
+            ArrowReaderMetadata::load(&content, options).context("the Parquet file is damaged or incomplete")?;
+        let noted = Arc::clone(footer.schema());
+        let stated = footer.metadata().file_metadata().num_rows();
+        let counted =
+            footer.metadata().row_groups().iter().fold(0, |rows, group| group.num_rows().saturating_add(rows));
+        ensure!(
+            stated == counted,
+            "the footer of the Parquet file states {stated} rows, but its row groups have {counted}; export it again"
+        );
+        let leaves = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
+        let has_int96 = leaves.clone().any(|is_int96| is_int96);
+        let mut leaves = leaves;
+        let fields: Vec<FieldRef> =
+            noted.fields().iter().map(|field| readable(&in_micros(field, &mut leaves), types)).collect();
+        let schema = Arc::new(Schema::new_with_metadata(fields, noted.metadata().clone()));
+        if schema != noted {
+            let options = ArrowReaderOptions::new().with_schema(schema);
+            match ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options) {
+                Ok(retyped) => footer = retyped,
+                // Views only save time, so a file that cannot have them is read without.
+                Err(_) if types == ParquetTypes::Plain && !has_int96 => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(Self(ParquetRecordBatchReaderBuilder::new_with_metadata(content, footer)))
+    }
+
+    pub fn schema(&self) -> SchemaRef {
+        self.0.schema().clone()
+    }
+
+    /// Batches of the columns with the `selected` indexes, in file order. They end with the first error, because the
+    /// Parquet library may panic after one.
+    pub fn batches(
+        self,
+        path: &Path,
+        selected: Vec<usize>,
+    ) -> anyhow::Result<impl Iterator<Item = anyhow::Result<TableBatch>>> {
+        let name = || path.display().to_string();
+        let groups = self.0.metadata().row_groups().iter();
+        let row_bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1)).fold(1, i64::max);
+        let rows = (BATCH_BYTES / row_bytes as usize).clamp(1, BATCH_ROWS);
+        let mask = ProjectionMask::roots(self.0.parquet_schema(), selected);
+        let reader = self.0.with_projection(mask).with_batch_size(rows).build().with_context(name)?;
+        let mut numbers = 0..;
+        let mut reader = Some(reader);
+        Ok(std::iter::from_fn(move || {
+            let batch = reader.as_mut()?.next()?.inspect_err(|_| reader = None);
+            Some(batch.with_context(name).map(|batch| {
+                let (_, columns, rows) = batch.into_parts();
+                TableBatch { columns, numbers: numbers.by_ref().take(rows).collect() }
+            }))
+        }))
+    }
+}
+
+/// As nanoseconds, an INT96 overflows outside the years 1677 to 2262. `leaves` tells for each leaf whether it is one.
+fn in_micros(field: &FieldRef, leaves: &mut dyn Iterator<Item = bool>) -> FieldRef {
+    let data_type = match field.data_type() {
+        DataType::Struct(members) => DataType::Struct(members.iter().map(|it| in_micros(it, leaves)).collect()),
+        DataType::List(item) => DataType::List(in_micros(item, leaves)),
+        DataType::LargeList(item) => DataType::LargeList(in_micros(item, leaves)),
+        DataType::ListView(item) => DataType::ListView(in_micros(item, leaves)),
+        DataType::LargeListView(item) => DataType::LargeListView(in_micros(item, leaves)),
+        DataType::FixedSizeList(item, size) => DataType::FixedSizeList(in_micros(item, leaves), *size),
+        DataType::Map(entry, is_sorted) => DataType::Map(in_micros(entry, leaves), *is_sorted),
+        leaf => match (leaves.next(), leaf) {
+            (Some(true), DataType::Timestamp(TimeUnit::Nanosecond, zone)) => {
+                DataType::Timestamp(TimeUnit::Microsecond, zone.clone())
+            }
+            _ => return Arc::clone(field),
+        },
+    };
+    Arc::new(field.as_ref().clone().with_data_type(data_type))
+}
+
+fn readable(field: &FieldRef, types: ParquetTypes) -> FieldRef {
+    let data_type = match field.data_type() {
+        // Restores only categories of texts, as pyarrow does. The Parquet library panics on some others.
+        DataType::Dictionary(_, values) if !matches!(**values, DataType::Utf8 | DataType::LargeUtf8) => {
+            values.as_ref().clone()
+        }
+        // Views point into the pages, so no text is copied.
+        DataType::Utf8 if types == ParquetTypes::Plain => DataType::Utf8View,
+        _ => return Arc::clone(field),
+    };
+    Arc::new(field.as_ref().clone().with_data_type(data_type))
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow_array::{ArrayRef, Int64Array, RecordBatch};
+    use bytes::Bytes;
+    use parquet::arrow::ArrowWriter;
+
+    use super::*;
+
+    #[test]
+    fn batches_end_with_a_damaged_page() {
+        let numbers: ArrayRef = Arc::new(Int64Array::from_iter_values(0..3 * BATCH_ROWS as i64));
+        let batch = RecordBatch::try_from_iter([("number", numbers)]).unwrap();
+        let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), None).unwrap();
+        writer.write(&batch).unwrap();
+        let mut content = writer.into_inner().unwrap();
+        // The header of the first page follows the magic number.
+        content[4..12].fill(0xff);
+        let table = ParquetTable::open(Bytes::from(content), ParquetTypes::Plain).unwrap();
+        let batches = table.batches(Path::new("damaged.parquet"), vec![0]).unwrap();
+        let errors: Vec<_> = batches.map(|batch| batch.err().map(|error| error.to_string())).collect();
+        assert_eq!(errors, [Some("damaged.parquet".to_owned())]);
+    }
+}

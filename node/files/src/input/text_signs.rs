@@ -1,0 +1,31 @@
+//! Notices the signs of a text that is not whole, while it is read.
+
+use std::cell::Cell;
+use std::io::{self, Read};
+use std::rc::Rc;
+
+/// Of the text that has been read so far.
+#[derive(Debug, Default)]
+pub struct TextSigns {
+    /// `None` for an empty text.
+    pub has_line_end: Cell<Option<bool>>,
+    pub has_nul: Cell<bool>,
+    /// Whether it is a part of Spark in which both readings of backslashes fit.
+    pub has_unclear_backslashes: Cell<bool>,
+}
+
+pub(super) struct WatchedText<R> {
+    pub(super) text: R,
+    pub(super) signs: Rc<TextSigns>,
+}
+
+impl<R: Read> Read for WatchedText<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.text.read(buffer)?;
+        if let read @ [.., last] = &buffer[..count] {
+            self.signs.has_line_end.set(Some(matches!(last, b'\n' | b'\r')));
+            self.signs.has_nul.update(|has_nul| has_nul || read.contains(&0));
+        }
+        Ok(count)
+    }
+}

@@ -1,0 +1,66 @@
+//! Why past records cannot be read.
+
+use featuregrid_base::error::{ClassifiedError, StoreTimeoutError};
+use featuregrid_base::log::LogError;
+use thiserror::Error;
+
+use crate::stored::DamagedObject;
+
+/// Reading changes nothing that is stored.
+#[derive(Debug, Error)]
+pub enum PastError {
+    /// Another attempt may succeed.
+    #[error(transparent)]
+    StoreUnavailable(#[from] StoreTimeoutError),
+    /// Another attempt may succeed.
+    #[error(transparent)]
+    LogUnavailable(LogError),
+    #[error(transparent)]
+    Damaged(#[from] DamagedObject),
+    /// The log no longer has the records.
+    #[error("{0}")]
+    Unreadable(String),
+    /// Such as a record that cannot be decoded, or a panic.
+    #[error(transparent)]
+    Other(#[from] ClassifiedError),
+    #[error("the caller has stopped the reading")]
+    Cancelled,
+}
+
+impl PastError {
+    /// Files of events, imports and schemas report their errors with `anyhow`. This recovers the kind.
+    pub fn of(error: anyhow::Error) -> Self {
+        let other = Self::Other(ClassifiedError::of(&error));
+        let known = error.downcast::<Self>();
+        let known = known.or_else(|error| error.downcast().map(Self::StoreUnavailable));
+        known.or_else(|error| error.downcast().map(Self::Damaged)).unwrap_or(other)
+    }
+}
+
+impl From<PastError> for ClassifiedError {
+    fn from(error: PastError) -> Self {
+        match error {
+            PastError::StoreUnavailable(_) | PastError::LogUnavailable(_) | PastError::Cancelled => {
+                Self::unavailable(error)
+            }
+            PastError::Damaged(_) | PastError::Unreadable(_) => Self::damaged(error),
+            PastError::Other(error) => error,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::anyhow;
+
+    use super::*;
+
+    #[test]
+    fn kind_survives_added_context() {
+        let of = |error: anyhow::Error| PastError::of(error.context("row 3"));
+        let gone = DamagedObject { store: "s".into(), object: "o".into(), problem: "is gone".into(), remedy: "r" };
+        assert!(matches!(of(gone.clone().into()), PastError::Damaged(found) if found == gone));
+        assert!(matches!(of(PastError::Cancelled.into()), PastError::Cancelled));
+        assert_eq!(ClassifiedError::from(of(anyhow!("no payload"))), ClassifiedError::internal("row 3: no payload"));
+    }
+}

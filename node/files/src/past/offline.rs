@@ -1,0 +1,110 @@
+//! Reads the past in a command that runs without a node. Everything here blocks.
+
+use std::sync::{Arc, OnceLock};
+
+use anyhow::Context;
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::open::open;
+use featuregrid_object_store::settings::StoreSettings;
+use featuregrid_protocol::codec::StoredRecord;
+use featuregrid_protocol::control::ControlEntry;
+use featuregrid_protocol::history::{FirstBacklog, HistoryCoverage, HistoryFileMetadata};
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
+use tokio::runtime::{Builder, Runtime};
+
+use super::listing::record;
+use super::{CheckedHistoryFile, HistoryListing, ListedHistoryFile, PastError};
+use crate::stored::DamagedObject;
+use crate::stored::control_log::read_control_log;
+
+/// A reader of the event history and the imports in one store.
+#[derive(Debug)]
+pub struct HistoryReader {
+    store: Arc<dyn ObjectStore>,
+    runtime: Runtime,
+    activations: OnceLock<Option<ActivationHistory>>,
+    /// Whether the reading continues without files that are gone.
+    pub allow_gap: bool,
+}
+
+impl HistoryReader {
+    /// Opens the configured store. Must not be called within a tokio runtime.
+    pub fn open(settings: &StoreSettings) -> anyhow::Result<Self> {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().context("starting threads")?;
+        Ok(Self { store: runtime.block_on(open(settings))?, runtime, activations: OnceLock::new(), allow_gap: false })
+    }
+
+    /// The location of the store, for messages.
+    #[must_use]
+    pub fn place(&self) -> String {
+        self.store.location()
+    }
+
+    /// The store and the runtime that drives its requests.
+    #[must_use]
+    pub fn store(&self) -> (&Arc<dyn ObjectStore>, &Runtime) {
+        (&self.store, &self.runtime)
+    }
+
+    /// Lists the history for reading it, with all that shows a lost file.
+    pub fn listing(&self) -> anyhow::Result<HistoryListing> {
+        let listing = self.runtime.block_on(HistoryListing::read(&*self.store, self.served_plan()?))?;
+        listing.damaged.iter().try_for_each(|damaged| self.tolerate(damaged))?;
+        Ok(listing)
+    }
+
+    pub fn tolerate(&self, damaged: &DamagedObject) -> Result<(), DamagedObject> {
+        if self.allow_gap { Ok(()) } else { Err(damaged.clone()) }
+    }
+
+    /// The files of a source, partition by partition in order of offset.
+    pub fn files(&self, source: &str) -> Result<Vec<ListedHistoryFile>, PastError> {
+        let listing = self.runtime.block_on(HistoryListing::read(&*self.store, None))?;
+        Ok(listing.of_source(source).flat_map(|history| history.files.clone()).collect())
+    }
+
+    pub fn footer(&self, file: &ListedHistoryFile) -> Result<HistoryFileMetadata, PastError> {
+        self.runtime.block_on(file.footer(&*self.store))
+    }
+
+    pub fn fetch(&self, file: &ListedHistoryFile) -> Result<CheckedHistoryFile, PastError> {
+        self.runtime.block_on(file.fetch(&*self.store))
+    }
+
+    /// How far the history is complete; empty if no node has recorded that.
+    pub fn coverage(&self) -> Result<HistoryCoverage, PastError> {
+        Ok(self.record(ObjectKey::HistoryCoverage)?.unwrap_or_default())
+    }
+
+    /// Empty if the topics had no records before the first start, or if an earlier release began the cluster.
+    pub fn first_backlog(&self) -> Result<FirstBacklog, PastError> {
+        Ok(self.record(ObjectKey::FirstBacklog)?.unwrap_or_default())
+    }
+
+    /// An entry of the control log of the cluster that wrote the history.
+    pub fn control_entry(&self, index: ControlIndex) -> Result<Option<ControlEntry>, PastError> {
+        self.record(ObjectKey::Control(index))
+    }
+
+    /// The plans of that cluster; `None` if the store has no control log. Later calls return the same, so that all parts
+    /// of a training set have one past.
+    pub fn activations(&self) -> anyhow::Result<Option<&ActivationHistory>> {
+        if let Some(known) = self.activations.get() {
+            return Ok(known.as_ref());
+        }
+        let history = self.runtime.block_on(read_control_log(&*self.store))?.map(|cluster| cluster.log.history);
+        Ok(self.activations.get_or_init(|| history).as_ref())
+    }
+
+    /// The plan in force.
+    pub fn served_plan(&self) -> anyhow::Result<Option<&Plan>> {
+        Ok(self.activations()?.map(|history| &*history.latest().plan))
+    }
+
+    fn record<T: StoredRecord>(&self, key: ObjectKey) -> Result<Option<T>, PastError> {
+        Ok(self.runtime.block_on(record(&*self.store, key))??)
+    }
+}

@@ -1,0 +1,65 @@
+//! Blocking access to schemas for readers that store nothing. As on a node, the store precedes the registry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::{Context, anyhow};
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_actors::schemas::{NeededSchema, SchemaPlace, StoredSchema};
+use featuregrid_base::background;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::get;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::limits::SCHEMAS_CACHED_MAX;
+use featuregrid_protocol::schema::{KnownSchema, ParsedSchema, SchemaId};
+
+use super::RegistryClient;
+
+#[derive(Debug)]
+pub struct OfflineSchemas {
+    store: Option<Arc<dyn ObjectStore>>,
+    registry: Option<RegistryClient>,
+    parsed: BTreeMap<(SourceId, SchemaId), Arc<ParsedSchema>>,
+}
+
+impl OfflineSchemas {
+    #[must_use]
+    pub fn new(store: Option<Arc<dyn ObjectStore>>, registry: Option<RegistryClient>) -> Self {
+        Self { store, registry, parsed: BTreeMap::new() }
+    }
+
+    /// Must not be called by a task of a runtime.
+    pub fn get(&mut self, needed: &NeededSchema) -> anyhow::Result<Arc<ParsedSchema>> {
+        let NeededSchema { source, id, .. } = *needed;
+        if let Some(schema) = self.parsed.get(&(source, id)) {
+            return Ok(Arc::clone(schema));
+        }
+        let parsed = background::handle()
+            .block_on(self.fetch(needed))
+            .and_then(|known| known.parse().map_err(|why| anyhow!(why)));
+        let parsed = Arc::new(parsed.with_context(|| format!("a record needs schema {id}"))?);
+        if self.parsed.len() == SCHEMAS_CACHED_MAX {
+            self.parsed.clear();
+        }
+        self.parsed.insert((source, id), Arc::clone(&parsed));
+        Ok(parsed)
+    }
+
+    async fn fetch(&self, NeededSchema { id, subject, .. }: &NeededSchema) -> anyhow::Result<KnownSchema> {
+        for (store, place) in
+            self.store.iter().flat_map(|store| [(store, SchemaPlace::First), (store, SchemaPlace::Own)])
+        {
+            let stored = read_stored(&**store, &place.key(*id, &subject.topic)).await?;
+            if let Some(known) = stored.and_then(|stored| stored.for_topic(&subject.topic)) {
+                return Ok(known);
+            }
+        }
+        let advice = || format!("set --schema-registry, or write `schemas: {{ {id}: ... }}` in the source's format");
+        self.registry.as_ref().with_context(advice)?.fetch(*id, Some(subject)).await.map_err(|why| anyhow!(why))
+    }
+}
+
+pub async fn read_stored(store: &dyn ObjectStore, key: &ObjectKey) -> anyhow::Result<Option<StoredSchema>> {
+    let decoded = get(store, key, None).await?.map(|object| StoredSchema::decode(&object.bytes));
+    decoded.transpose().with_context(|| format!("{key} in {}", store.location()))
+}

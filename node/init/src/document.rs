@@ -1,0 +1,253 @@
+//! Writes the definitions for an inferred source, with comments.
+
+use featuregrid_files::input::names::are_alike;
+use featuregrid_protocol::plan::{RecordPart, TimeUnit};
+use featuregrid_protocol::time::Span;
+
+use crate::column::{ColumnType, TypedColumn, text};
+use crate::names::{self, identifier, scalar};
+use crate::roles::{InferredField, InferredSource, InferredTime, SourceKind};
+use crate::sample::SampledColumn;
+
+const MEANS_MAX: usize = 5;
+const WINDOWS: &str = "[24h, 30d]";
+/// Comments of shorter lines begin in one column.
+const COMMENT_COLUMN_MAX: usize = 72;
+
+#[derive(Debug)]
+pub struct InferredDefinitions {
+    /// YAML.
+    pub text: String,
+    /// The size of the sample.
+    pub records: usize,
+    pub source: String,
+    pub view: InferredView,
+    pub warnings: Vec<String>,
+}
+
+/// The feature view or the table.
+#[derive(Debug)]
+pub struct InferredView {
+    pub name: String,
+    pub is_table: bool,
+    /// Each join key with a value of the sample.
+    pub keys: Vec<(String, String)>,
+    /// The column of the times, if the events can be their own spine.
+    pub as_of_column: Option<String>,
+}
+
+/// Lines, some of which have a comment.
+#[derive(Default)]
+struct CommentedLines(Vec<(String, String)>);
+
+impl CommentedLines {
+    fn add(&mut self, line: impl Into<String>) {
+        self.add_commented(line, "");
+    }
+
+    fn add_commented(&mut self, line: impl Into<String>, comment: impl Into<String>) {
+        self.0.push((line.into(), comment.into()));
+    }
+
+    fn finish(&self) -> String {
+        let widths = self.0.iter().filter(|(_, comment)| !comment.is_empty()).map(|(line, _)| line.chars().count());
+        let width = widths.filter(|width| *width <= COMMENT_COLUMN_MAX).max().unwrap_or(0);
+        let line = |(line, comment): &(String, String)| match comment.is_empty() {
+            true => format!("{line}\n"),
+            false => format!("{line:width$}  # {comment}\n"),
+        };
+        self.0.iter().map(line).collect()
+    }
+}
+
+pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> InferredDefinitions {
+    let keys: Vec<&InferredField> = source.fields.iter().filter(|field| field.is_key).collect();
+    let entity = keys.iter().map(|key| entity_name(key, name)).collect::<Vec<_>>().join("_");
+    let entity = identifier(&entity).unwrap_or_else(|| "entity".to_owned());
+    let time = if let SourceKind::Events(time) = &source.kind { Some(time) } else { None };
+    let view =
+        if time.is_some() { identifier(&format!("{entity}_{name}")).unwrap_or_default() } else { name.to_owned() };
+    let mut warnings = source.warnings.clone();
+    let mut lines = CommentedLines::default();
+    lines.add("# yaml-language-server: $schema=schema.json");
+    lines.add(format!(
+        "# From a sample of {} records. For completion in editors, run `featuregrid schema > schema.json`.",
+        source.rows
+    ));
+    lines.add(format!("project: {}", scalar(name)));
+    lines.add("entities:");
+    let join_keys: Vec<String> = keys.iter().map(|key| scalar(&key.name)).collect();
+    lines.add(format!("  {}: {{ join_keys: [{}] }}", scalar(&entity), join_keys.join(", ")));
+    lines.add(if time.is_some() { "sources:" } else { "tables:" });
+    lines.add(format!("  {}:", scalar(name)));
+    if time.is_none() {
+        lines.add(format!("    entity: {}", scalar(&entity)));
+    }
+    lines.add_commented(
+        format!("    kafka: {{ topic: {} }}", scalar(topic)),
+        "without --brokers, a local log replaces the topic",
+    );
+    lines
+        .add_commented(format!("    format: {}", source.format), "of the topic; files are recognized by their content");
+    if time.is_some() {
+        lines.add("    reading: 2");
+    }
+    write_fields(source, &mut lines, &mut warnings);
+    match &source.kind {
+        SourceKind::Events(time) => {
+            write_time(time, source, &mut lines);
+            lines.add("feature_views:");
+            lines.add(format!("  {}:", scalar(&view)));
+            lines.add(format!("    entity: {}", scalar(&entity)));
+            lines.add(format!("    source: {}", scalar(name)));
+            write_features(source, &mut lines);
+        }
+        SourceKind::Table(op) => {
+            lines.add_commented(format!("      op: {}", names::path(op)), "Debezium's operation");
+            lines.add("    delete_if: op == \"d\"");
+        }
+    }
+    if let Some(time) = time.filter(|time| time.missing > 0) {
+        let label = time.column.sampled.label();
+        warnings.push(format!(
+            "{} of {} records have no time in `{label}`, and will be dead letters",
+            time.missing, source.rows
+        ));
+    }
+    let example = |key: &&InferredField| {
+        let value = key.column.sampled.present(&source.nulls).find_map(text);
+        (key.name.clone(), value.unwrap_or_default().into_owned())
+    };
+    let is_column = |it: &SampledColumn| it.from == RecordPart::Payload && it.path.len() == 1;
+    let has_keys =
+        keys.iter().all(|key| is_column(&key.column.sampled) && are_alike(&key.name, &key.column.sampled.path[0]));
+    let as_of_column = time.filter(|time| {
+        let rules = &time.notation.rules;
+        let is_plain = rules.pattern.is_none() && !matches!(rules.unit, Some(TimeUnit::Days | TimeUnit::Excel));
+        has_keys && is_plain && time.missing == 0 && is_column(&time.column.sampled) && !source.has_records
+    });
+    InferredDefinitions {
+        text: lines.finish(),
+        records: source.rows,
+        source: name.to_owned(),
+        view: InferredView {
+            name: view,
+            is_table: time.is_none(),
+            keys: keys.iter().map(example).collect(),
+            as_of_column: as_of_column.map(|time| time.column.sampled.label()),
+        },
+        warnings,
+    }
+}
+
+/// `user` for the key `user_id`. For a key without such a word, it is the last word of the source.
+fn entity_name<'n>(key: &'n InferredField, source: &'n str) -> &'n str {
+    let name = key.name.as_str();
+    let stem = if names::last_word(name) == "id" {
+        name[..name.rfind(['i', 'I']).unwrap_or(0)].trim_end_matches('_')
+    } else {
+        name
+    };
+    if matches!(stem, "" | "key") { source.rsplit('_').next().unwrap_or(source) } else { stem }
+}
+
+fn place(column: &SampledColumn) -> String {
+    let from = (column.from != RecordPart::Payload).then(|| format!("from: {}", column.from.name()));
+    let path = (!column.path.is_empty()).then(|| format!("path: {}", names::path(&column.path)));
+    from.into_iter().chain(path).collect::<Vec<_>>().join(", ")
+}
+
+fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &mut Vec<String>) {
+    let is_table = matches!(source.kind, SourceKind::Table(_));
+    if !source.nulls.is_empty() {
+        let nulls: Vec<String> = source.nulls.iter().map(|null| scalar(null)).collect();
+        lines.add_commented(
+            format!("    nulls: [{}]", nulls.join(", ")),
+            "a field in which they are text needs `nulls: []`",
+        );
+    }
+    let left_out: Vec<String> = source.left_out.iter().take(10).map(|label| scalar(label)).collect();
+    let comment = (!left_out.is_empty()).then(|| format!("without the lists and bytes of {}", left_out.join(", ")));
+    lines.add_commented("    fields:", comment.unwrap_or_default());
+    for InferredField { name, column, is_key } in &source.fields {
+        let line = format!("      {}: {{ {}, {} }}", scalar(name), place(&column.sampled), column.settings(is_table));
+        lines.add_commented(line, column.describe(source.rows, &source.nulls));
+        if column.is_rounded() && !is_table {
+            warnings.push(format!(
+                "`{}` has more than 6 digits after the point, which are rounded; to keep them, raise its scale",
+                column.sampled.label()
+            ));
+        }
+        if let Some(amount) = column.number_with_symbol().filter(|_| !is_key) {
+            warnings.push(format!("`{}` is text, because {amount:.40?} has a symbol beside its number; to compute with it, export the column as plain numbers", column.sampled.label()));
+        } else if let Some(stray) = column.stray_text().filter(|_| !is_key) {
+            warnings.push(format!("`{}` is text, because {stray:.40?} is no number; correct the value or add it to `nulls`, and change the type", column.sampled.label()));
+        }
+        let as_null = column.sampled.null_spellings().find(|null| source.nulls.contains(null));
+        if let Some(null) = as_null.filter(|_| column.of == ColumnType::Text && !is_key) {
+            warnings.push(format!(
+                "the text {null} of `{}` is null, as in other columns; if it is a value, add `nulls: []` to the field",
+                column.sampled.label()
+            ));
+        }
+    }
+}
+
+fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut CommentedLines) {
+    let TypedColumn { sampled, .. } = &time.column;
+    let value = match (time.notation.settings().as_slice(), sampled.from) {
+        ([], RecordPart::Payload) => names::path(&sampled.path),
+        (settings, _) => format!("{{ {} }}", [&[place(sampled)], settings].concat().join(", ")),
+    };
+    lines.add_commented(format!("    event_timestamp: {value}"), time.column.describe(source.rows, &source.nulls));
+    if let Some(limit) = limit_for(time.disorder, Span::seconds(60)) {
+        lines.add_commented(
+            format!("    allowed_lateness: {limit}"),
+            format!("an event is {} behind an earlier one", whole_seconds(time.disorder)),
+        );
+    }
+    if let Some(limit) = limit_for(time.skew, Span::seconds(300)) {
+        lines.add_commented(
+            format!("    max_skew: {limit}"),
+            format!("an event is {} ahead of its record; check the zone", whole_seconds(time.skew)),
+        );
+    }
+    if time.has_undated {
+        lines.add_commented("    undated: accept", "some records have no timestamp");
+    }
+}
+
+/// A round limit with room for twice what was observed; `None` if the default has that room.
+fn limit_for(observed: Span, default: Span) -> Option<Span> {
+    const DAY: i64 = 86_400;
+    let seconds = 2 * whole_seconds(observed).0 / Span::seconds(1).0;
+    let round = [300, 900, 3600, 6 * 3600].into_iter().find(|limit| *limit >= seconds);
+    (Span::seconds(seconds) > default).then(|| Span::seconds(round.unwrap_or((seconds + DAY - 1) / DAY * DAY)))
+}
+
+fn whole_seconds(span: Span) -> Span {
+    Span::seconds((span.0 + Span::seconds(1).0 - 1) / Span::seconds(1).0)
+}
+
+fn write_features(source: &InferredSource, lines: &mut CommentedLines) {
+    let keys = source.fields.iter().filter(|field| field.is_key);
+    let nullable = keys.filter(|key| key.column.sampled.present(&source.nulls).count() < source.rows);
+    let conditions: Vec<String> = nullable.map(|key| format!("!is_null({})", key.name)).collect();
+    if !conditions.is_empty() {
+        lines.add_commented(
+            format!("    where: {}", scalar(&conditions.join(" && "))),
+            "an event without a key would be a dead letter",
+        );
+    }
+    lines.add_commented("    missing: empty", "without events, a count is 0 and not NOT_FOUND");
+    lines.add("    features:");
+    lines.add(format!("      events: {{ count: true, windows: {WINDOWS} }}"));
+    let is_measure = |InferredField { name, column, is_key }: &&InferredField| {
+        // pandas writes its index as a first column without a name.
+        let is_index = ["column_1", "unnamed_0", "index", "__index_level_0__"].contains(&name.as_str());
+        matches!(column.of, ColumnType::Number(..)) && !is_key && !is_index && column.sampled.last_word() != "id"
+    };
+    for InferredField { name, .. } in source.fields.iter().filter(is_measure).take(MEANS_MAX) {
+        lines.add(format!("      {name}_mean: {{ mean: {}, windows: {WINDOWS} }}", scalar(name)));
+    }
+}

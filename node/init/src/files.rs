@@ -1,0 +1,177 @@
+//! Samples the first rows of files, with the readers of training sets. A row is an event or a log record.
+
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use arrow_array::cast::AsArray;
+use arrow_array::{ArrayRef, StringArray};
+use arrow_schema::DataType;
+use featuregrid_actors::decode::quote_non_finite;
+use featuregrid_files::event_files::{FileRecord, LogColumn};
+use featuregrid_files::input::cell::TableCell;
+use featuregrid_files::input::{
+    self, CsvTable, ExpectedRows, FileRows, InputFile, JsonLayout, JsonRows, ParquetTypes, RowLocation,
+};
+use featuregrid_protocol::plan::RecordPart;
+
+use crate::InferenceOptions;
+use crate::records::{self, SampledRecord};
+use crate::sample::{EventSample, members_in_order};
+
+type NamedCells<'a> = Vec<(&'a str, TableCell<'a>)>;
+
+struct FileSampler<'o> {
+    options: &'o InferenceOptions,
+    events: EventSample,
+    records: Vec<SampledRecord>,
+}
+
+pub(crate) fn read(path: &Path, options: &InferenceOptions) -> anyhow::Result<EventSample> {
+    let mut sampler = FileSampler { options, events: EventSample::default(), records: Vec::new() };
+    for file in input::list_files(path)? {
+        if sampler.rows_left() > 0 {
+            sampler.read(&file)?;
+        }
+    }
+    let name = || path.display().to_string();
+    if !sampler.records.is_empty() {
+        return records::read(&sampler.records, "", options).with_context(name);
+    }
+    ensure!(sampler.events.rows() > 0, "{}: it has no rows; name a file with some events", name());
+    Ok(sampler.events)
+}
+
+impl FileSampler<'_> {
+    fn rows_left(&self) -> usize {
+        self.options.records - self.events.rows() - self.records.len()
+    }
+
+    fn read(&mut self, file: &InputFile) -> anyhow::Result<()> {
+        let named: Vec<String> = self.options.keys.iter().chain(&self.options.time).cloned().collect();
+        match input::open(
+            &file.path,
+            &ExpectedRows { columns: &named, types: ParquetTypes::Plain, plain_lines: false },
+        )? {
+            FileRows::Json(rows) => self.read_json(file, rows),
+            FileRows::Csv(table) => self.read_csv(file, *table),
+            FileRows::Parquet(table) => {
+                let schema = table.schema();
+                let is_local = |kind: &DataType| matches!(kind, DataType::Timestamp(_, None));
+                if let Some(field) = schema.fields().iter().find(|field| is_local(field.data_type()))
+                    && let Some(zone) = self.options.notation.zone.as_ref().filter(|zone| *zone != "UTC")
+                {
+                    bail!(
+                        "{}, column `{}`: timestamps of Parquet are read as UTC, not as {zone}; save them with their zone",
+                        file.path.display(),
+                        field.name()
+                    );
+                }
+                let names: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
+                for batch in table.batches(&file.path, (0..names.len()).collect())? {
+                    let batch = batch?;
+                    self.add_columns(file, &names, &batch.columns, batch.numbers.len())?;
+                    if self.rows_left() == 0 {
+                        break;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn read_json(&mut self, file: &InputFile, rows: JsonRows) -> anyhow::Result<()> {
+        self.events.is_log = rows.layout != JsonLayout::Array;
+        for row in rows.take(self.rows_left()) {
+            let (line, text) = row?;
+            let place = || RowLocation::Line(&file.path, line).to_string();
+            let text = quote_non_finite(&text).unwrap_or(text);
+            match members_in_order(&text) {
+                Some(members) => {
+                    let cells = members.iter().map(|(name, value)| (name.as_str(), TableCell::of_json(value.get())));
+                    self.add_row(file, cells.collect()).with_context(place)?;
+                }
+                None if text.trim() == "null" => {}
+                None => bail!("{}: the row is not a JSON object; correct or remove it", place()),
+            }
+        }
+        Ok(())
+    }
+
+    /// The notation of a column is known only after all its cells were seen.
+    fn read_csv(&mut self, file: &InputFile, mut table: CsvTable) -> anyhow::Result<()> {
+        let mut batches = Vec::new();
+        let mut lines = Vec::new();
+        while lines.len() < self.rows_left()
+            && let Some(batch) = table.next().transpose()?
+        {
+            lines.extend(batch.numbers);
+            batches.push(batch.columns);
+        }
+        lines.truncate(self.rows_left());
+        let column = |at: usize| batches.iter().flat_map(|it| it[at].as_string::<i32>()).take(lines.len()).collect();
+        let mut columns: Vec<StringArray> = (0..table.names.len()).map(column).collect();
+        table.rewrite_sample(&mut columns, &lines, &self.options.notation)?;
+        self.events.warnings.extend(table.warning());
+        if let Some(twice) = table.names.iter().enumerate().find(|(at, name)| table.names[..*at].contains(name)) {
+            bail!("{}: the header has two columns `{}`; rename one", file.path.display(), twice.1);
+        }
+        let columns: Vec<ArrayRef> =
+            columns.into_iter().map(|column| std::sync::Arc::new(column) as ArrayRef).collect();
+        self.add_columns(file, &table.names, &columns, lines.len())
+    }
+
+    fn add_columns(
+        &mut self,
+        file: &InputFile,
+        names: &[String],
+        columns: &[ArrayRef],
+        rows: usize,
+    ) -> anyhow::Result<()> {
+        for row in 0..rows.min(self.rows_left()) {
+            let cells = names.iter().zip(columns).map(|(name, column)| (name.as_str(), TableCell::of(column, row)));
+            self.add_row(file, cells.collect()).with_context(|| file.path.display().to_string())?;
+        }
+        Ok(())
+    }
+
+    fn add_row(&mut self, file: &InputFile, cells: NamedCells<'_>) -> anyhow::Result<()> {
+        if !self.records.is_empty() || self.events.rows() == 0 && is_log_record(&cells) {
+            let mut record = FileRecord::default();
+            for (name, cell) in cells {
+                // That is the name which kcat prints.
+                let name = if name == "ts" && record.log_timestamp.is_none() && matches!(cell, TableCell::Int(_)) {
+                    "log_timestamp"
+                } else {
+                    name
+                };
+                if let Some(column) = log_column(name).filter(|column| *column != LogColumn::Headers) {
+                    record.set(column, cell)?;
+                }
+            }
+            self.records.push(SampledRecord::of_file(record));
+            return Ok(());
+        }
+        self.events.partitions.push(0);
+        let constants = file
+            .constants
+            .iter()
+            .filter_map(|(name, value)| Some((&**name, TableCell::Text(value.as_deref()?.into()))));
+        let constants: NamedCells<'_> =
+            constants.filter(|(name, _)| cells.iter().all(|(own, _)| own != name)).collect();
+        for (name, cell) in cells.into_iter().chain(constants) {
+            self.events.put_cell(RecordPart::Payload, &[name.to_owned()], cell);
+        }
+        Ok(())
+    }
+}
+
+fn log_column(name: &str) -> Option<LogColumn> {
+    LogColumn::ALL.into_iter().find(|column| column.name().eq_ignore_ascii_case(name))
+}
+
+/// An event may have members `offset` and `payload` of its own. The lines of kcat and the event history have others too.
+fn is_log_record(cells: &NamedCells<'_>) -> bool {
+    let has = |wanted: &str| cells.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted));
+    let is_known = has("topic") || has("applied_at") || cells.iter().all(|(name, _)| log_column(name).is_some());
+    is_known && has("offset") && LogColumn::PAYLOADS.iter().any(|column| has(column.name()))
+}

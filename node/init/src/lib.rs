@@ -1,0 +1,97 @@
+//! Writes first definitions for a sample of events, for `featuregrid init`.
+//!
+//! A `sample` has the values by column. It comes from `files` or from `records` of a log, whose `schemas` may tell the
+//! paths. `column` finds the type of each, `roles` chooses the key and the time, `names` makes identifiers, and
+//! `document` writes the text. Only `files` and the loading of schemas do I/O.
+
+mod column;
+mod document;
+mod files;
+mod names;
+mod records;
+mod roles;
+mod sample;
+mod schemas;
+
+use std::path::Path;
+
+use anyhow::{Context, anyhow};
+use featuregrid_files::input::TableNotation;
+use featuregrid_files::schemas::RegistryClient;
+use featuregrid_kafka::{KafkaCluster, read_newest};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::ControlIndex;
+
+pub use self::document::{InferredDefinitions, InferredView};
+use self::records::SampledRecord;
+use self::sample::EventSample;
+
+/// What the user has decided.
+#[derive(Debug, Default)]
+pub struct InferenceOptions {
+    /// Of the project and the source.
+    pub name: Option<String>,
+    /// The columns of the join keys.
+    pub keys: Vec<String>,
+    /// The column of the event time.
+    pub time: Option<String>,
+    /// The most records to read.
+    pub records: usize,
+    pub notation: TableNotation,
+    pub registry: Option<RegistryClient>,
+    /// The Avro or Protobuf schema of records without a schema id.
+    pub schema: Option<String>,
+    /// Its Protobuf message.
+    pub message: Option<String>,
+    /// The columns of CSV records.
+    pub columns: Vec<String>,
+}
+
+/// Reads the first records of a file or folder.
+///
+/// # Errors
+/// It is empty or damaged, or the user must choose its key, time or notation.
+pub fn from_file(path: &Path, options: &InferenceOptions) -> anyhow::Result<InferredDefinitions> {
+    let sample = files::read(path, options)?;
+    let absolute = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let file = path.file_name().or(absolute.file_name()).unwrap_or_default().to_string_lossy();
+    let name = options.name.as_deref().or(file.split('.').find(|part| !part.is_empty())).unwrap_or_default();
+    infer(sample, name, None, options).with_context(|| path.display().to_string())
+}
+
+/// Reads the newest records of each partition, and commits no offsets.
+///
+/// # Errors
+/// As [`from_file`], or the topic or its schemas cannot be read.
+pub fn from_topic(
+    cluster: &KafkaCluster,
+    topic: &str,
+    options: &InferenceOptions,
+) -> anyhow::Result<InferredDefinitions> {
+    let mut records = Vec::new();
+    read_newest(cluster, topic, options.records as u64, |partition, raw| {
+        records.push(SampledRecord::of(partition, raw))
+    })?;
+    // Partitions arrive in any order.
+    records.sort_by_key(|record| record.partition);
+    let name = options.name.as_deref().unwrap_or(topic);
+    records::read(&records, topic, options)
+        .and_then(|sample| infer(sample, name, Some(topic), options))
+        .with_context(|| format!("topic `{topic}`"))
+}
+
+fn infer(
+    sample: EventSample,
+    name: &str,
+    topic: Option<&str>,
+    options: &InferenceOptions,
+) -> anyhow::Result<InferredDefinitions> {
+    let name = names::identifier(name).unwrap_or_else(|| "events".to_owned());
+    let inferred = document::write(&roles::assign(sample, options)?, &name, topic.unwrap_or(&name));
+    definition::compile(&inferred.text, "definitions", None, ControlIndex(0))
+        .map_err(|mistakes| anyhow!("no valid definitions fit the sample, so write them by hand:\n{mistakes}"))?;
+    Ok(inferred)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,233 @@
+//! Samples the records of a log: finds their format, and decodes them as a node would.
+
+use std::sync::Arc;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use featuregrid_actors::decode::{
+    RawRecord, RecordDecoder, RecordHeader, RecordHeaders, quote_non_finite, without_prefix,
+};
+use featuregrid_files::event_files::FileRecord;
+use featuregrid_files::input::cell::TableCell;
+use featuregrid_files::schemas::OfflineSchemas;
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::plan::{FieldPlan, PathStep, Plan, RecordFormat, RecordPart};
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::time::Timestamp;
+use serde_json::Value;
+
+use crate::InferenceOptions;
+use crate::names::scalar;
+use crate::sample::{EventSample, members_in_order, time_value};
+use crate::schemas;
+
+pub(crate) struct SampledRecord {
+    pub(crate) partition: u32,
+    timestamp: Option<Timestamp>,
+    key: Option<Vec<u8>>,
+    payload: Option<Vec<u8>>,
+    headers: Vec<RecordHeader>,
+}
+
+impl SampledRecord {
+    pub(crate) fn of(partition: u32, raw: &RawRecord<'_>) -> Self {
+        Self {
+            partition,
+            timestamp: Some(raw.log_timestamp).filter(|time| *time < Timestamp::MAX),
+            key: raw.key.map(Vec::from),
+            payload: raw.payload.map(Vec::from),
+            headers: raw.headers.to_vec(),
+        }
+    }
+
+    pub(crate) fn of_file(FileRecord { partition, log_timestamp, key, payload, headers, .. }: FileRecord<'_>) -> Self {
+        Self { partition, timestamp: log_timestamp, key: key.map(Vec::from), payload: payload.map(Vec::from), headers }
+    }
+
+    /// With a time that passes every check.
+    fn probe(&self, offset: usize) -> RawRecord<'_> {
+        RawRecord {
+            offset: offset as u64,
+            log_timestamp: Timestamp(0),
+            admit: true,
+            payload: self.payload.as_deref(),
+            key: self.key.as_deref(),
+            headers: RecordHeaders::new(&self.headers),
+            leader_epoch: None,
+        }
+    }
+
+    /// Adds its row, with the parts that are the same in all formats.
+    fn begin_row(&self, sample: &mut EventSample) {
+        sample.partitions.push(self.partition);
+        if let Some(time) = self.timestamp {
+            sample.put(RecordPart::Record, &["timestamp".to_owned()], time_value(time));
+        }
+        match self.key.as_deref().map(|key| (json_object(key), str::from_utf8(key))) {
+            Some((Some(json), _)) => sample.put_cell(RecordPart::Key, &[], TableCell::Nested(json.into())),
+            Some((None, Ok(text))) if !text.starts_with('\0') => {
+                sample.put_cell(RecordPart::Key, &[], TableCell::Text(text.into()))
+            }
+            _ => {}
+        }
+    }
+}
+
+pub(crate) fn read(records: &[SampledRecord], topic: &str, options: &InferenceOptions) -> anyhow::Result<EventSample> {
+    let records: Vec<&SampledRecord> = records.iter().filter(|record| record.payload.is_some()).collect();
+    ensure!(!records.is_empty(), "it has no records; produce some events first, or name a file with some");
+    let payloads = || records.iter().filter_map(|record| record.payload.as_deref());
+    let mut sample = EventSample::default();
+    sample.is_log = true;
+    sample.has_records = true;
+    if options.schema.is_none() && 2 * payloads().filter_map(json_object).count() > records.len() {
+        for (record, json) in records.iter().zip(payloads()).filter_map(|(record, it)| Some((record, json_object(it)?)))
+        {
+            record.begin_row(&mut sample);
+            sample.put_cell(RecordPart::Payload, &[], TableCell::Nested(json.into()));
+        }
+        for record in records.iter().rev().take(1) {
+            schemas::add_connect_settings(&mut sample, RecordPart::Payload, record.payload.as_deref());
+            schemas::add_connect_settings(&mut sample, RecordPart::Key, record.key.as_deref());
+        }
+    } else {
+        decode(&records, topic, options, &mut sample)?;
+    }
+    let skipped = records.len() - sample.rows();
+    ensure!(
+        sample.rows() > 0,
+        "no record is valid as `format: {:.60}`; check the flags and the producer",
+        sample.format
+    );
+    if skipped > 0 {
+        sample
+            .warnings
+            .push(format!("{skipped} of {} records cannot be decoded, and will be dead letters", records.len()));
+    }
+    Ok(sample)
+}
+
+/// The text of an object, with the repairs of `reading: 2`.
+fn json_object(bytes: &[u8]) -> Option<String> {
+    let text = str::from_utf8(without_prefix(bytes)).ok()?;
+    Some(quote_non_finite(text).unwrap_or_else(|| text.to_owned())).filter(|text| members_in_order(text).is_some())
+}
+
+/// Reads the formats that name their paths outside the record.
+fn decode(
+    records: &[&SampledRecord],
+    topic: &str,
+    options: &InferenceOptions,
+    sample: &mut EventSample,
+) -> anyhow::Result<()> {
+    let mut registry = OfflineSchemas::new(None, options.registry.clone());
+    let mut decoder = probe(topic, "avro", &[])?;
+    let mut found: Vec<(RecordPart, Arc<ParsedSchema>)> = Vec::new();
+    for record in records.iter().filter(|_| options.schema.is_none()) {
+        decoder.load_schemas(&record.probe(0), |needed| {
+            ensure!(options.registry.is_some(), "its records have schema ids; add `--schema-registry URL`");
+            let part = if needed.subject.is_key { RecordPart::Key } else { RecordPart::Payload };
+            registry.get(needed).inspect(|schema| found.push((part, Arc::clone(schema))))
+        })?;
+    }
+    sample.format = match (found.first().map(|(_, schema)| &**schema), &options.schema) {
+        (Some(ParsedSchema::Avro(_)), _) => "avro".to_owned(),
+        (Some(ParsedSchema::Protobuf(_)), _) => "protobuf".to_owned(),
+        (Some(_), _) => bail!("the registry has no Avro or Protobuf schema for its records; check `--schema-registry`"),
+        (None, Some(schema)) => {
+            let kind = if serde_json::from_str::<Value>(schema).is_ok() { "avro" } else { "protobuf" };
+            let message = options.message.as_ref().map(|name| format!("message: {}, ", scalar(name)));
+            format!("{{ {kind}: {{ {}schema: {} }} }}", message.unwrap_or_default(), scalar(schema.trim()))
+        }
+        (None, None) => textual_format(records, options)?,
+    };
+    let mut paths: Vec<(RecordPart, Vec<String>)> = Vec::new();
+    let mut add = |part, more: Vec<Vec<String>>| paths.extend(more.into_iter().map(|path| (part, path)));
+    match &probe(topic, &sample.format, &[])?.source_plan().format {
+        RecordFormat::Csv(csv) => add(RecordPart::Payload, csv.columns.iter().map(|name| vec![name.clone()]).collect()),
+        RecordFormat::Binary(format) => {
+            format.schema.iter().for_each(|it| add(RecordPart::Payload, schemas::paths(it)))
+        }
+        _ => add(RecordPart::Payload, vec![vec![RecordFormat::TEXT_PATH.to_owned()]]),
+    }
+    for (part, schema) in &found {
+        add(*part, schemas::paths(schema));
+    }
+    let mut decoder = probe(topic, &sample.format, &paths)?;
+    for (offset, record) in records.iter().enumerate() {
+        let raw = record.probe(offset);
+        decoder.load_schemas(&raw, |needed| registry.get(needed))?;
+        decoder.record_and_inspect(&raw, |event| {
+            record.begin_row(sample);
+            paths.iter().zip(event.fields).for_each(|((part, path), value)| sample.put(*part, path, value.clone()));
+        });
+    }
+    Ok(())
+}
+
+/// CSV if a delimiter splits most payloads into as many cells, and else text.
+fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> anyhow::Result<String> {
+    let texts = records.iter().filter_map(|record| str::from_utf8(record.payload.as_deref()?).ok());
+    let texts: Vec<&str> =
+        texts.filter(|text| !text.contains(|c: char| c.is_control() && !c.is_whitespace())).collect();
+    ensure!(
+        2 * texts.len() > records.len(),
+        "its records are neither JSON nor text, and have no schema id; for plain Avro or Protobuf, add `--schema FILE`"
+    );
+    ensure!(
+        !texts[0].starts_with(['[', '{']),
+        "its records are no JSON objects; a source for lists needs `explode`, so write it by hand"
+    );
+    let table = |delimiter: u8| {
+        let cells = |text: &&str| {
+            let mut reader =
+                csv::ReaderBuilder::new().has_headers(false).delimiter(delimiter).from_reader(text.as_bytes());
+            reader.byte_records().next().and_then(Result::ok).map_or(0, |row| row.len())
+        };
+        let mut widths: Vec<usize> = texts.iter().map(cells).collect();
+        widths.sort_unstable();
+        let usual = widths[widths.len() / 2];
+        (usual > 1).then(|| (widths.iter().filter(|width| **width == usual).count(), usual, delimiter))
+    };
+    let Some((_, width, delimiter)) = b",;\t|".iter().copied().filter_map(table).max() else {
+        return Ok("text".to_owned());
+    };
+    let columns: Vec<String> = match options.columns.len() {
+        0 => (1..=width).map(|number| format!("column_{number}")).collect(),
+        named if named == width => options.columns.iter().map(|name| scalar(name)).collect(),
+        named => bail!("`--columns` has {named} names, but the records have {width} cells; name each"),
+    };
+    Ok(format!(
+        "{{ csv: {{ columns: [{}], delimiter: {} }} }}",
+        columns.join(", "),
+        scalar(&char::from(delimiter).to_string())
+    ))
+}
+
+/// A decoder whose first fields are these paths, unconverted. The last one is the key, so that its schema is loaded.
+fn probe(topic: &str, format: &str, paths: &[(RecordPart, Vec<String>)]) -> anyhow::Result<RecordDecoder> {
+    let text = format!(
+        "project: sample
+entities: {{ record: {{ join_keys: [key] }} }}
+sources:
+  sample:
+    kafka: {{ topic: sample }}
+    format: {format}
+    fields: {{ key: {{ from: key }} }}
+    event_timestamp: {{ from: record, path: timestamp }}
+feature_views: {{ sample: {{ entity: record, source: sample, features: {{ n: {{ count: true, window: 1h }} }} }} }}"
+    );
+    let mut plan: Plan = definition::compile(&text, "", None, ControlIndex(0))
+        .map_err(|mistakes| anyhow!("{}", mistakes.list[0].message))
+        .context("check `--schema`, `--message` and `--columns`")?;
+    let field = |(from, path): &(RecordPart, Vec<String>)| FieldPlan {
+        from: *from,
+        path: path.iter().cloned().map(PathStep::Name).collect(),
+        ..FieldPlan::default()
+    };
+    let source = &mut plan.sources[0];
+    topic.clone_into(&mut source.topic);
+    source.fields.splice(..0, paths.iter().map(field));
+    Ok(RecordDecoder::without_views(Arc::new(plan), PartitionId::default(), PartitionPosition::start(0)))
+}

@@ -1,0 +1,262 @@
+//! Decides what each column of a sample is for: the key, the time, or a field. Debezium's envelope makes it a table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, bail, ensure};
+use featuregrid_files::input::names::{find, listed};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::number::SCALE_MAX;
+use featuregrid_protocol::plan::FieldRules;
+use featuregrid_protocol::plan::{NULL_SPELLINGS, RecordPart};
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use crate::InferenceOptions;
+use crate::column::{ColumnType, TimeNotation, TypedColumn};
+use crate::names::identifier;
+use crate::sample::{EventSample, SampledColumn};
+
+pub(crate) struct InferredField {
+    pub(crate) name: String,
+    pub(crate) column: TypedColumn,
+    pub(crate) is_key: bool,
+}
+
+pub(crate) struct InferredTime {
+    pub(crate) column: TypedColumn,
+    pub(crate) notation: TimeNotation,
+    /// The rows without one.
+    pub(crate) missing: usize,
+    /// How far an event is behind an earlier one of its partition.
+    pub(crate) disorder: Span,
+    /// How far an event is ahead of the timestamp of its record.
+    pub(crate) skew: Span,
+    /// Whether some records of the log have a timestamp and some have none.
+    pub(crate) has_undated: bool,
+}
+
+pub(crate) enum SourceKind {
+    Events(Box<InferredTime>),
+    /// With the path of Debezium's `op`.
+    Table(Vec<String>),
+}
+
+pub(crate) struct InferredSource {
+    pub(crate) kind: SourceKind,
+    pub(crate) format: String,
+    pub(crate) rows: usize,
+    pub(crate) has_records: bool,
+    pub(crate) fields: Vec<InferredField>,
+    pub(crate) nulls: Vec<&'static str>,
+    /// The labels of the columns that can be no field.
+    pub(crate) left_out: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> anyhow::Result<InferredSource> {
+    let all = std::mem::take(&mut sample.columns);
+    // A null in place of an object is no value of its own.
+    let parents: BTreeSet<_> =
+        all.iter().flat_map(|it| (0..it.path.len()).map(|end| (it.from.name(), it.path[..end].to_vec()))).collect();
+    let has = |from: RecordPart, path: &[&str]| {
+        all.iter().any(|it| it.from == from && it.path.iter().take(path.len()).eq(path))
+    };
+    let [payload, key] =
+        [RecordPart::Payload, RecordPart::Key].map(|from| has(from, &["schema", "type"]) && has(from, &["payload"]));
+    let root = if payload { vec!["payload"] } else { Vec::new() };
+    let in_root = |name| has(RecordPart::Payload, &[&root[..], &[name]].concat());
+    let is_table = in_root("op") && in_root("source") && (in_root("after") || in_root("before"));
+    let zone = options.notation.zone.as_deref();
+    let mut columns = Vec::new();
+    for sampled in all {
+        let is_wrapped =
+            if sampled.from == RecordPart::Key { key } else { payload && sampled.from == RecordPart::Payload };
+        let mut own = &sampled.path[usize::from(is_wrapped).min(sampled.path.len())..];
+        let mut is_used = !is_wrapped || sampled.path.first().is_some_and(|first| first == "payload");
+        if is_table && sampled.from == RecordPart::Payload {
+            is_used &= own.len() > 1 && own[0] == "after";
+            own = own.get(1..).unwrap_or_default();
+        }
+        if is_used && !parents.contains(&(sampled.from.name(), sampled.path.clone())) {
+            let name = if own.is_empty() { "key".to_owned() } else { own.join("_") };
+            columns.push((name, TypedColumn { of: sampled.infer(zone, false), sampled }));
+        }
+    }
+    let (kind, keys) = if is_table {
+        let keys: Vec<usize> = (0..columns.len()).filter(|at| columns[*at].1.sampled.from == RecordPart::Key).collect();
+        ensure!(!keys.is_empty(), "its records are changes of Debezium without a key; add a primary key to the table");
+        ensure!(
+            options.keys.is_empty() && options.time.is_none(),
+            "its records are changes of Debezium, whose table has the key of the records and no time; omit `--key` and `--time`"
+        );
+        (SourceKind::Table(root.iter().chain(&["op"]).map(|&name| name.to_owned()).collect()), keys)
+    } else {
+        let time = take_time(&mut columns, &sample, options)?;
+        (SourceKind::Events(Box::new(time)), choose_keys(&columns, options)?)
+    };
+    let key_names: Vec<String> = keys.iter().map(|at| columns[*at].0.clone()).collect();
+    let mut source = InferredSource {
+        kind,
+        format: std::mem::take(&mut sample.format),
+        rows: sample.rows(),
+        has_records: sample.has_records,
+        fields: Vec::new(),
+        nulls: Vec::new(),
+        left_out: Vec::new(),
+        warnings: sample.warnings,
+    };
+    let mut columns: Vec<_> =
+        columns.into_iter().enumerate().map(|(at, column)| (keys.iter().position(|key| *key == at), column)).collect();
+    columns.sort_by_key(|(key, _)| key.unwrap_or(usize::MAX));
+    for (key, (name, column)) in columns {
+        let is_copy_of_key = is_table && key_names.contains(&name);
+        if key.is_some() || column.sampled.from == RecordPart::Payload && !is_copy_of_key {
+            source.add(&name, column, key.is_some());
+        }
+    }
+    source.nulls = NULL_SPELLINGS.into_iter().filter(|null| source.nulls.contains(null)).collect();
+    Ok(source)
+}
+
+impl InferredSource {
+    fn add(&mut self, name: &str, mut column: TypedColumn, is_key: bool) {
+        if column.of == ColumnType::Unsupported {
+            return self.left_out.push(column.sampled.label());
+        }
+        // Among texts, `NA` may be Namibia.
+        if is_key || column.of != ColumnType::Text {
+            self.nulls.extend(column.sampled.null_spellings());
+        }
+        if is_key && !matches!(column.of, ColumnType::Number(whole, 0) if whole <= SCALE_MAX.into()) {
+            column.of = ColumnType::Text;
+        }
+        let base = identifier(name).unwrap_or_else(|| format!("column_{}", self.fields.len() + 1));
+        let is_taken = |name: &String| {
+            self.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name))
+                || name == "op" && matches!(self.kind, SourceKind::Table(_))
+        };
+        let mut name = base.clone();
+        for number in 2.. {
+            if !is_taken(&name) {
+                break;
+            }
+            name = format!("{base}_{number}");
+        }
+        self.fields.push(InferredField { name, column, is_key });
+    }
+}
+
+/// The column that a flag names, by its label or as a field.
+fn named(columns: &[(String, TypedColumn)], flag: &str, wanted: &str) -> anyhow::Result<usize> {
+    let labels = || columns.iter().map(|(_, column)| column.sampled.label());
+    let found = find(labels(), wanted).or_else(|| find(columns.iter().map(|(name, _)| name), wanted));
+    found.with_context(|| format!("`{flag}`: there is no column `{wanted}`; the columns are {}", listed(labels())))
+}
+
+/// The only one of the columns of the payload that `is_candidate`.
+fn only(
+    columns: &[(String, TypedColumn)],
+    [role, flag, sign]: [&str; 3],
+    is_candidate: impl Fn(&str, &TypedColumn) -> bool,
+) -> anyhow::Result<usize> {
+    let is_own = |(_, (name, column)): &(usize, &(String, TypedColumn))| {
+        column.sampled.from == RecordPart::Payload && is_candidate(name, column)
+    };
+    let candidates: Vec<usize> = columns.iter().enumerate().filter(is_own).map(|(at, _)| at).collect();
+    let label = |at: usize| columns[at].1.sampled.label();
+    match candidates[..] {
+        [only] => Ok(only),
+        [] => bail!(
+            "no column is clearly the {role}, because none {sign}; name it with `{flag}`: the columns are {}",
+            listed((0..columns.len()).map(label))
+        ),
+        _ => bail!(
+            "several columns can be the {role}: {}; choose one with `{flag}`",
+            listed(candidates.into_iter().map(label))
+        ),
+    }
+}
+
+fn choose_keys(columns: &[(String, TypedColumn)], options: &InferenceOptions) -> anyhow::Result<Vec<usize>> {
+    if options.keys.is_empty() {
+        let is_candidate = |name: &str, column: &TypedColumn| {
+            let repeats = column.sampled.distinct(&NULL_SPELLINGS) < column.sampled.present(&NULL_SPELLINGS).count();
+            column.sampled.last_word() == "id"
+                && name.len() > "id".len()
+                && repeats
+                && column.of != ColumnType::Unsupported
+        };
+        return Ok(vec![only(
+            columns,
+            ["key", "--key", "is named like `user_id` and has a value that repeats"],
+            is_candidate,
+        )?]);
+    }
+    let key = |wanted: &String| {
+        let at = named(columns, "--key", wanted)?;
+        ensure!(
+            columns[at].1.of != ColumnType::Unsupported,
+            "`--key`: `{wanted}` has lists or bytes; name a column of texts or numbers"
+        );
+        Ok(at)
+    };
+    options.keys.iter().map(key).collect()
+}
+
+fn take_time(
+    columns: &mut Vec<(String, TypedColumn)>,
+    sample: &EventSample,
+    options: &InferenceOptions,
+) -> anyhow::Result<InferredTime> {
+    let zone = options.notation.zone.as_deref();
+
+    let at = match &options.time {
+        Some(wanted) => named(columns, "--time", wanted)?,
+        None => only(columns, ["time", "--time", "has times"], |_, column| matches!(column.of, ColumnType::Time(_)))?,
+    };
+    let logged = columns
+        .iter()
+        .find(|(_, column)| column.sampled.from == RecordPart::Record)
+        .map(|(_, it)| it.sampled.values.clone());
+    let sampled: SampledColumn = columns.remove(at).1.sampled;
+    let label = sampled.label();
+    let example = || sampled.present(&NULL_SPELLINGS).next().and_then(|value| value.text()).unwrap_or_default();
+    let of = sampled.infer(zone, true);
+    let ColumnType::Time(notation) = of.clone() else {
+        bail!(
+            "`--time`: `{label}` has values such as {:.60?}, which are no times from 1980 to 2069; write them as 2026-01-01T12:00:00Z, or write the definitions by hand, with a `pattern`",
+            example()
+        );
+    };
+    ensure!(
+        !notation.lacks_zone,
+        "the times of `{label}`, such as {:.60}, have no offset; add their zone, for example `--zone UTC`",
+        example()
+    );
+    let mut time = InferredTime {
+        missing: sample.rows(),
+        disorder: Span(0),
+        skew: Span(0),
+        has_undated: false,
+        notation,
+        column: TypedColumn { sampled, of },
+    };
+    let mut newest: BTreeMap<u32, Timestamp> = BTreeMap::new();
+    for (row, value) in time.column.sampled.values.iter().enumerate() {
+        let Some(at) = time.notation.read(value) else { continue };
+        time.missing -= 1;
+        let before = newest.entry(sample.partitions[row]).or_insert(at);
+        *before = at.max(*before);
+        if sample.is_log {
+            time.disorder = time.disorder.max(*before - at);
+        }
+        match logged
+            .as_ref()
+            .map(|logged| logged.get(row).and_then(|it| it.timestamp(&FieldRules::default(), FormatLevel::NEWEST)))
+        {
+            Some(Some(logged)) => time.skew = time.skew.max(at - logged),
+            Some(None) => time.has_undated = true,
+            None => {}
+        }
+    }
+    Ok(time)
+}

@@ -1,0 +1,126 @@
+//! The values of some records, by column. Nested objects are flattened.
+
+use std::collections::BTreeMap;
+
+use featuregrid_actors::decode::DecodedField;
+use featuregrid_files::input::cell::TableCell;
+use featuregrid_files::input::members;
+use featuregrid_protocol::limits::{FIELDS_MAX, PATH_STEPS_MAX};
+use featuregrid_protocol::plan::{RecordPart, TimeUnit};
+use featuregrid_protocol::time::Timestamp;
+use serde_json::value::RawValue;
+
+#[derive(Debug)]
+pub(crate) struct SampledColumn {
+    pub(crate) from: RecordPart,
+    pub(crate) path: Vec<String>,
+    /// By row. The rows after its last value are absent.
+    pub(crate) values: Vec<DecodedField<'static>>,
+    /// The settings of its field, if a schema in the record tells them.
+    pub(crate) settings: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct EventSample {
+    /// In order of first mention.
+    pub(crate) columns: Vec<SampledColumn>,
+    by_path: BTreeMap<(&'static str, Vec<String>), usize>,
+    /// The partition of each row.
+    pub(crate) partitions: Vec<u32>,
+    /// Whether the rows count in this order, so that some may be late.
+    pub(crate) is_log: bool,
+    /// Whether the rows are payloads of records.
+    pub(crate) has_records: bool,
+    /// The `format` of the source.
+    pub(crate) format: String,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Default for EventSample {
+    fn default() -> Self {
+        Self {
+            columns: Vec::new(),
+            by_path: BTreeMap::new(),
+            partitions: Vec::new(),
+            is_log: false,
+            has_records: false,
+            format: "json".to_owned(),
+            warnings: Vec::new(),
+        }
+    }
+}
+
+impl EventSample {
+    pub(crate) fn rows(&self) -> usize {
+        self.partitions.len()
+    }
+
+    pub(crate) fn column(&mut self, from: RecordPart, path: &[String]) -> Option<&mut SampledColumn> {
+        let next = self.columns.len();
+        let place = (from.name(), path.to_vec());
+        if !self.by_path.contains_key(&place) && next < FIELDS_MAX {
+            self.by_path.insert(place.clone(), next);
+            self.columns.push(SampledColumn { from, path: path.to_vec(), values: Vec::new(), settings: None });
+        }
+        self.columns.get_mut(*self.by_path.get(&place)?)
+    }
+
+    /// Sets a value of the last row.
+    pub(crate) fn put(&mut self, from: RecordPart, path: &[String], value: DecodedField<'_>) {
+        let row = self.rows() - 1;
+        if value != DecodedField::Missing
+            && let Some(column) = self.column(from, path)
+        {
+            column.values.resize(row, DecodedField::Missing);
+            column.values.push(value.into_owned());
+        }
+    }
+
+    /// Like [`Self::put`]. Each member of an object has its own column.
+    pub(crate) fn put_cell(&mut self, from: RecordPart, path: &[String], cell: TableCell<'_>) {
+        let value = match cell {
+            TableCell::Nested(json) => match members_in_order(&json).filter(|_| path.len() < PATH_STEPS_MAX) {
+                Some(members) => {
+                    for (name, member) in members {
+                        self.put_cell(from, &[path, &[name]].concat(), TableCell::of_json(member.get()));
+                    }
+                    return;
+                }
+                None => DecodedField::COMPOSITE,
+            },
+            TableCell::Null => DecodedField::Null,
+            TableCell::Bool(truth) => DecodedField::Bool(truth),
+            TableCell::Int(int) => DecodedField::Int(int),
+            TableCell::Float(float) => DecodedField::Float(float),
+            TableCell::Number(digits) => DecodedField::Number(digits),
+            TableCell::Text(text) => DecodedField::Text(text),
+            TableCell::Bytes(bytes) => DecodedField::Bytes(bytes),
+            TableCell::Time(time) | TableCell::Date(time) => time_value(time),
+        };
+        self.put(from, path, value);
+    }
+}
+
+pub(crate) fn time_value(Timestamp(count): Timestamp) -> DecodedField<'static> {
+    DecodedField::Time { count, unit: TimeUnit::Micros }
+}
+
+/// `None` unless it is an object.
+pub(crate) fn members_in_order(json: &str) -> Option<Vec<(String, &RawValue)>> {
+    let mut members: Vec<_> = members(json).ok()?.into_iter().collect();
+    // The values are slices of the text.
+    members.sort_by_key(|(_, value)| value.get().as_ptr());
+    Some(members)
+}
+
+impl SampledColumn {
+    /// Its name in flags and messages.
+    pub(crate) fn label(&self) -> String {
+        let part = match self.from {
+            RecordPart::Key => &["record", "key"][..],
+            RecordPart::Record => &["record"],
+            _ => &[],
+        };
+        part.iter().copied().chain(self.path.iter().map(String::as_str)).collect::<Vec<_>>().join(".")
+    }
+}

@@ -1,0 +1,91 @@
+//! What schemas tell about a sample: the paths of Avro and Protobuf, and the types in the JSON of Kafka Connect.
+
+use featuregrid_protocol::limits::FIELDS_MAX;
+use featuregrid_protocol::plan::RecordPart;
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::schema::avro::{AvroSchema, AvroType};
+use featuregrid_protocol::schema::protobuf::{MessageMeaning, ProtobufSchema, ProtobufType};
+use serde_json::Value;
+
+use crate::sample::EventSample;
+
+/// Ends the paths of recursive types.
+const DEPTH_MAX: usize = 6;
+
+/// The paths to the values that are no records, in any record or message that a payload can be.
+pub(crate) fn paths(schema: &ParsedSchema) -> Vec<Vec<String>> {
+    let mut paths = Vec::new();
+    match schema {
+        ParsedSchema::Avro(avro) => add_avro(avro, avro.root, &[], &mut paths),
+        ParsedSchema::Protobuf(protobuf) => {
+            for (name, _) in schema.paths_by_record(&[]) {
+                let message = protobuf.messages.iter().position(|message| message.full_name == name);
+                message.into_iter().for_each(|message| add_protobuf(protobuf, message, &[], &mut paths));
+            }
+        }
+        ParsedSchema::Other | ParsedSchema::Unknown => {}
+    }
+    paths
+}
+
+fn add_avro(schema: &AvroSchema, of: usize, path: &[String], paths: &mut Vec<Vec<String>>) {
+    match &schema.types[of] {
+        _ if path.len() > DEPTH_MAX || paths.len() >= FIELDS_MAX => {}
+        AvroType::Null => {}
+        AvroType::Union(branches) => branches.iter().for_each(|branch| add_avro(schema, *branch, path, paths)),
+        AvroType::Record(fields) => {
+            for field in fields {
+                add_avro(
+                    schema,
+                    field.of,
+                    &[path, &schema.field_names[field.names.start..=field.names.start]].concat(),
+                    paths,
+                );
+            }
+        }
+        _ => paths.push(path.to_vec()),
+    }
+}
+
+fn add_protobuf(schema: &ProtobufSchema, message: usize, path: &[String], paths: &mut Vec<Vec<String>>) {
+    for field in &schema.messages[message].fields {
+        let path = [path, &schema.field_names[field.name..=field.name]].concat();
+        match field.of {
+            _ if path.len() > DEPTH_MAX || paths.len() >= FIELDS_MAX => {}
+            ProtobufType::Message(inner)
+                if !field.is_repeated && schema.messages[inner].meaning == MessageMeaning::Plain =>
+            {
+                add_protobuf(schema, inner, &path, paths);
+            }
+            _ => paths.push(path),
+        }
+    }
+}
+
+/// If the bytes are Connect's envelope of `schema` and `payload`, sets the settings of its decimals and times.
+pub(crate) fn add_connect_settings(sample: &mut EventSample, part: RecordPart, json: Option<&[u8]>) {
+    let envelope: Value = json.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_default();
+    let columns = sample.columns.iter_mut().filter(|column| column.from == part);
+    for column in columns.filter(|column| column.path.first().is_some_and(|first| first == "payload")) {
+        let schema = column.path[1..].iter().try_fold(&envelope["schema"], |schema, name| {
+            schema["fields"].as_array()?.iter().find(|field| field["field"] == name.as_str())
+        });
+        column.settings = schema.and_then(connect_settings);
+    }
+}
+
+fn connect_settings(schema: &Value) -> Option<String> {
+    let name = schema["name"].as_str()?;
+    let unit = match name.strip_prefix("io.debezium.time.").or(name.strip_prefix("org.apache.kafka.connect.data."))? {
+        "Decimal" => {
+            let scale = schema["parameters"]["scale"].as_str()?.parse::<u8>().ok()?;
+            return Some(format!("type: decimal({scale}), encoding: base64"));
+        }
+        "Date" => "days",
+        "Timestamp" => "ms",
+        "MicroTimestamp" => "us",
+        "NanoTimestamp" => "ns",
+        _ => return None,
+    };
+    Some(format!("type: timestamp({unit})"))
+}

@@ -1,0 +1,106 @@
+//! `featuregrid demo --nodes N`: a local cluster of processes on one topic and one bucket, under load from
+//! [`crate::load`]. With `--chaos`, nodes join, leave, are killed and freeze as in
+//! [`crate::chaos`].
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use featuregrid_base::say;
+use featuregrid_base::terminal::thousands;
+use featuregrid_protocol::client::ClientTimeouts;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_server::serve::{ConsoleChannel, ConsoleServer};
+use featuregrid_server::tls::NodeDialer;
+use featuregrid_simulations::timeline::FaultSpan;
+use futures_util::future::OptionFuture;
+use tonic::Status;
+use tower::ServiceExt as _;
+
+use super::showcase::{self, DemoShowcase};
+use super::{DemoResources, DemoSettings, recovery_report};
+use crate::chaos::injector::FaultInjector;
+use crate::chaos::plan::{ChaosSchedule, DEMO_FAULTS};
+use crate::load::run::{LoadSettings, LoadTest};
+use crate::load::session::ENTITIES;
+use crate::outcome::CheckOutcome;
+
+/// The rates are low because the cluster may share a small machine with its clients.
+const EVENTS_PER_SECOND: u64 = 500;
+const READS_PER_SECOND: u64 = 100;
+const DEFAULT_DURATION: Duration = Duration::from_secs(90);
+/// Pause between two faults.
+const PAUSE: Duration = Duration::from_secs(2);
+/// No fault starts with less than this time left, so that the last one ends before the load does.
+const FAULT_DURATION_MAX: Duration = Duration::from_secs(20);
+
+pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes: u16) -> anyhow::Result<CheckOutcome> {
+    let folder = resources.data.path("nodes");
+    let definitions = if settings.verify { settings.definitions() } else { showcase::definitions(settings) };
+    let mut injector = FaultInjector::start_cluster(settings.processes(&folder, &definitions), nodes.into()).await?;
+    let addresses = injector.cluster.addresses();
+    let showcase =
+        OptionFuture::from((!settings.verify).then(|| DemoShowcase::start(settings, any_node(addresses.clone()))));
+    let showcase = showcase.await.transpose()?;
+    let duration = settings.lasts.unwrap_or(DEFAULT_DURATION);
+    let load = LoadSettings {
+        workload: settings.workload,
+        addresses,
+        events: EVENTS_PER_SECOND,
+        reads: READS_PER_SECOND,
+        entities: ENTITIES,
+        duration,
+        monotonic: false,
+        verify: settings.verify,
+        dial: NodeDialer::default(),
+        timeouts: settings.timeouts(ClientTimeouts::default().deadline),
+        seed: settings.seed,
+        drift_from: if settings.verify { Timestamp::MAX } else { settings.drift_start() },
+    };
+    let load = LoadTest::new(load, resources.log)?;
+    injector.began = Instant::now();
+    print_event(&injector, &load, "the cluster is complete");
+    let until = injector.began + duration;
+    let has_time = |_: &_| settings.chaos && Instant::now() + FAULT_DURATION_MAX < until;
+    let faults = async {
+        for step in ChaosSchedule::new(settings.seed, nodes.into()).demo_steps().take_while(has_time) {
+            tokio::time::sleep(PAUSE).await;
+            let FaultSpan { fault, target, effect, .. } = injector.run(step).await?;
+            let what = format!("{fault} of {target}: {}", effect.as_deref().context("a fault had no effect")?);
+            print_event(&injector, &load, &what);
+        }
+        Ok(())
+    };
+    let (CheckOutcome { mut report, has_passed }, ()) = tokio::try_join!(load.run(std::future::pending()), faults)?;
+    OptionFuture::from(showcase.map(DemoShowcase::stop)).await;
+    injector.crashes.iter().for_each(|crash| say!("{crash}"));
+    report["nodes"] = nodes.into();
+    for fault in DEMO_FAULTS {
+        let times = injector.timeline.faults.iter().filter(|it| it.fault == fault.name()).count();
+        report[format!("{}s", fault.name())] = times.into();
+    }
+    report["recovery_ms"] = recovery_report(&mut injector.takeovers);
+    Ok(CheckOutcome { report, has_passed: has_passed && injector.crashes.is_empty() })
+}
+
+/// Calls one node, and after a failure the next one.
+fn any_node(addresses: Vec<String>) -> ConsoleChannel {
+    let dial = NodeDialer::default();
+    let nodes: Arc<[_]> =
+        addresses.iter().filter_map(|address| ConsoleServer::channel_to(&dial, address).ok()).collect();
+    let current = Arc::new(AtomicUsize::new(0));
+    ConsoleChannel::new(tower::service_fn(move |request| {
+        let at = current.load(Ordering::Relaxed);
+        let call = nodes[at % nodes.len()].clone().oneshot(request);
+        let current = Arc::clone(&current);
+        async move { call.await.inspect_err(|_: &Status| current.store(at + 1, Ordering::Relaxed)) }
+    }))
+}
+
+fn print_event(injector: &FaultInjector, load: &LoadTest, what: &str) {
+    let at = injector.began.elapsed().as_secs_f64();
+    let log = load.clients.log.lock();
+    let reads = thousands(log.samples.len() as u64);
+    eprintln!("{at:6.1} s  {what:<68} {}; {reads} reads, {} failed", injector.owners(), log.failed.len());
+}

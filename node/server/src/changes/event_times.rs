@@ -1,0 +1,100 @@
+//! Scans the times of the events that a topic has had, for the check of an import.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use featuregrid_actors::decode::RecordDecoder;
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_files::event_files::SharedSchemas;
+use featuregrid_files::past::PastError;
+use featuregrid_files::schemas::OfflineSchemas;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::LogCursor;
+use featuregrid_protocol::time::Timestamp;
+
+use super::ChangePlanner;
+use super::past::{FoundPartition, PastEvents};
+use crate::past::{PastReader, PastRecord, read_in_background};
+
+/// An event of the topic that has passed the time checks. It may be a duplicate, or replaced by an import.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TopicEvent {
+    pub(super) partition: PartitionId,
+    pub(super) offset: Offset,
+    pub(super) time: Timestamp,
+}
+
+pub(super) trait TopicEventVisitor: Send + 'static {
+    /// Gets the events of a partition in order of offset. A break skips the rest of that partition.
+    fn visit(&mut self, event: TopicEvent) -> ControlFlow<()>;
+}
+
+impl ChangePlanner {
+    /// Passes on all events of a source from the time `from` on, and some earlier ones: those of the event history, and
+    /// then those of the log, as far as the node has read it. It runs at low priority, and dropping the future stops it.
+    ///
+    /// # Errors
+    /// The store or the log does not answer. Or a file is damaged or gone; with `allow_gap`, the scan begins after it.
+    pub(super) async fn scan_event_times<V: TopicEventVisitor>(
+        &self,
+        served: &Plan,
+        source: SourceId,
+        from: Timestamp,
+        allow_gap: bool,
+        mut visitor: V,
+    ) -> Result<V, ClassifiedError> {
+        let past = PastEvents::list(&self.services, served).await?;
+        let partitions = past.find_files(source, &served.sources[usize::from(source.0)], from, allow_gap).await?;
+        let ends = past.reached.offsets;
+        let services = Arc::clone(&self.services);
+        let scanned = read_in_background(move |is_cancelled| {
+            let plans = services.plans.history();
+            let schemas = SharedSchemas::offline(OfflineSchemas::new(Some(Arc::clone(&services.objects)), None));
+            let mut reader = PastReader::new(&plans.latest().plan, &services, is_cancelled);
+            for (partition, found) in partitions {
+                let decoder = decoder_at(&plans, partition, found.past.read.start);
+                let mut scan = PartitionScan { plans: &plans, schemas: &schemas, decoder, visitor: &mut visitor };
+                scan.read(&mut reader, &found, ends.get(partition))?;
+            }
+            Ok(visitor)
+        });
+        Ok(scanned.await?)
+    }
+}
+
+fn decoder_at(plans: &ActivationHistory, partition: PartitionId, start: LogCursor) -> RecordDecoder {
+    RecordDecoder::without_views(Arc::clone(plans.plan_at(partition, start.next)), partition, start.into()).of_log()
+}
+
+struct PartitionScan<'a, V> {
+    plans: &'a ActivationHistory,
+    schemas: &'a SharedSchemas,
+    decoder: RecordDecoder,
+    visitor: &'a mut V,
+}
+
+impl<V: TopicEventVisitor> PartitionScan<'_, V> {
+    fn read(&mut self, reader: &mut PastReader<'_>, found: &FoundPartition, end: Offset) -> Result<(), PastError> {
+        let partition = self.decoder.partition();
+        for file in &found.files {
+            if reader.read_history(partition.source(), reader.fetch(file)?, &mut |it| self.take(it))?.is_break() {
+                return Ok(());
+            }
+        }
+        reader.read_log(partition, found.past.read.log_start..end, &mut |record| self.take(record)).map(drop)
+    }
+
+    fn take(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
+        let partition = self.decoder.partition();
+        let offset = record.offset;
+        if self.plans.index_at(partition, offset) != self.decoder.plan().index {
+            self.decoder =
+                decoder_at(self.plans, partition, LogCursor { next: offset, max: self.decoder.position().max });
+        }
+        let mut times = Vec::new();
+        record.decode(&mut self.decoder, self.schemas, |event| times.extend(event.event_time))?;
+        Ok(times.into_iter().try_for_each(|time| self.visitor.visit(TopicEvent { partition, offset, time })))
+    }
+}

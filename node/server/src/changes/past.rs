@@ -1,0 +1,142 @@
+//! Finds out what the event history and the log still have of a source.
+
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_actors::backfill::{PartitionPast, RetainedLog};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_files::past::{HistoryListing, ListedHistoryFile, NewestFiles, PartitionHistory, PastError};
+use featuregrid_protocol::control::ActivationPoint;
+use featuregrid_protocol::ids::ViewId;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+
+use crate::ingest::log_start::first_timestamps;
+use crate::services::NodeServices;
+
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The past of all sources, as of one moment.
+pub(super) struct PastEvents<'c> {
+    services: &'c NodeServices,
+    /// How far the node's replicas have read.
+    pub(super) reached: ActivationPoint,
+    history: HistoryListing,
+    /// The views that have rejected a row.
+    pub(super) rejecting: BTreeSet<ViewId>,
+}
+
+pub(super) struct FoundPartition {
+    pub(super) past: PartitionPast,
+    /// Those that it is read from.
+    pub(super) files: Vec<ListedHistoryFile>,
+}
+
+fn no_replica() -> ClassifiedError {
+    ClassifiedError::unavailable(
+        "this node has no replica from which to plan a backfill; try again, or use another node",
+    )
+}
+
+impl<'c> PastEvents<'c> {
+    pub(super) async fn list(services: &'c NodeServices, served: &Plan) -> Result<Self, ClassifiedError> {
+        let restored = services.router.replicas().wait_until(|view| !view.fed().is_empty());
+        let view = tokio::time::timeout(RESTORE_TIMEOUT, restored).await.map_err(|_| no_replica())?;
+        let positions = services.router.positions(&view.fed(), &OffsetVector::default()).await;
+        if positions.is_empty() {
+            return Err(no_replica());
+        }
+        let reached = ActivationPoint::furthest(positions.values().flatten());
+        let counters =
+            positions.values().flat_map(|range| range.values()).flat_map(|position| &position.counters.views);
+        let rejecting = counters.filter(|(_, counters)| counters.rejected > 0).map(|(view, _)| *view).collect();
+        let history = HistoryListing::read(&*services.objects, Some(served)).await?;
+        Ok(Self { services, reached, rejecting, history })
+    }
+
+    fn max(&self, partition: PartitionId) -> Timestamp {
+        self.reached.maxima.get(&partition).copied().unwrap_or(Timestamp::MIN)
+    }
+
+    /// T of a source.
+    pub(super) fn clock(&self, id: SourceId, source: &SourcePlan) -> Timestamp {
+        let own = self.reached.maxima.iter().filter(|(partition, _)| partition.source() == id);
+        own.map(|(_, max)| *max).fold(source.past.clock_floor, Timestamp::max)
+    }
+
+    /// How each partition is read if no event before `from` is needed.
+    pub(super) async fn find(
+        &self,
+        id: SourceId,
+        source: &SourcePlan,
+        from: Timestamp,
+        allow_gap: bool,
+    ) -> Result<BTreeMap<PartitionId, PartitionPast>, ClassifiedError> {
+        let found = self.find_files(id, source, from, allow_gap).await?;
+        Ok(found.into_iter().map(|(partition, found)| (partition, found.past)).collect())
+    }
+
+    /// The time of the newest event that the source lacks, with its import, if a partition is read as it was found.
+    pub(super) fn lacking(&self, source: &SourcePlan, partition: PartitionId, found: &PartitionPast) -> Timestamp {
+        let replays = self.history.of_partition(&source.name, partition).and_then(PartitionHistory::trimmed_replays);
+        source.newest_missing_in(partition, found.read.start.next, found.newest_missing, replays)
+    }
+
+    /// Like [`Self::find`], with the files of the event history.
+    pub(super) async fn find_files(
+        &self,
+        id: SourceId,
+        source: &SourcePlan,
+        from: Timestamp,
+        allow_gap: bool,
+    ) -> Result<BTreeMap<PartitionId, FoundPartition>, ClassifiedError> {
+        let mut damaged = self.history.damaged.first().cloned();
+        let mut found = BTreeMap::new();
+        for (partition, log) in self.retained_logs(id, source).await? {
+            if let Some(why) = self.services.progress.halted(partition) {
+                return Err(ClassifiedError::damaged(format!(
+                    "a backfill cannot end while a partition is halted: {why}"
+                )));
+            }
+            // By then, the ids of all skipped events have expired.
+            let skip_before = from.min(self.max(partition)) - source.id_retention();
+            let newest = match self.history.of_partition(&source.name, partition) {
+                Some(history) => history.newest_files(&*self.services.objects, skip_before).await?,
+                None => NewestFiles::default(),
+            };
+            damaged = damaged.or(newest.damaged);
+            let past = PartitionPast::find(&newest.footers, log, skip_before);
+            let mut files = newest.files;
+            files.retain(|file| (past.read.start.next..past.read.history_end).contains(&file.name.from));
+            found.insert(partition, FoundPartition { past, files });
+        }
+        damaged.filter(|_| !allow_gap).map_or(Ok(found), |damaged| Err(PastError::Damaged(damaged).into()))
+    }
+
+    async fn retained_logs(
+        &self,
+        id: SourceId,
+        source: &SourcePlan,
+    ) -> Result<Vec<(PartitionId, RetainedLog)>, ClassifiedError> {
+        let log = Arc::clone(&self.services.log);
+        let progress = &self.services.progress;
+        let own: Vec<PartitionId> = progress.partitions().into_iter().filter(|it| it.source() == id).collect();
+        let request = move || {
+            let earliest = own.iter().map(|partition| Ok((*partition, log.bounds(*partition)?.earliest)));
+            let earliest = OffsetVector(earliest.collect::<Result<_, _>>()?);
+            Ok((first_timestamps(&*log, &earliest)?, earliest))
+        };
+        let (logged, earliest) = OutagePolicy::Fail.spawn_request(request).await?;
+        let retained = |(partition, earliest)| {
+            let by_log = logged.get(&partition).map_or(Timestamp::MIN, |logged| *logged + source.max_skew);
+            let newest_deleted = by_log.min(self.max(partition));
+            (partition, RetainedLog { begin: progress.start_offset(partition), earliest, newest_deleted })
+        };
+        Ok(earliest.0.into_iter().map(retained).collect())
+    }
+}

@@ -1,0 +1,417 @@
+//! Turns new definitions or an import into a control entry. `plan` and `apply` share it, so they report the same.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use featuregrid_actors::backfill::{needed_from, views_before};
+use featuregrid_actors::tables::TableStaging;
+use featuregrid_base::background;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_files::event_files::ImportReader;
+use featuregrid_files::import::StoredImport;
+use featuregrid_files::past::PastError;
+use featuregrid_kafka::require_topic;
+use featuregrid_protocol::backfill::{BackfillRequest, PartitionBackfill, SourceBackfill};
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::definition::{self, LostCoverage, compile_backfill, lost_coverage};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
+use featuregrid_protocol::import::{ImportChange, ImportIndex, ImportScope};
+use featuregrid_protocol::plan::LadderPlan;
+use featuregrid_protocol::plan::ViewPlan;
+use featuregrid_protocol::plan::sink::SinkDestination;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+
+use super::ChangePlanner;
+use super::past::PastEvents;
+use crate::ingest::log_start::{newest_deleted, partitions_of};
+use crate::services::NodeServices;
+
+#[derive(Clone, Debug, Default)]
+pub struct ChangeRequest {
+    /// Text of the definitions.
+    pub text: String,
+    /// Its name in messages.
+    pub file: String,
+    /// The views to compute again.
+    pub rebuild: BTreeSet<String>,
+    pub allow_gap: bool,
+    pub import: Option<NewImport>,
+}
+
+#[derive(Clone, Debug)]
+pub struct NewImport {
+    pub change: ImportChange,
+    pub index: ImportIndex,
+}
+
+#[derive(Debug)]
+pub struct PlannedChange {
+    /// The plan that it was checked against.
+    pub served: Arc<Plan>,
+    /// The plan that answers in the end.
+    pub target: Plan,
+    pub change: ControlChange,
+    pub warnings: Vec<String>,
+    /// Warnings about what is lost, which a person should confirm.
+    pub losses: Vec<String>,
+}
+
+impl PlannedChange {
+    #[must_use]
+    pub fn new(served: Arc<Plan>, target: Plan, change: ControlChange) -> Self {
+        Self { served, target, change, warnings: Vec::new(), losses: Vec::new() }
+    }
+}
+
+/// A request on its way to a backfill.
+struct BackfillDraft<'a> {
+    services: &'a NodeServices,
+    served: &'a Plan,
+    change: &'a ChangeRequest,
+    request: BackfillRequest,
+    warnings: Vec<String>,
+    losses: Vec<String>,
+    /// Whether it needs events that neither the event history nor the topic has.
+    lacks_records: bool,
+}
+
+impl ChangePlanner {
+    /// Changes nothing. The entry is a backfill only if the state lacks something.
+    pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
+        let (mut planned, corrected) = self.plan_as_requested(Arc::clone(&served), change).await?;
+        if corrected.is_empty() {
+            return Ok(planned);
+        }
+        // A replayed dead letter counts in all features of a view or in none, so all must have the original (trace G12).
+        let whole = ChangeRequest { rebuild: &change.rebuild | &corrected, allow_gap: false, ..change.clone() };
+        match self.plan_as_requested(served, &whole).await {
+            Ok((whole, _)) => return Ok(whole),
+            Err(error) if error.is_permanent() => {}
+            Err(error) => return Err(error),
+        }
+        planned.warnings.extend(corrected.iter().map(|view| format!(
+            "`{view}` may now accept events that it rejected; only its new features get them, also after `dlq replay`, because the past is too short to compute the others again; `--rebuild {view} --allow-gap` does that anyway"
+        )));
+        Ok(planned)
+    }
+
+    /// Refuses tables that are new or changed, if their source is missing.
+    async fn check_table_sources(&self, served: &Plan, target: &Plan) -> Result<(), ClassifiedError> {
+        for table in new_or_changed_tables(served, target) {
+            let inputs = (Arc::clone(&self.services.table_sources), target.clone(), table.clone());
+            let checked = background::run(move || inputs.0.check(&inputs.1, &inputs.2)).await;
+            let checked = checked.map_err(ClassifiedError::internal).flatten();
+            checked.map_err(|error| error.context(format!("table `{}`", table.name)))?;
+        }
+        Ok(())
+    }
+
+    /// Also returns the views that keep features, although the backfill may accept rows that these have rejected.
+    async fn plan_as_requested(
+        &self,
+        served: Arc<Plan>,
+        change: &ChangeRequest,
+    ) -> Result<(PlannedChange, BTreeSet<String>), ClassifiedError> {
+        let level = self.services.plans.format_level();
+        level.require(FormatLevel::THREE, "a backfill")?;
+        let request = BackfillRequest {
+            definitions: change.text.clone(),
+            rebuild: change.rebuild.clone(),
+            import: change.import.as_ref().map(|new| new.change.clone()),
+            ..BackfillRequest::default()
+        };
+        let mut draft = BackfillDraft {
+            services: &self.services,
+            served: &served,
+            change,
+            request,
+            warnings: Vec::new(),
+            losses: Vec::new(),
+            lacks_records: false,
+        };
+        let target = draft.compile()?;
+        if let Some(name) = change.rebuild.iter().find(|name| target.view(name).is_none()) {
+            let views: Vec<&str> = target.views.iter().map(|view| view.name.as_str()).collect();
+            return Err(ClassifiedError::refused(format!(
+                "--rebuild: there is no view `{name}`; available: {}",
+                views.join(", ")
+            )));
+        }
+        if level < FormatLevel::NEWEST {
+            definition::compile_at_level(&change.text, &change.file, None, ControlIndex(0), level)?;
+        }
+        self.check_table_sources(&served, &target).await?;
+        draft.stage_tables(&target);
+        let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
+        let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
+        // Without T, no column with a later start counts as whole.
+        if is_needed(&target) {
+            let past = PastEvents::list(&self.services, &served).await?;
+            draft.set_clocks(&past);
+            let target = draft.compile()?;
+            if is_needed(&target) {
+                let start_offsets = draft.add_new_sources(&target).await?;
+                draft.add_partitions(&target, &past).await?;
+                draft.add_addition(&target).await?;
+                let target = draft.compile()?;
+                draft.check(&target)?;
+                let BackfillDraft { request, warnings, losses, .. } = draft;
+                let definitions = self.services.plans.text(served.index).to_string();
+                let change = ControlChange::backfill(level, definitions, start_offsets, request);
+                let corrected = target.views.iter().filter(|view| {
+                    let is_new = |ladder: &LadderPlan| ladder.columns.iter().all(|column| column.since == target.index);
+                    let is_mixed = view.is_backfilled_at(target.index) && !view.ladders.iter().all(is_new);
+                    is_mixed && past.rejecting.contains(&view.id) && definition::may_accept_more(&served, &target, view)
+                });
+                let corrected = corrected.map(|view| view.name.clone()).collect();
+                return Ok((PlannedChange { served, target, change, warnings, losses }, corrected));
+            }
+        }
+        let target = definition::compile(&change.text, &change.file, Some(&served), target.index)?;
+        let change =
+            ControlChange::Definitions { definitions: change.text.clone(), start_offsets: OffsetVector::default() };
+        let warnings = draft.warnings;
+        Ok((PlannedChange { warnings, ..PlannedChange::new(served, target, change) }, BTreeSet::new()))
+    }
+}
+
+/// The tables of `target` that must be loaded from their sources.
+fn new_or_changed_tables<'p>(served: &Plan, target: &'p Plan) -> Vec<&'p ViewPlan> {
+    let rules = |plan: &Plan, name: &str| plan.view(name).map(|table| plan.source_of(table).loading_rules());
+    let differs = |table: &ViewPlan| rules(served, &table.name) != rules(target, &table.name);
+    target.tables().filter(|table| table.is_backfilled_at(target.index) || differs(table)).collect()
+}
+
+fn with_ids(sources: &[SourcePlan]) -> impl Iterator<Item = (SourceId, &SourcePlan)> {
+    (0..).map(SourceId).zip(sources)
+}
+
+impl BackfillDraft<'_> {
+    fn compile(&self) -> Result<Plan, ClassifiedError> {
+        Ok(compile_backfill(&self.request, &self.change.file, self.served, ControlIndex(self.served.index.0 + 1))?)
+    }
+
+    fn source(&mut self, id: SourceId) -> &mut SourceBackfill {
+        self.request.sources.entry(id).or_insert(SourceBackfill::at(Timestamp::MIN))
+    }
+
+    /// Rebuilds the tables that read their source in another way, so that they are loaded before the switch.
+    fn stage_tables(&mut self, target: &Plan) {
+        for table in new_or_changed_tables(self.served, target) {
+            let name = &table.name;
+            let Some(before) = self.served.view(name).map(|before| self.served.source_of(before)) else { continue };
+            let after = target.source_of(table);
+            if TableStaging::is_possible(before, after) {
+                self.request.rebuild.insert(name.clone());
+                continue;
+            }
+            let why = if before.level < FormatLevel::FOUR {
+                "until `featuregrid upgrade`"
+            } else {
+                "with another format or other schemas"
+            };
+            self.warnings.push(format!(
+                "{why}, table `{name}` is checked and loaded only after the switch, and may lack rows; run `featuregrid tables sync {name}` then"
+            ));
+        }
+    }
+
+    /// Also marks the views that an import reaches into.
+    fn set_clocks(&mut self, past: &PastEvents<'_>) {
+        for (id, source) in with_ids(&self.served.sources) {
+            self.source(id).clock = past.clock(id, source);
+            let Some(import) = self.request.import.clone().filter(|import| import.source == id) else { continue };
+            let clock = self.source(id).clock.max(import.newest);
+            self.source(id).clock = clock;
+            let until = match (&import.scope, &source.past.import) {
+                (ImportScope::Addition, _) => continue,
+                (ImportScope::Interval { .. }, _) | (_, None) => import.until,
+                (ImportScope::All, Some(earlier)) => earlier.until().max(import.until),
+            };
+            self.request.rebuild.extend(views_before(self.served, id, clock, until).map(|view| view.name.clone()));
+        }
+    }
+
+    /// Returns the offsets at which they begin.
+    async fn add_new_sources(&mut self, target: &Plan) -> Result<OffsetVector, ClassifiedError> {
+        let progress = &self.services.progress;
+        let is_pending =
+            |partition: &PartitionId| self.served.source(partition.source()).is_some_and(|it| it.past.is_pending);
+        self.request.ends.0.extend(progress.log_ends().0.into_iter().filter(|(partition, _)| is_pending(partition)));
+        let known = self.served.sources.len();
+        if target.sources.len() == known {
+            return Ok(OffsetVector::default());
+        }
+        if let Some(cluster) = self.services.kafka.clone() {
+            let new = target.sources[known..].iter().filter(|source| source.table.is_none());
+            let topics: Vec<String> = new.map(|source| source.topic.clone()).collect();
+            let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
+            required.await.map_err(ClassifiedError::internal)??;
+        }
+        let open_log = Arc::clone(&self.services.open_log);
+        let plan = target.clone();
+        let inspect = move || {
+            let log = open_log(&plan)?;
+            let [mut earliest, mut ends] = [OffsetVector::default(), OffsetVector::default()];
+            for partition in partitions_of(&*log, &plan)?.into_iter().filter(|it| usize::from(it.source().0) >= known) {
+                let bounds = log.bounds(partition)?;
+                earliest.0.insert(partition, bounds.earliest);
+                ends.0.insert(partition, bounds.end);
+            }
+            Ok((newest_deleted(&*log, &plan, &earliest)?, earliest, ends))
+        };
+        let (deleted, earliest, ends) = OutagePolicy::Fail.spawn_request(inspect).await?;
+        if let Some(cluster) = &self.services.kafka {
+            featuregrid_kafka::check_topics(cluster, target).await?;
+        }
+        self.request.ends.raise(&ends);
+        for (id, newest) in deleted {
+            self.source(id).newest_missing = newest;
+            self.warnings.extend(target.source(id).map(|source| truncation_warning(&source.name)));
+        }
+        Ok(earliest)
+    }
+
+    /// Finds what to read for the new ladders of the known sources, and what they will lack.
+    async fn add_partitions(&mut self, target: &Plan, past: &PastEvents<'_>) -> Result<(), ClassifiedError> {
+        for (id, source) in with_ids(&target.sources[..self.served.sources.len()]) {
+            let views = || target.views.iter().filter(|view| view.source == id && view.is_backfilled_at(target.index));
+            if views().next().is_none() {
+                continue;
+            }
+            let ladders = views().flat_map(|view| &view.ladders);
+            let new = ladders.filter(|ladder| ladder.columns.iter().all(|column| column.since == target.index));
+            let from = needed_from(source, new, self.source(id).clock);
+            let in_log_from = source.log_needed_from(from);
+            let mut missing = Timestamp::MIN;
+            let mut lacking = source.newest_missing(missing);
+            for (partition, found) in past.find(id, source, in_log_from, self.change.allow_gap).await? {
+                self.request.partitions.insert(partition, found.read);
+                missing = missing.max(found.newest_missing);
+                lacking = lacking.max(past.lacking(source, partition, &found));
+            }
+            if source.table.is_some() && missing > Timestamp::MIN && !self.change.allow_gap {
+                let advice = "restore its files, or add --allow-gap and then run `featuregrid tables sync --compare`";
+                return Err(ClassifiedError::refused(format!(
+                    "the event history lacks rows of table `{}`; {advice}",
+                    source.name
+                )));
+            }
+            self.lacks_records |= missing >= from.max(target.imported_until(id));
+            let skipped = self.add_import(target, id, from - source.id_retention()).await?;
+            self.source(id).newest_missing = lacking.max(skipped);
+        }
+        Ok(())
+    }
+
+    /// Adds the import of a source, if it has one, and returns the time of the newest row that is not read.
+    async fn add_import(
+        &mut self,
+        target: &Plan,
+        id: SourceId,
+        skip_before: Timestamp,
+    ) -> Result<Timestamp, ClassifiedError> {
+        let source = &target.sources[usize::from(id.0)];
+        let Some(import) = &source.past.import else { return Ok(Timestamp::MIN) };
+        let (older, needed): (Vec<_>, _) = import.intervals().partition(|interval| interval.newest < skip_before);
+        let unstored = self.change.import.as_ref().map(|new| (new.change.id, &new.index));
+        let index = StoredImport::open_intervals(&*self.services.objects, &source.name, needed, unstored)
+            .await
+            .map_err(PastError::of)?
+            .index;
+        let (skipped, read) = index.split_at(skip_before);
+        if let Some(first) = read.first() {
+            self.read_import(target, id, first.first_row, &index);
+        }
+        let skipped = skipped.iter().map(|file| file.newest).chain(older.iter().map(|interval| interval.newest));
+        Ok(skipped.fold(Timestamp::MIN, Timestamp::max))
+    }
+
+    /// Adds the rows of an addition, after those whose event ids they may repeat.
+    async fn add_addition(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
+        let new = self.change.import.as_ref().filter(|new| new.change.scope == ImportScope::Addition);
+        let Some(NewImport { change, index }) = new else { return Ok(()) };
+        let source = &self.served.sources[usize::from(change.source.0)];
+        let from = change.from(source.past.import.as_ref());
+        let ids_from = if source.event_id.is_some() { from - source.id_retention() } else { from };
+        let cut = StoredImport::cut(&*self.services.objects, self.served, change.source, ids_from)
+            .await
+            .map_err(PastError::of)?;
+        self.read_import(target, change.source, cut.row, index);
+        Ok(())
+    }
+
+    fn read_import(&mut self, target: &Plan, id: SourceId, first_row: Offset, index: &ImportIndex) {
+        self.request.partitions.insert(PartitionId::import(id), PartitionBackfill::from_offset(first_row));
+        let name = &target.sources[usize::from(id.0)].name;
+        let reader = ImportReader::new(target, id, &index.tables);
+        let warning =
+            |column| format!("the import of `{name}` has no column `{column}`, so it is null in those events");
+        self.warnings.extend(reader.missing_columns().map(warning).collect::<BTreeSet<_>>());
+    }
+
+    fn check(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
+        if !self.served.backfills.has_room() {
+            let count = self.served.backfills.count;
+            return Err(ClassifiedError::refused(format!(
+                "the cluster has run {count} backfills, the limit; use --from-now, or start a new cluster"
+            )));
+        }
+        self.check_coverage(target)?;
+        let is_backfilled = |source| {
+            self.request.import.as_ref().is_some_and(|import| import.source == source)
+                || target.views.iter().any(|it| it.source == source && it.is_backfilled_at(target.index))
+        };
+        for sink in target
+            .sinks
+            .iter()
+            .filter(|it| matches!(it.destination, SinkDestination::Redis(_)) && is_backfilled(it.source))
+        {
+            self.warnings.push(format!(
+                "Redis gets the new values of an entity with its next event; after the switch, `featuregrid sinks resend {}` writes all",
+                sink.name
+            ));
+        }
+        Ok(())
+    }
+
+    /// Guards the features that are whole. The warnings of an import name those that its own files make partial.
+    fn check_coverage(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
+        if self.change.allow_gap || self.change.import.is_some() && !self.lacks_records {
+            return Ok(());
+        }
+        let clock = |source| self.request.sources.get(&source).map_or(Timestamp::MIN, |source| source.clock);
+        let mut lost = lost_coverage(self.served, target, |view| clock(view.source));
+        lost.dedup_by_key(|lost| lost.view.id);
+        for LostCoverage { view, feature, renamed_from } in lost {
+            let why = format!(
+                "the events of `{}` from the beginning to {} are not all in the event history or the topic",
+                target.source_of(view).name,
+                target.newest_missing(view.source, target.index)
+            );
+            let view = &view.name;
+            let feature = &feature.name;
+            let Some(before) = renamed_from else {
+                return Err(ClassifiedError::refused(format!(
+                    "`{view}:{feature}` is whole, and would become partial: {why}; import them, or add --allow-gap"
+                )));
+            };
+            self.losses.push(format!(
+                "`{before}:{feature}` is whole, and becomes partial as `{view}:{feature}`, because a renamed view is computed again: {why}; keep the name, or import them first"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// What to tell the user about a source whose topic had deleted records before it was first read.
+#[must_use]
+pub fn truncation_warning(source: &str) -> String {
+    format!(
+        "the topic of `{source}` had already deleted records, or its import begins later than its events, so long windows have partial coverage; `featuregrid import {source} FILES --until TIME` adds their events"
+    )
+}

@@ -1,0 +1,117 @@
+//! Reads the events of the topic with which an import is compared. [`ImportSeam`] has the decisions.
+
+use std::ops::{ControlFlow, Range};
+
+use featuregrid_actors::backfill::{ImportProposal, ImportSeam, SeamPass};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::import::ImportedPast;
+use featuregrid_protocol::plan::{BackfillPlan, Plan, SourcePlan};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+
+use super::ChangePlanner;
+use super::event_times::{TopicEvent, TopicEventVisitor};
+use super::past::PastEvents;
+
+impl ChangePlanner {
+    pub(super) async fn examine_seam(
+        &self,
+        served: &Plan,
+        past: &PastEvents<'_>,
+        id: SourceId,
+        proposal: ImportProposal,
+        allow_gap: bool,
+    ) -> Result<ImportSeam, ClassifiedError> {
+        let source = &served.sources[usize::from(id.0)];
+        let found = past.find(id, source, proposal.from, true).await?;
+        let missing = found.values().map(|it| it.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
+        let mut seam = ImportSeam::new(proposal, source.past.import.as_ref(), missing);
+        for pass in [SeamPass::Beginning, SeamPass::End] {
+            let newest = past.reached.max_event_time(id).unwrap_or(Timestamp::MAX);
+            let Some(from) = seam.start_of(pass).filter(|from| *from <= newest) else { continue };
+            let scan = SeamScan { seam, pass };
+            seam = self.scan_event_times(served, id, from, allow_gap, scan).await?.seam;
+        }
+        Ok(seam)
+    }
+
+    /// The events of some times that count beside the import of these times, because they were replayed after it.
+    pub async fn count_replayed(
+        &self,
+        served: &Plan,
+        id: SourceId,
+        times: Range<Timestamp>,
+    ) -> Result<u64, ClassifiedError> {
+        let source = &served.sources[usize::from(id.0)];
+        let imported_until = source.past.import.as_ref().map_or(Timestamp::MIN, ImportedPast::until);
+        if times.start >= imported_until {
+            return Ok(0);
+        }
+        let from = source.log_needed_from(times.start);
+        let count = ReplayCount { source: source.clone(), times, events: 0 };
+        Ok(self.scan_event_times(served, id, from, true, count).await?.events)
+    }
+
+    /// Refuses the switch of an addition if the topic got an event of its interval between its check and its entry
+    /// (trace G16).
+    pub(crate) async fn check_addition(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
+        let Some(import) = backfill.request.import.as_ref().filter(|_| backfill.is_addition()) else { return Ok(()) };
+        let from = served.sources[usize::from(import.source.0)].past.import.as_ref().map(|earlier| earlier.until());
+        let from = from.unwrap_or(Timestamp::MIN);
+        if backfill.at.max_event_time(import.source).is_some_and(|newest| newest < from) {
+            return Ok(());
+        }
+        // The scan ends where the replicas are.
+        self.services.router.positions(&self.services.router.replicas().view().fed(), &backfill.at.offsets).await;
+        let search = IntervalSearch { times: from..import.until, before: backfill.at.offsets.clone(), found: None };
+        match self.scan_event_times(served, import.source, from, false, search).await?.found {
+            None => Ok(()),
+            Some(time) => Err(ClassifiedError::refused(format!(
+                "the topic got an event of {time} while the import of that time began; repeat the import"
+            ))),
+        }
+    }
+}
+
+struct SeamScan {
+    seam: ImportSeam,
+    pass: SeamPass,
+}
+
+impl TopicEventVisitor for SeamScan {
+    fn visit(&mut self, event: TopicEvent) -> ControlFlow<()> {
+        self.seam.observe(self.pass, event.time)
+    }
+}
+
+struct ReplayCount {
+    source: SourcePlan,
+    times: Range<Timestamp>,
+    events: u64,
+}
+
+impl TopicEventVisitor for ReplayCount {
+    fn visit(&mut self, TopicEvent { partition, offset, time }: TopicEvent) -> ControlFlow<()> {
+        self.events +=
+            u64::from(self.times.contains(&time) && self.source.arrives_after_import(partition, offset, time));
+        ControlFlow::Continue(())
+    }
+}
+
+/// Looks for an event of some times before some offsets.
+struct IntervalSearch {
+    times: Range<Timestamp>,
+    before: OffsetVector,
+    found: Option<Timestamp>,
+}
+
+impl TopicEventVisitor for IntervalSearch {
+    fn visit(&mut self, event: TopicEvent) -> ControlFlow<()> {
+        if self.found.is_some() || event.offset >= self.before.get(event.partition) {
+            return ControlFlow::Break(());
+        }
+        self.found = self.times.contains(&event.time).then_some(event.time);
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,50 @@
+//! Passes the requests of other nodes to the parts of this one.
+
+use std::sync::Arc;
+
+use featuregrid_actors::backfill::BackfillProgress;
+use featuregrid_actors::feed::FeedMessage;
+use featuregrid_actors::sinks::SinkStatus;
+
+use crate::backfill::NodeBackfills;
+use crate::cluster::peers::{PeerRequests, SinkQuery};
+use crate::ingest::reader::ReaderChannels;
+use crate::routing::{ReadRouter, RemoteReply, RemoteRequest};
+use crate::sinks::NodeSinks;
+use crate::tables::NodeTables;
+
+pub(super) struct PeerService {
+    pub(super) router: Arc<ReadRouter>,
+    pub(super) readers: ReaderChannels,
+    pub(super) backfills: Arc<NodeBackfills>,
+    pub(super) tables: Arc<NodeTables>,
+    pub(super) sinks: Arc<NodeSinks>,
+}
+
+#[tonic::async_trait]
+impl PeerRequests for PeerService {
+    fn router(&self) -> &ReadRouter {
+        &self.router
+    }
+
+    fn feed(&self, message: FeedMessage) {
+        if let Some(place) = self.router.progress().discovery_index(message.partition()) {
+            self.readers.route_message(place, message);
+        }
+    }
+
+    async fn answer(&self, request: RemoteRequest) -> RemoteReply {
+        match request {
+            RemoteRequest::Table(request) => RemoteReply::Table(self.tables.answer(request).await),
+            read => self.router.answer(read).await,
+        }
+    }
+
+    fn sinks(&self, query: &SinkQuery) -> Vec<SinkStatus> {
+        self.sinks.answer(query)
+    }
+
+    fn backfill(&self) -> BackfillProgress {
+        self.backfills.progress()
+    }
+}

@@ -1,0 +1,100 @@
+//! What every feature uses of a node. Nothing here knows a feature. `members` asks all nodes of the cluster.
+
+mod members;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::memory::SHORT_PERCENT;
+use featuregrid_actors::ownership::engine::ProposeError;
+use featuregrid_actors::shard::ShardAssignment;
+use featuregrid_base::log::{EventLog, OpenLog};
+use featuregrid_base::memory;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_kafka::KafkaCluster;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::ids::{ControlIndex, Incarnation};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_tables::sources::TableSources;
+use tokio::runtime::Handle;
+
+pub(crate) use self::members::{LiveMember, MemberReply, REPLY_TIMEOUT};
+use crate::cluster::ownership::{AppliedDefinitions, ApplyError, OwnershipHandle, RequestedChange};
+use crate::cluster::peers::ClusterMembers;
+use crate::cluster::snapshots::offsets::durable;
+use crate::ingest::table_logs::TableLogs;
+use crate::routing::ReadRouter;
+use crate::schemas::SchemaCatalog;
+use crate::state::plans::PlanRegistry;
+use crate::state::progress::IngestProgress;
+use crate::state::visibility::VisibleState;
+use crate::telemetry::NodeMetrics;
+
+/// How long a control entry may take to become active, unless a caller has a deadline.
+pub const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The share of the memory budget from which backfills and large loads wait, so that they never pause live ingest.
+const MEMORY_PERCENT: usize = 90;
+
+pub struct NodeServices {
+    pub me: Incarnation,
+    /// `None` for a single node. [`Self::live_members`] treats both alike.
+    pub cluster_members: Option<Arc<ClusterMembers>>,
+    pub ownership: OwnershipHandle,
+    /// Control log, leases, manifests.
+    pub objects: Arc<dyn ObjectStore>,
+    /// Current and earlier definitions.
+    pub plans: Arc<PlanRegistry>,
+
+    pub log: Arc<dyn EventLog>,
+    /// For the topics of new sources.
+    pub open_log: Arc<OpenLog>,
+    /// That of the sources; `None` with the embedded log.
+    pub kafka: Option<KafkaCluster>,
+    pub progress: Arc<IngestProgress>,
+    pub schemas: Arc<SchemaCatalog>,
+    pub table_sources: Arc<TableSources>,
+    pub table_logs: Arc<TableLogs>,
+
+    pub router: Arc<ReadRouter>,
+    pub assignment: ShardAssignment,
+    pub visible: Arc<VisibleState>,
+    /// Bytes of entity state at which reading pauses.
+    pub memory_budget: usize,
+    /// Runs the shards, and the connections to other nodes.
+    pub runtime: Handle,
+    pub metrics: Arc<NodeMetrics>,
+}
+
+impl NodeServices {
+    /// Activates a change that was checked against the plan of entry `after`. It waits for other proposals of this node.
+    pub async fn activate(
+        &self,
+        change: &ControlChange,
+        after: ControlIndex,
+        deadline: Instant,
+    ) -> Result<AppliedDefinitions, ApplyError> {
+        let mut backoff = RetryPolicy::TRANSITION.backoff();
+        loop {
+            let request = RequestedChange::Entry { change: change.clone(), after };
+            match self.ownership.apply(request, deadline.saturating_duration_since(Instant::now())).await {
+                Err(ApplyError::Refused(ProposeError::Busy)) if backoff.pause_before(deadline).await => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// The offsets up to which all ranges are snapshotted; `None` while some range has no owner.
+    #[must_use]
+    pub fn durable(&self) -> Option<OffsetVector> {
+        if let Some(cluster_members) = &self.cluster_members {
+            return cluster_members.durable();
+        }
+        let owned = self.ownership.owned().all();
+        (owned.len() == self.router.ranges() as usize).then(|| durable(&owned, &self.progress))
+    }
+
+    pub(crate) fn is_short_of_memory(&self) -> bool {
+        self.router.bytes() >= self.memory_budget / 100 * MEMORY_PERCENT || memory::is_above(SHORT_PERCENT)
+    }
+}

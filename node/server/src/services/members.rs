@@ -1,0 +1,58 @@
+//! Asks the live nodes of the cluster. A single node is a cluster of one member.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+
+use super::NodeServices;
+use crate::cluster::peers::PeerCalls;
+
+/// For a question that a node answers from its memory.
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) struct LiveMember {
+    pub(crate) name: String,
+    /// `None` for this node.
+    pub(crate) peer: Option<PeerCalls>,
+}
+
+pub(crate) struct MemberReply<T> {
+    pub(crate) name: String,
+    /// The error is `None` if there was no reply by the deadline.
+    pub(crate) reply: Result<T, Option<anyhow::Error>>,
+}
+
+impl NodeServices {
+    /// This node and the others that are up, sorted by name.
+    pub(crate) fn live_members(&self) -> Vec<LiveMember> {
+        let Some(members) = &self.cluster_members else {
+            return vec![LiveMember { name: "this node".to_owned(), peer: None }];
+        };
+        let peers = members.all().into_iter().filter(|it| it.is_up() && it.member.node() != self.me.node);
+        let peers = peers.map(|it| LiveMember { peer: Some(members.calls_to(it.member.incarnation)), name: it.name });
+        let mut all: Vec<_> = peers.chain([LiveMember { name: members.name().to_owned(), peer: None }]).collect();
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        all
+    }
+
+    /// The reply of each live member: `own` for this node, and for the others what `ask` gets by the deadline.
+    pub(crate) async fn ask_members<T: Clone, F: Future<Output = anyhow::Result<T>>>(
+        &self,
+        own: T,
+        deadline: Instant,
+        ask: impl Fn(PeerCalls) -> F,
+    ) -> Vec<MemberReply<T>> {
+        let request = |LiveMember { name, peer }| {
+            let asked = peer.map(&ask).ok_or_else(|| own.clone());
+            async move {
+                let reply = match asked {
+                    Ok(asked) => tokio::time::timeout_at(deadline.into(), asked).await.map_or(Err(None), |it| Ok(it?)),
+                    Err(own) => Ok(own),
+                };
+                MemberReply { name, reply }
+            }
+        };
+        let requests: Vec<_> = self.live_members().into_iter().map(request).collect();
+        join_all(requests).await
+    }
+}

@@ -1,0 +1,74 @@
+//! Decodes records of the log again, for a sink that is behind the recent frames.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::decode::DecodedChunk;
+use featuregrid_actors::feed::PartitionDecoder;
+use featuregrid_base::log::LogError;
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::sinks::LogCursor;
+use parking_lot::Mutex;
+
+use crate::ingest::replay::decode_until;
+use crate::ingest::retrying_consumer::RetryingConsumer;
+use crate::services::NodeServices;
+
+const RECORDS_MAX: u64 = 4096;
+/// A poll ends with the first record, so this only bounds how late its loop sees a deadline or a stop.
+const POLL_WAIT: Duration = Duration::from_millis(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// An unused consumer holds what it has prefetched.
+const IDLE_MAX: Duration = Duration::from_secs(3);
+const IDLE_CONSUMERS_MAX: usize = 8;
+
+type LogPlace = (PartitionId, Offset);
+
+/// The consumers between two reads, each with the place at which it continues.
+#[derive(Default)]
+pub(super) struct LogRereader(Mutex<Vec<(LogPlace, Instant, RetryingConsumer)>>);
+
+impl LogRereader {
+    /// Blocks for at most a second, and may return nothing.
+    ///
+    /// # Errors
+    /// The first offset that can still be read.
+    pub(super) fn read(
+        &self,
+        services: &NodeServices,
+        partition: PartitionId,
+        from: LogCursor,
+        until: Offset,
+    ) -> Result<Vec<DecodedChunk>, Offset> {
+        let mut consumer =
+            self.take((partition, from.next)).unwrap_or_else(|| RetryingConsumer::new(Arc::clone(&services.log)));
+        consumer.assign(vec![(partition, from.next)]);
+        let start = PartitionPosition { max: from.max, ..PartitionPosition::start(from.next) };
+        let mut decoder = PartitionDecoder::new(services.plans.history(), partition, start);
+        let began = Instant::now();
+        while decoder.next() < until.min(from.next + RECORDS_MAX) && began.elapsed() < READ_TIMEOUT {
+            let polled =
+                consumer.poll(POLL_WAIT, &mut |event| decode_until(&services.schemas, &mut decoder, until, event));
+            polled.map_err(|error| match error {
+                LogError::Retention { earliest, .. } | LogError::LostSegment { earliest, .. } => earliest,
+                _ => until,
+            })?;
+        }
+        self.0.lock().push(((partition, decoder.next()), Instant::now(), consumer));
+        decoder.cut();
+        Ok(decoder.take())
+    }
+
+    /// The consumer that continues there, or else the one that was unused for the longest time.
+    fn take(&self, place: LogPlace) -> Option<RetryingConsumer> {
+        let mut idle = self.0.lock();
+        let at =
+            idle.iter().position(|(next, ..)| *next == place).or((idle.len() >= IDLE_CONSUMERS_MAX).then_some(0))?;
+        Some(idle.remove(at).2)
+    }
+
+    pub(super) fn close_idle(&self) {
+        self.0.lock().retain(|(_, since, _)| since.elapsed() < IDLE_MAX);
+    }
+}

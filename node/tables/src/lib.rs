@@ -1,0 +1,12 @@
+//! The data of tables, outside of a node's state. `featuregrid_actors::tables` decides what to load, and
+//! `featuregrid_server::tables` runs the loaders.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`sources`] | reads the topic or the files of a table |
+//! | [`rows`] | turns the rows of a file into records |
+//! | [`log`] | reads the table log in the object store |
+
+pub mod log;
+pub mod rows;
+pub mod sources;

@@ -1,0 +1,205 @@
+//! What a node knows of a table log in the object store: the names of its segments and the head of the last one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_base::log::{LogError, PartitionBounds};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::{try_get, try_list};
+use featuregrid_protocol::codec::CodecError;
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
+use featuregrid_protocol::table_log::{SegmentHead, StagedLoad, TableSegment};
+use parking_lot::{Condvar, Mutex, RwLock};
+
+/// Far below the age at which segments are deleted, so that a node never waits for a name that is gone.
+const LISTING_INTERVAL: Duration = Duration::from_secs(600);
+const FIRST_LISTING_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// For each table whose first load has ended, the offset after it.
+pub type FirstLoads = RwLock<BTreeMap<SourceId, Offset>>;
+
+#[derive(Debug)]
+pub struct TableLog {
+    pub source: SourceId,
+    store: Arc<dyn ObjectStore>,
+    first_loads: Arc<FirstLoads>,
+    known: Mutex<KnownSegments>,
+    listed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct KnownSegments {
+    names: BTreeSet<Offset>,
+    last: SegmentHead,
+    /// `None` before the first listing.
+    listed_at: Option<Instant>,
+    failure: Option<String>,
+    /// Why the last segment that was fetched does not decode.
+    damage: Option<String>,
+}
+
+impl TableLog {
+    /// It is empty until [`Self::refresh`].
+    pub fn new(store: Arc<dyn ObjectStore>, source: SourceId) -> Self {
+        Self { source, store, first_loads: Arc::default(), known: Mutex::default(), listed: Condvar::new() }
+    }
+
+    /// Makes it note the end of the first load in `first_loads`.
+    #[must_use]
+    pub fn noting(self, first_loads: Arc<FirstLoads>) -> Self {
+        Self { first_loads, ..self }
+    }
+
+    /// Looks for new segments. A failure becomes the [`Self::obstacle`].
+    pub async fn poll(&self) {
+        let failure = self.catch_up().await.err();
+        self.known.lock().failure = failure.map(|error| error.to_string());
+    }
+
+    /// Returns the head of the segment that is the last one now, or the default if there is none.
+    ///
+    /// # Errors
+    /// The store does not answer, or a segment is damaged.
+    pub async fn refresh(&self) -> Result<SegmentHead, LogError> {
+        self.catch_up().await.map(|()| self.last())
+    }
+
+    async fn catch_up(&self) -> Result<(), LogError> {
+        if self.known.lock().listed_at.is_none_or(|at| at.elapsed() >= LISTING_INTERVAL) {
+            self.list().await?;
+        }
+        loop {
+            let end = self.known.lock().last.end;
+            match self.head(end).await? {
+                Some(head) => self.add(head),
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Also returns the segments in their order, each with its age.
+    ///
+    /// # Errors
+    /// As [`Self::refresh`].
+    pub async fn list(&self) -> Result<Vec<(Offset, ListedObject)>, LogError> {
+        let listed = try_list(&*self.store, ObjectPrefix::Segments(self.source)).await.ok_or_else(|| self.outage())?;
+        let named = listed
+            .into_iter()
+            .filter_map(|it| if let ObjectKey::Segment(_, first) = it.key { Some((first, it)) } else { None });
+        let named: Vec<_> = named.collect();
+        if let Some((last, _)) = named.last() {
+            self.add(self.head(*last).await?.ok_or_else(|| self.outage())?);
+            let mut known = self.known.lock();
+            known.names = known.names.split_off(last);
+            known.names.extend(named.iter().map(|(first, _)| *first));
+        }
+        self.known.lock().listed_at = Some(Instant::now());
+        self.listed.notify_all();
+        Ok(named)
+    }
+
+    /// Notes a segment that exists. It must be the last one of a listing, or follow a known one.
+    pub fn add(&self, head: SegmentHead) {
+        let mut known = self.known.lock();
+        known.names.insert(head.first);
+        // Below format level 4, only the head that the loader adds has a ledger.
+        if head.end > known.last.end || head.end == known.last.end && head.cursor.ledger.report.is_some() {
+            self.first_loads.write().extend(head.cursor.first_load.map(|load| (self.source, load.end)));
+            known.last = head;
+        }
+    }
+
+    pub fn last(&self) -> SegmentHead {
+        self.known.lock().last.clone()
+    }
+
+    pub fn end(&self) -> Offset {
+        self.known.lock().last.end
+    }
+
+    /// The last load, if it was one for the backfill of entry `index`.
+    pub fn stage(&self, index: ControlIndex) -> Option<StagedLoad> {
+        self.known.lock().last.cursor.ledger.stage.filter(|stage| stage.index == index)
+    }
+
+    /// The bounds as they were last seen, also while the store does not answer (trace T14).
+    pub fn known_bounds(&self) -> Option<PartitionBounds> {
+        self.known.lock().bounds()
+    }
+
+    /// Like [`Self::known_bounds`], but blocks until the first listing.
+    pub fn bounds(&self) -> Result<PartitionBounds, LogError> {
+        let mut known = self.known.lock();
+        self.listed.wait_while_for(&mut known, |known| known.listed_at.is_none(), FIRST_LISTING_TIMEOUT);
+        known.bounds().ok_or_else(|| self.unavailable(known.failure.clone().unwrap_or_else(|| "no answer".to_owned())))
+    }
+
+    /// The segment with an offset below the known end; `None` if it has been deleted.
+    pub async fn segment_with(&self, offset: Offset) -> Result<Option<TableSegment>, LogError> {
+        let Some(first) = self.known.lock().names.range(..=offset).next_back().copied() else { return Ok(None) };
+        let key = ObjectKey::Segment(self.source, first);
+        let Some(object) = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())? else {
+            return self.list().await.map(|_| None);
+        };
+        let segment = TableSegment::decode(&object.bytes).map_err(|error| self.damaged(&key, &error));
+        self.known.lock().damage = segment.as_ref().err().map(ToString::to_string);
+        Ok(Some(segment?).filter(|segment| offset < segment.head.end))
+    }
+
+    /// Where the log continues after the lost segment with this offset.
+    pub fn segment_after(&self, offset: Offset) -> Offset {
+        let known = self.known.lock();
+        known.names.range(offset + 1..).next().copied().unwrap_or(known.last.end)
+    }
+
+    /// What keeps this node from reading the log: a damaged segment, or an outage of the store.
+    pub fn obstacle(&self) -> Option<String> {
+        let known = self.known.lock();
+        known.damage.clone().or_else(|| known.failure.clone())
+    }
+
+    /// The error for a reader that needs `wanted`, while the next segment begins at `earliest`. `name` is that of the
+    /// table or of its log.
+    pub fn lost_segment(&self, name: &str, wanted: Offset, earliest: Offset) -> LogError {
+        LogError::LostSegment {
+            table: name.trim_start_matches("table:").to_owned(),
+            partition: PartitionId::of_table(self.source),
+            object: format!("{}/{}", self.store.location(), ObjectKey::Segment(self.source, wanted)),
+            wanted,
+            earliest,
+        }
+    }
+
+    async fn head(&self, first: Offset) -> Result<Option<SegmentHead>, LogError> {
+        let key = ObjectKey::Segment(self.source, first);
+        let mut start =
+            try_get(&*self.store, &key, Some(0..SegmentHead::USUAL_BYTES)).await.map_err(|_| self.outage())?;
+        if start.as_ref().is_some_and(|start| SegmentHead::exceeds(&start.bytes)) {
+            start = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?;
+        }
+        start.map(|start| SegmentHead::decode(&start.bytes).map_err(|error| self.damaged(&key, &error))).transpose()
+    }
+
+    fn outage(&self) -> LogError {
+        self.unavailable(self.store.last_failure().unwrap_or_else(|| "no answer".to_owned()))
+    }
+
+    fn unavailable(&self, why: String) -> LogError {
+        let what = format!("{}/{}", self.store.location(), ObjectPrefix::Segments(self.source).path());
+        LogError::Unavailable { what, why, help: "check the object store" }
+    }
+
+    pub fn damaged(&self, key: &ObjectKey, error: &CodecError) -> LogError {
+        let help = "restore it from a copy of the object store";
+        LogError::Unavailable { what: format!("{}/{key}", self.store.location()), why: error.to_string(), help }
+    }
+}
+
+impl KnownSegments {
+    fn bounds(&self) -> Option<PartitionBounds> {
+        self.listed_at
+            .map(|_| PartitionBounds { earliest: self.names.first().copied().unwrap_or(0), end: self.last.end })
+    }
+}

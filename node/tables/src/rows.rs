@@ -1,0 +1,225 @@
+//! Turns the rows of a file into the records of a table. A payload is a JSON object with all columns, sorted by their
+//! folded names, so that the order of the columns changes no checksum. The `vectors` of Parquet stay binary.
+
+mod vectors;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use anyhow::{Context as _, bail};
+use featuregrid_actors::decode::RecordHeaders;
+use featuregrid_actors::tables::FileShape;
+use featuregrid_files::input::cell::{TableCell, json_object};
+use featuregrid_files::input::{
+    self, ColumnKind, DateOrder, DecimalMark, ExpectedRows, FileRows, InputFile, JsonLayout, ParquetTypes, RowLocation,
+    TableBatch, TableNotation, members, names,
+};
+use featuregrid_protocol::plan::{self, FieldKind, FieldPlan, SourcePlan, folded_name};
+use featuregrid_protocol::table_log::TableRecord;
+
+/// Takes the number and the record of each row.
+pub type TakeRow<'a> = dyn FnMut(usize, TableRecord) -> anyhow::Result<()> + 'a;
+
+pub struct RowConverter<'a> {
+    file: &'a InputFile,
+    source: &'a SourcePlan,
+    /// [`SourcePlan::columns`].
+    declared: Vec<&'a str>,
+    /// The columns of its folders, under their folded names.
+    constants: BTreeMap<String, TableCell<'a>>,
+    /// Whether vectors become headers, which needs format level 4.
+    pub(crate) has_binary_vectors: bool,
+}
+
+/// Where a member of the payload comes from.
+enum MemberSource<'a> {
+    Constant(&'a TableCell<'a>),
+    Column { at: usize, is_time: bool, dimension: Option<u16> },
+}
+
+impl<'a> RowConverter<'a> {
+    pub fn new(file: &'a InputFile, source: &'a SourcePlan) -> Self {
+        let mut constants = BTreeMap::new();
+        for (name, value) in file.constants.iter().rev() {
+            let cell = value.as_deref().map_or(TableCell::Null, |value| TableCell::Text(value.into()));
+            constants.entry(folded_name(name).collect()).or_insert(cell);
+        }
+        Self { file, source, declared: source.columns(), constants, has_binary_vectors: false }
+    }
+
+    pub fn open(&self) -> anyhow::Result<FileRows> {
+        let columns: Vec<String> = self.declared.iter().map(|column| (*column).to_owned()).collect();
+        input::open(
+            &self.file.path,
+            &ExpectedRows { columns: &columns, types: ParquetTypes::Plain, plain_lines: false },
+        )
+    }
+
+    /// The keys of the table go before `flags`. An error means that the file is damaged, and may come after any number
+    /// of rows.
+    pub fn read(&self, rows: FileRows, flags: &TableNotation, take: &mut TakeRow<'_>) -> anyhow::Result<FileShape> {
+        let path = || self.file.path.display().to_string();
+        let signs = match &rows {
+            FileRows::Csv(table) => Rc::clone(&table.signs),
+            FileRows::Json(rows) if rows.layout == JsonLayout::Lines => Rc::clone(&rows.signs),
+            FileRows::Json(_) | FileRows::Parquet(_) => Rc::default(),
+        };
+        let shape = match rows {
+            FileRows::Json(rows) => self.read_json(rows, take),
+            FileRows::Csv(mut table) => {
+                let names = self.folded(table.names.iter()).with_context(path)?;
+                let kinds = names.iter().enumerate().filter_map(|(at, name)| Some((at, self.kind(name)?)));
+                table.rewrite(kinds, &self.notation(flags));
+                self.read_batches(&names, table, take)
+            }
+            FileRows::Parquet(table) => {
+                let names = self.folded(table.schema().fields().iter().map(|field| field.name())).with_context(path)?;
+                self.read_batches(&names, table.batches(&self.file.path, (0..names.len()).collect())?, take)
+            }
+        };
+        if signs.has_nul.get() {
+            bail!("{}: the text has NUL characters, as after a crash of its writer; export it again", path());
+        }
+        Ok(FileShape {
+            has_line_end: signs.has_line_end.get(),
+            has_unclear_backslashes: signs.has_unclear_backslashes.get(),
+            ..shape?
+        })
+    }
+
+    fn read_json(
+        &self,
+        rows: impl Iterator<Item = anyhow::Result<(usize, String)>>,
+        take: &mut TakeRow<'_>,
+    ) -> anyhow::Result<FileShape> {
+        // The names of the first row, and the declared ones of all.
+        let mut seen = BTreeSet::new();
+        let mut incomplete_rows = 0;
+        for row in rows {
+            let (line, text) = row?;
+            let place = || RowLocation::Line(&self.file.path, line).to_string();
+            let members = members(&text).with_context(place)?;
+            let names = self.folded(members.keys()).with_context(place)?;
+            let own = names.iter().zip(members.values().map(|value| TableCell::of_json(value.get())));
+            let mut cells: BTreeMap<_, _> = self.constants.iter().map(|(name, cell)| (name, cell.clone())).collect();
+            cells.extend(own);
+            let payload = json_object(cells.into_iter()).into_bytes();
+            take(line, TableRecord { payload: Some(payload), ..TableRecord::default() })?;
+            incomplete_rows += u64::from(self.lacking(&names).next().is_some());
+            let is_first = seen.is_empty();
+            seen.extend(names.into_iter().filter(|name| is_first || self.declared.contains(&name.as_str())));
+        }
+        Ok(FileShape { incomplete_rows, ..self.shape(&Vec::from_iter(seen)) })
+    }
+
+    fn read_batches(
+        &self,
+        names: &[String],
+        batches: impl Iterator<Item = anyhow::Result<TableBatch>>,
+        take: &mut TakeRow<'_>,
+    ) -> anyhow::Result<FileShape> {
+        let mut members: BTreeMap<_, _> =
+            self.constants.iter().map(|(name, cell)| (name, MemberSource::Constant(cell))).collect();
+        members.extend(names.iter().enumerate().map(|(at, name)| {
+            let is_time = self.kind(name).is_some_and(|kind| kind != ColumnKind::Number);
+            (name, MemberSource::Column { at, is_time, dimension: self.dimension(name) })
+        }));
+        let mut rows = 0;
+        for batch in batches {
+            let batch = batch?;
+            rows += batch.numbers.len() as u64;
+            for (row, number) in batch.numbers.iter().enumerate() {
+                take(*number, record(&members, &batch, row))?;
+            }
+        }
+        let shape = self.shape(names);
+        Ok(FileShape { incomplete_rows: if shape.lacking.is_empty() { 0 } else { rows }, has_schema: true, ..shape })
+    }
+
+    fn folded<'n>(&self, names: impl Iterator<Item = &'n String>) -> anyhow::Result<Vec<String>> {
+        let names: Vec<String> = names.map(|name| folded_name(name).collect()).collect();
+        if let Some(twice) = self.declared.iter().find(|column| names.iter().filter(|name| name == column).count() > 1)
+        {
+            bail!("two columns have a name like `{twice}`; rename one");
+        }
+        Ok(names)
+    }
+
+    fn lacking(&self, names: &[String]) -> impl Iterator<Item = u16> {
+        let has = move |column: &str| self.constants.contains_key(column) || names.iter().any(|name| name == column);
+        (0..).zip(&self.declared).filter(move |(_, column)| !has(column)).map(|(index, _)| index)
+    }
+
+    fn shape(&self, names: &[String]) -> FileShape {
+        let found = names::listed(names.iter().chain(self.constants.keys()));
+        FileShape { lacking: self.lacking(names).collect(), found, ..FileShape::default() }
+    }
+
+    fn notation(&self, flags: &TableNotation) -> TableNotation {
+        let files = self.source.files();
+        let decimal_mark = files.and_then(|files| files.decimal_mark).map(|mark| match mark {
+            plan::DecimalMark::Point => DecimalMark::Point,
+            plan::DecimalMark::Comma => DecimalMark::Comma,
+        });
+        let date_order = files.and_then(|files| files.date_order).map(|order| match order {
+            plan::DateOrder::MonthFirst => DateOrder::MonthFirst,
+            plan::DateOrder::DayFirst => DateOrder::DayFirst,
+        });
+        TableNotation {
+            decimal_mark: decimal_mark.or(flags.decimal_mark),
+            date_order: date_order.or(flags.date_order),
+            lacks_flags: true,
+            ..flags.clone()
+        }
+    }
+
+    /// What all fields that read the column agree on.
+    fn of_all_fields<T>(&self, column: &str, of: impl Fn(&FieldPlan) -> Option<T>) -> Option<T> {
+        let fields = self.source.column_fields().filter(|(own, _)| *own == column);
+        let is_plain = |field: &FieldPlan| field.path.len() == 1 && field.rules.encoding.is_none();
+        fields.map(|(_, field)| of(field).filter(|_| is_plain(field))).reduce(Option::and)?
+    }
+
+    /// `None` if the cells of the column must stay as they are written.
+    fn kind(&self, column: &str) -> Option<ColumnKind> {
+        self.of_all_fields(column, |field| match field.kind? {
+            _ if field.rules.pattern.is_some() => None,
+            FieldKind::Number(_) | FieldKind::WideDecimal(_) | FieldKind::Float => Some(ColumnKind::Number),
+            FieldKind::Timestamp if field.rules.zone.is_some() => Some(ColumnKind::Time),
+            FieldKind::Timestamp => Some(ColumnKind::TimeWithoutZone { is_required: false }),
+            _ => None,
+        })
+    }
+
+    /// `None` unless the column has vectors that stay binary.
+    fn dimension(&self, column: &str) -> Option<u16> {
+        self.of_all_fields(column, |field| match field.kind? {
+            FieldKind::Vector(dimension) if self.has_binary_vectors => Some(dimension),
+            _ => None,
+        })
+    }
+}
+
+fn record(members: &BTreeMap<&String, MemberSource<'_>>, batch: &TableBatch, row: usize) -> TableRecord {
+    let mut record = TableRecord::default();
+    let cells = members.iter().filter_map(|(name, member)| {
+        let cell = match *member {
+            MemberSource::Constant(cell) => cell.clone(),
+            MemberSource::Column { at, dimension: Some(dimension), .. }
+                if let Some(bytes) = vectors::bytes(&batch.columns[at], row, dimension) =>
+            {
+                record.add_header([RecordHeaders::VECTOR_PREFIX, name].concat(), bytes);
+                return None;
+            }
+            MemberSource::Column { at, is_time, .. } => match TableCell::of(&batch.columns[at], row) {
+                TableCell::Date(day) if is_time => TableCell::Time(day),
+                // JSON would make it null.
+                TableCell::Float(float) if float.is_infinite() => TableCell::Text(float.to_string().into()),
+                cell => cell,
+            },
+        };
+        Some((name, cell))
+    });
+    record.payload = Some(json_object(cells).into_bytes());
+    record
+}

@@ -1,0 +1,89 @@
+//! Reads the sources of tables: a `topic`, or `files` below a connection. Everything here blocks, within a tokio runtime.
+
+mod files;
+mod topic;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+use featuregrid_actors::tables::LoadError;
+use featuregrid_base::error::{ClassifiedError, ErrorKind};
+use featuregrid_base::log::{EventLog, LogError, OpenLog};
+use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics, require_topic};
+use featuregrid_object_store::settings::S3Options;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::{Plan, SourcePlan, ViewPlan};
+use parking_lot::Mutex;
+
+pub use self::files::FileSource;
+pub use self::topic::TopicSource;
+
+pub struct TableSources {
+    /// The URL of each connection.
+    pub urls: BTreeMap<String, String>,
+    /// Those of the object store.
+    pub s3: S3Options,
+    pub kafka: Option<KafkaCluster>,
+    /// Without Kafka, the embedded log has the topics of tables too.
+    pub embedded: Arc<OpenLog>,
+    /// By topic, the logs to which `push` appends.
+    pub producers: Mutex<BTreeMap<String, Arc<dyn EventLog>>>,
+}
+
+impl TableSources {
+    /// A log with the topic of a table, and the id of the source in that log.
+    fn open_topic(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
+        let Some(cluster) = &self.kafka else {
+            let log = (self.embedded)(plan)?;
+            return embedded_source(&*log, plan, table).map(|source| (log, source));
+        };
+        let topic = SourceTopics::one(&plan.sources[usize::from(table.0)].topic);
+        Ok((Arc::new(KafkaLog::new(cluster, topic)?), SourceId(0)))
+    }
+
+    /// Like [`Self::open_topic`], with one client for all calls.
+    pub fn producer(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
+        if self.kafka.is_none() {
+            return self.open_topic(plan, table);
+        }
+        let log = match self.producers.lock().entry(plan.sources[usize::from(table.0)].topic.clone()) {
+            Entry::Occupied(known) => Arc::clone(known.get()),
+            Entry::Vacant(new) => Arc::clone(new.insert(self.open_topic(plan, table)?.0)),
+        };
+        Ok((log, SourceId(0)))
+    }
+
+    /// Refuses a table whose topic, files or connection are missing.
+    pub fn check(&self, plan: &Plan, table: &ViewPlan) -> Result<(), ClassifiedError> {
+        let source = plan.source_of(table);
+        if let Some(files) = source.files() {
+            return FileSource::open(self, files).map_err(ClassifiedError::refused)?.check(source);
+        }
+        let Some(cluster) = &self.kafka else { return Ok(()) };
+        let state = TopicSource::open(self, plan, table.source).and_then(|mut topic| topic.state());
+        state.map(drop).map_err(|error| match require_topic(cluster, &source.topic) {
+            Err(missing) if missing.kind() == ErrorKind::Refused => ClassifiedError::refused(error),
+            _ => ClassifiedError::unavailable(error),
+        })
+    }
+}
+
+/// The embedded log has partitions for each source, not for each topic. So a table without records of its own, such as
+/// a renamed one, shares those of the last table of its topic that has any, or else those of the first one.
+fn embedded_source(log: &dyn EventLog, plan: &Plan, table: SourceId) -> Result<SourceId, LogError> {
+    let own = &plan.sources[usize::from(table.0)];
+    let shares_topic =
+        |other: &SourcePlan| other.table.is_some() && other.files().is_none() && other.topic == own.topic;
+    let sharing = (0..).map(SourceId).zip(&plan.sources).filter(|(_, other)| shares_topic(other));
+    let sharing: Vec<SourceId> = sharing.map(|(id, _)| id).filter(|_| own.level >= FormatLevel::FOUR).collect();
+    let ends = log.ends(&log.partitions()?)?;
+    let has_records = |source: &&SourceId| ends.0.iter().any(|(it, end)| it.source() == **source && *end > 0);
+    let filled = sharing.iter().chain([&table]).rfind(has_records);
+    Ok(*filled.or(sharing.first()).unwrap_or(&table))
+}
+
+pub fn waiting(error: impl std::fmt::Display) -> LoadError {
+    LoadError::Waiting(format!("{error:#}"))
+}

@@ -1,0 +1,122 @@
+//! Lists and reads the files of a table, on a local disk or in a bucket.
+
+use std::cell::RefCell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+
+use featuregrid_actors::listing::{FileTree as _, FolderLister, FolderListing, ListingError, SourceFile, path_below};
+use featuregrid_actors::tables::{FileShape, LoadError};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_files::input::{BucketTree, DiskTree, InputFile, TableNotation};
+use featuregrid_object_store::settings::StoreLocation;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::plan::{SourcePlan, TableFiles};
+use featuregrid_protocol::table_log::TableRecord;
+
+use super::{TableSources, waiting};
+use crate::rows::RowConverter;
+
+pub struct FileSource {
+    place: FilePlace,
+    lister: RefCell<FolderLister>,
+}
+
+enum FilePlace {
+    /// It is resolved for each listing, because a link may switch to a new export.
+    Disk(PathBuf),
+    Bucket(BucketTree),
+}
+
+impl FileSource {
+    pub fn open(sources: &TableSources, TableFiles { connection, path, .. }: &TableFiles) -> Result<Self, LoadError> {
+        let setting = format!("connections.{connection}.url");
+        let missing = || waiting(format!("this node has no connection `{connection}`; set {setting} and restart it"));
+        // The URL of another kind of connection may be a secret.
+        let location = StoreLocation::parse(sources.urls.get(connection).ok_or_else(missing)?);
+        let place = match location
+            .map_err(|_| waiting(format!("{setting} must be s3://BUCKET/PREFIX or file:///FOLDER for a table")))?
+        {
+            StoreLocation::Folder(folder) => FilePlace::Disk(folder.join(path)),
+            StoreLocation::Bucket { bucket, prefix } => {
+                FilePlace::Bucket(BucketTree::open(&bucket, &(prefix + path), &sources.s3).map_err(waiting)?)
+            }
+        };
+        Ok(Self { place, lister: RefCell::default() })
+    }
+
+    fn try_list(&self) -> Result<FolderListing, ListingError> {
+        let mut lister = self.lister.borrow_mut();
+        match &self.place {
+            FilePlace::Bucket(tree) => lister.list(tree),
+            FilePlace::Disk(path) if path.exists() && !path.is_file() && !path.is_dir() => {
+                Err(ListingError::Refused("it is neither a file nor a folder; correct `path`".to_owned()))
+            }
+            FilePlace::Disk(path) => lister.list(&DiskTree::new(path.clone())).map_err(|error| match error {
+                ListingError::Missing(why) => {
+                    ListingError::Missing(format!("{why}; correct `path`, or write the files"))
+                }
+                other => other,
+            }),
+        }
+    }
+
+    pub(super) fn check(&self, source: &SourcePlan) -> Result<(), ClassifiedError> {
+        let origin = source.origin();
+        match self.try_list() {
+            Ok(_) => match &self.place {
+                FilePlace::Disk(path) if DiskTree::new(path.clone()).files().is_ok_and(|all| all.is_empty()) => {
+                    Err(ClassifiedError::refused(format!("{}: the folder is empty", path.display())))
+                }
+                _ => Ok(()),
+            },
+            Err(ListingError::Refused(why)) => Err(ClassifiedError::refused(format!("{origin}: {why}"))),
+            Err(ListingError::Unavailable(why)) => Err(ClassifiedError::unavailable(why)),
+            Err(ListingError::Absent(why) | ListingError::Missing(why)) => Err(ClassifiedError::refused(why)),
+        }
+    }
+
+    pub fn list(&self, source: &SourcePlan) -> Result<FolderListing, LoadError> {
+        let is_dated = source.table.as_ref().is_some_and(|table| table.dated.is_some());
+        match self.try_list() {
+            // Like an empty folder on a disk, so that the rows of its files can be pruned.
+            Err(ListingError::Absent(_)) if is_dated => Ok(FolderListing::default()),
+            Err(ListingError::Refused(why)) => Err(LoadError::Refused(format!("{}: {why}", source.origin()))),
+            listed => listed.map_err(waiting),
+        }
+    }
+
+    pub fn read(
+        &self,
+        source: &SourcePlan,
+        file: &SourceFile,
+        take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    ) -> Result<FileShape, LoadError> {
+        let shown = path_below(&source.origin(), &file.name);
+        let (path, _download) = match &self.place {
+            FilePlace::Disk(path) => (DiskTree::new(path.clone()).path_of(&file.name), None),
+            FilePlace::Bucket(tree) => {
+                let folder =
+                    tempfile::tempdir().map_err(|error| waiting(format!("a temporary folder: {error}; set TMPDIR")))?;
+                let path = folder.path().join(Path::new(&shown).file_name().unwrap_or_default());
+                tree.save(file, &path, drop).map_err(waiting)?;
+                (path, Some(folder))
+            }
+        };
+        // A file that cannot be opened says nothing about its content.
+        std::fs::File::open(&path).map_err(|error| waiting(format!("{shown}: {error}")))?;
+        let input = InputFile::new(path, &file.name);
+        let mut converter = RowConverter::new(&input, source);
+        converter.has_binary_vectors = source.level >= FormatLevel::FOUR;
+        let read = || converter.read(converter.open()?, &TableNotation::default(), &mut |_, row| Ok(take(row)?));
+        // The Parquet library panics on some damage.
+        let read = catch_unwind(AssertUnwindSafe(read))
+            .unwrap_or_else(|_| Err(anyhow::anyhow!("{shown}: the file is damaged")));
+        let classify = |error: anyhow::Error| {
+            let why = format!("{error:#}").replace(&*input.path.to_string_lossy(), &shown);
+            let mut of_io = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+            // An error of the operating system says nothing about the content.
+            if of_io.any(|it| it.raw_os_error().is_some()) { LoadError::Waiting(why) } else { LoadError::Refused(why) }
+        };
+        read.map_err(|error| error.downcast().unwrap_or_else(classify))
+    }
+}

@@ -1,0 +1,125 @@
+//! Reads the topic of a table.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::tables::{LoadError, TopicFingerprints, TopicOffsets, TopicState};
+use featuregrid_base::log::{EventLog, LogConsumer, LogError, LogEvent};
+use featuregrid_kafka::{KafkaCluster, TopicCleanup, topic_cleanup};
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+
+use super::{TableSources, waiting};
+
+/// A poll ends with the first record, so this only bounds how late its loop sees a deadline or a stop.
+const POLL_WAIT: Duration = Duration::from_millis(50);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+const SETTINGS_AGE_MAX: Duration = Duration::from_secs(300);
+
+/// After an error, open it again: its clients know the id of the topic.
+pub struct TopicSource {
+    log: Arc<dyn EventLog>,
+    source: SourceId,
+    kafka: Option<KafkaCluster>,
+    cleanup: Option<(Instant, TopicCleanup)>,
+    consumer: Option<Box<dyn LogConsumer>>,
+}
+
+fn failed(error: LogError) -> LoadError {
+    if error.halted().is_some() { LoadError::RecordsLost } else { waiting(error) }
+}
+
+impl TopicSource {
+    pub fn open(sources: &TableSources, plan: &Plan, table: SourceId) -> Result<Self, LoadError> {
+        let (log, source) = sources.open_topic(plan, table).map_err(failed)?;
+        Ok(Self { log, source, kafka: sources.kafka.clone(), cleanup: None, consumer: None })
+    }
+
+    fn partitions(&self) -> Result<Vec<PartitionId>, LoadError> {
+        Ok(self.log.partitions().map_err(failed)?.into_iter().filter(|it| it.source() == self.source).collect())
+    }
+
+    pub fn state(&mut self) -> Result<TopicState, LoadError> {
+        let partitions = self.partitions()?;
+        let ends = self.log.ends(&partitions).map_err(failed)?;
+        let current = self.log.identities().map_err(failed)?.pop();
+        let first = partitions.first().copied().unwrap_or_default();
+        let id = self.log.topic(first);
+        if current.is_some_and(|current| current.id != id) {
+            return Err(LoadError::RecordsLost);
+        }
+        self.cleanup.take_if(|(at, _)| at.elapsed() >= SETTINGS_AGE_MAX);
+        if let Some(cluster) = self.kafka.as_ref().filter(|_| self.cleanup.is_none()) {
+            self.cleanup = Some((Instant::now(), topic_cleanup(cluster, self.log.name(first)).map_err(waiting)?));
+        }
+        let cleanup = self.cleanup.map(|(_, cleanup)| cleanup).unwrap_or_default();
+        Ok(TopicState {
+            id,
+            ends: ends.0.into_iter().map(|(partition, end)| (partition.number(), end)).collect(),
+            tombstone_retention: cleanup.tombstone_retention,
+            has_retention: cleanup.has_retention,
+        })
+    }
+
+    pub fn earliest_offsets(&mut self) -> Result<TopicOffsets, LoadError> {
+        self.cleanup = None;
+        let earliest =
+            |partition: PartitionId| Ok((partition.number(), self.log.bounds(partition).map_err(failed)?.earliest));
+        self.partitions()?.into_iter().map(earliest).collect()
+    }
+
+    /// `check` ends the reading with its error.
+    pub fn read(
+        &mut self,
+        from: &TopicOffsets,
+        last: &TopicFingerprints,
+        until: &TopicOffsets,
+        check: impl Fn() -> Result<(), LoadError>,
+        take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
+    ) -> Result<(), LoadError> {
+        let mut open = until.clone();
+        open.retain(|number, end| from.get(number).is_some_and(|next| next < end));
+        if open.is_empty() {
+            return Ok(());
+        }
+        let place = |(number, next): (&u32, &u64)| Some((PartitionId::of(self.source, *number)?, *next));
+        let from: Vec<_> = from.iter().filter_map(place).collect();
+        let last = last.iter().filter_map(|(number, last)| Some((PartitionId::of(self.source, *number)?, *last)));
+        let consumer = match &mut self.consumer {
+            Some(consumer) => consumer,
+            none => none.insert(self.log.open(&[]).map_err(failed)?),
+        };
+        consumer.assign_after(&from, &last.collect()).map_err(failed)?;
+        let mut progressed = Instant::now();
+        let mut taken = Ok(());
+        while !open.is_empty() && taken.is_ok() {
+            check()?;
+            let polled = consumer.poll(POLL_WAIT, &mut |event| {
+                let (partition, next) = match event {
+                    LogEvent::Record(partition, record) => {
+                        if taken.is_ok() && open.get(&partition.number()).is_some_and(|end| record.offset < *end) {
+                            taken = take(partition.number(), &record);
+                            progressed = Instant::now();
+                        }
+                        (partition, record.offset + 1)
+                    }
+                    LogEvent::End(partition, end) => (partition, end),
+                };
+                open.retain(|number, end| *number != partition.number() || next < *end);
+            });
+            let is_stalled = progressed.elapsed() >= STALL_TIMEOUT;
+            match polled {
+                // The consumer tries again, and a long load should not begin anew for a change of leaders.
+                Err(error) if error.halted().is_some() || is_stalled || !consumer.is_retrying() => {
+                    return Err(failed(error));
+                }
+                _ if is_stalled => {
+                    return Err(waiting("the topic delivers no records, although it has more; check the brokers"));
+                }
+                _ => {}
+            }
+        }
+        taken
+    }
+}

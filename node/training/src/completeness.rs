@@ -1,0 +1,181 @@
+//! Finds the rows of a spine that are newer than the event history. Their values would look plausible, but lack the
+//! latest events.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
+use featuregrid_files::past::HistoryReader;
+use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::spine::Spine;
+
+pub(crate) const NO_HISTORY_ADVICE: &str =
+    "a node writes one only if it runs with --store, and `history.every` is not off";
+
+/// The rows that the history does not cover.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IncompleteRows {
+    /// Rows whose token is beyond the history. They certainly lack records.
+    pub by_token: usize,
+    /// Other rows whose time is beyond it. They lack records unless the topic was idle.
+    pub by_time: usize,
+    /// The file and row of the first one.
+    first: String,
+    /// The sources that are behind, and the time until which each is complete.
+    sources: BTreeMap<String, Option<Timestamp>>,
+    /// Whether one of them has no history at all.
+    is_unwritten: bool,
+}
+
+impl IncompleteRows {
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.by_token + self.by_time
+    }
+
+    /// Adds the rows of another part of the spine.
+    pub(crate) fn add(&mut self, other: Self) {
+        if self.count() == 0 {
+            self.first = other.first;
+        }
+        self.by_token += other.by_token;
+        self.by_time += other.by_time;
+        self.sources.extend(other.sources);
+        self.is_unwritten |= other.is_unwritten;
+    }
+
+    /// The time that all sources that are behind have reached, if it is known.
+    #[must_use]
+    pub fn complete_until(&self) -> Option<Timestamp> {
+        self.sources.values().copied().min().flatten()
+    }
+}
+
+impl fmt::Display for IncompleteRows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sources = self.sources.keys().map(String::as_str).collect::<Vec<_>>().join("`, `");
+        write!(
+            f,
+            "the event history of `{sources}` does not cover {} rows (the first: {}): ",
+            self.count(),
+            self.first
+        )?;
+        match self.complete_until() {
+            Some(time) => write!(f, "it is complete until {time}"),
+            None if self.is_unwritten => write!(f, "there is none yet; {NO_HISTORY_ADVICE}"),
+            None => write!(
+                f,
+                "`ends/history` does not say how far it is complete; a running node writes that within `history.every`, unless the format level is 1"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for IncompleteRows {}
+
+/// Compares a spine with a history that may be growing.
+pub(crate) struct CompletenessCheck<'a> {
+    plan: &'a Plan,
+    spine: &'a Spine,
+    mode: TrainingMode,
+    reader: &'a HistoryReader,
+    /// The tables whose history is not read.
+    replaced: &'a [SourceId],
+    coverage: HistoryCoverage,
+}
+
+impl<'a> CompletenessCheck<'a> {
+    pub(crate) fn new(
+        plan: &'a Plan,
+        spine: &'a Spine,
+        mode: TrainingMode,
+        reader: &'a HistoryReader,
+        replaced: &'a [SourceId],
+    ) -> Self {
+        Self { plan, spine, mode, reader, replaced, coverage: HistoryCoverage::default() }
+    }
+
+    /// Must precede the reading of events, so that all files that it counts on are read.
+    pub(crate) fn run(&mut self) -> anyhow::Result<IncompleteRows> {
+        self.coverage.merge(&self.reader.coverage()?);
+        let incomplete = self.compare()?;
+        if incomplete.by_token == 0
+            && incomplete.sources.keys().all(|source| self.coverage.sources.contains_key(source))
+        {
+            return Ok(incomplete);
+        }
+        // The record is written after the files, and not at all at format level 1.
+        for source in incomplete.sources.keys() {
+            self.inspect_last_files(source)?;
+        }
+        let incomplete = self.compare()?;
+        let is_unwritten = incomplete.sources.keys().any(|source| !self.coverage.sources.contains_key(source));
+        Ok(IncompleteRows { is_unwritten, ..incomplete })
+    }
+
+    fn inspect_last_files(&mut self, source: &str) -> anyhow::Result<()> {
+        let files = self.reader.files(source)?;
+        for last in files.chunk_by(|a, b| a.name.partition == b.name.partition).filter_map(<[_]>::last) {
+            let coverage = self.coverage.sources.entry(source.to_owned()).or_default();
+            if last.name.from >= coverage.end(last.name.partition) {
+                coverage.raise(last.name.partition, self.reader.footer(last)?.to.next);
+            }
+        }
+        Ok(())
+    }
+
+    fn compare(&self) -> anyhow::Result<IncompleteRows> {
+        self.spine.views(self.plan)?;
+        let mut reads = self.spine.reads(self.plan);
+        reads.retain(|_, view| !self.replaced.contains(&self.plan.views[*view].source));
+        let mut incomplete = IncompleteRows::default();
+        for (number, row) in self.spine.rows.iter().enumerate() {
+            let mut worst = None;
+            for (read, view) in &reads {
+                let Some((as_of, cutoff)) = row.query(*read) else { continue };
+                let view = &self.plan.views[*view];
+                let source = &self.plan.source_of(view).name;
+                let coverage = self.coverage.sources.get(source);
+                let complete_until = coverage.and_then(|it| it.complete_until);
+                let gap = match (cutoff, self.mode) {
+                    (VisibilityCutoff::Token(token), _)
+                        if !coverage.is_some_and(|it| covers(it, view.source, token)) =>
+                    {
+                        Gap::Token
+                    }
+                    (_, TrainingMode::AsHappened) if complete_until < Some(as_of) => Gap::Time,
+                    (VisibilityCutoff::At(at), TrainingMode::AsKnown) if complete_until < Some(*at) => Gap::Time,
+                    _ => continue,
+                };
+                worst = worst.max(Some(gap));
+                incomplete.sources.insert(source.clone(), complete_until);
+            }
+            match worst {
+                Some(Gap::Token) => incomplete.by_token += 1,
+                Some(Gap::Time) => incomplete.by_time += 1,
+                None => continue,
+            }
+            if incomplete.count() == 1 {
+                incomplete.first = self.spine.location(number);
+            }
+        }
+        Ok(incomplete)
+    }
+}
+
+/// What a row has beyond the history, in order of severity.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Gap {
+    Time,
+    Token,
+}
+
+fn covers(coverage: &SourceCoverage, source: SourceId, token: &OffsetVector) -> bool {
+    token.0.iter().all(|(partition, next)| partition.source() != source || *next <= coverage.end(partition.number()))
+}

@@ -1,0 +1,125 @@
+//! Reads the events for a training set from files or from the stored event history.
+//!
+//! A file holds the records of one source (`--events FILE`, or SOURCE=FILE if there are several), or names the source
+//! in each record.
+//!
+//! `groups` lists the files, and `history` checks those of the event history. One thread splits them into blocks
+//! ([`featuregrid_files::event_files`]), and several decode these (`draft`). `sink` adds the results in order, and collects the
+//! reasons for which some records do not count. `records` reads files for a topic, and `table_files` those of a table.
+
+mod draft;
+mod groups;
+mod history;
+mod records;
+mod sink;
+mod table_files;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::bail;
+use featuregrid_actors::training::{DraftBatch, RecordDrafter};
+use featuregrid_files::event_files::{EventFeed, InputPiece, SharedSchemas};
+use featuregrid_files::past::HistoryReader;
+use featuregrid_files::schemas::OfflineSchemas;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
+
+pub(crate) use self::groups::{FileGroup, list};
+pub use self::records::{AppendableRecord, read_records};
+pub(crate) use self::sink::{EventFindings, EventSink};
+use crate::{TrainingOptions, parallel};
+
+#[derive(Debug)]
+pub enum EventInput {
+    /// A file or a folder: PATH, or SOURCE=PATH.
+    File(String),
+    /// The stored event history of all sources.
+    History(HistoryReader),
+}
+
+impl EventInput {
+    /// The file or folder.
+    pub fn path(&self, plan: &Plan) -> Option<&Path> {
+        let Self::File(argument) = self else { return None };
+        Some(source_of(plan, argument).ok()?.1)
+    }
+
+    /// Whether it cannot be read a second time.
+    pub(crate) fn is_pipe(&self, plan: &Plan) -> bool {
+        self.path(plan).is_some_and(|path| path.exists() && !path.is_file() && !path.is_dir())
+    }
+}
+
+pub(crate) fn histories(inputs: &[EventInput]) -> impl Iterator<Item = &HistoryReader> {
+    inputs.iter().filter_map(|input| if let EventInput::History(reader) = input { Some(reader) } else { None })
+}
+
+/// The tables for which there are files. Those take the place of their history.
+pub(crate) fn replaced_tables(plan: &Plan, inputs: &[EventInput]) -> Vec<SourceId> {
+    let named = |input: &EventInput| {
+        if let EventInput::File(argument) = input { source_of(plan, argument).ok().map(|(id, _)| id) } else { None }
+    };
+    inputs.iter().filter_map(named).filter(|source| plan.is_table(*source)).collect()
+}
+
+/// More threads would wait for the two that read the input and add the results.
+const DECODING_THREADS_MAX: usize = 8;
+
+/// Reads groups of these inputs in order. An error names the file, the row and the column.
+pub(crate) fn read(
+    plan: &Arc<Plan>,
+    inputs: &[EventInput],
+    groups: &[FileGroup],
+    options: &TrainingOptions,
+    sink: &mut EventSink<'_>,
+) -> anyhow::Result<()> {
+    let schemas = |store| SharedSchemas::offline(OfflineSchemas::new(store, options.registry.clone()));
+    parallel::pipeline(
+        options.threads.min(DECODING_THREADS_MAX),
+        |send| {
+            let feed = &mut EventFeed {
+                plan,
+                mode: options.known,
+                reads_all_columns: false,
+                order: options.order,
+                notation: &options.notation,
+                schemas: schemas(None),
+                send,
+            };
+            for groups in groups.chunk_by(|one, other| one.input == other.input) {
+                let events = &inputs[groups[0].input];
+                feed.order = options.order;
+                if let EventInput::History(reader) = events {
+                    feed.schemas = schemas(Some(Arc::clone(reader.store().0)));
+                }
+                groups.iter().try_for_each(|group| group.read(events, feed))?;
+            }
+            Ok(())
+        },
+        || {
+            let mut drafter = RecordDrafter::new(Arc::clone(plan));
+            move |piece| match &piece {
+                InputPiece::Records(block) => (draft::draft(plan, &mut drafter, block), piece),
+                _ => (DraftBatch::default(), piece),
+            }
+        },
+        |(drafts, piece)| sink.add(piece, &drafts),
+    )
+}
+
+fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'a Path)> {
+    let available = plan.source_names();
+    if let Some((name, path)) = argument.split_once('=') {
+        if let Some(source) = plan.source_id(name) {
+            return Ok((source, Path::new(path)));
+        }
+        if Path::new(path).exists() && !Path::new(argument).exists() {
+            bail!("--events {argument}: there is no source `{name}`; available: {available}");
+        }
+    }
+    if plan.sources.len() != 1 {
+        bail!("--events {argument}: write SOURCE=FILE, because the definitions have several sources: {available}");
+    }
+    Ok((SourceId(0), Path::new(argument)))
+}

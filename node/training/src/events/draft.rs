@@ -1,0 +1,48 @@
+//! Decodes a block of records on any thread, ahead of its turn.
+
+use featuregrid_actors::decode::DecodedField;
+use featuregrid_actors::training::{DraftBatch, RecordDrafter, RecordOrigin};
+use featuregrid_files::event_files::{FileRecord, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+
+pub(super) fn draft(plan: &Plan, drafter: &mut RecordDrafter, block: &RecordBlock<'_>) -> DraftBatch {
+    drafter.set_order(block.order);
+    // The rows from an error on get no drafts, so the error occurs again when it is their turn.
+    let _ = block.read(0..block.row_count(), &mut DraftDecoder { plan, drafter, schemas: &block.schemas });
+    drafter.finish()
+}
+
+struct DraftDecoder<'a> {
+    plan: &'a Plan,
+    drafter: &'a mut RecordDrafter,
+    schemas: &'a SharedSchemas,
+}
+
+impl RecordVisitor for DraftDecoder<'_> {
+    fn record(&mut self, default: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        let (partition, raw) = record.to_raw(self.plan, record.source(self.plan, default)?, |_| 0)?;
+        if let Some(decoder) = self.drafter.decoder_mut(partition) {
+            self.schemas.prepare(decoder, record, &raw)?;
+        }
+        self.drafter.record(origin(partition, record, row), &raw);
+        Ok(())
+    }
+
+    #[inline]
+    fn event(
+        &mut self,
+        source: SourceId,
+        record: &FileRecord<'_>,
+        fields: &[DecodedField<'_>],
+        row: RowOfBlock<'_>,
+    ) -> anyhow::Result<()> {
+        let (partition, event) = record.to_event(self.plan, source, fields, |_| 0)?;
+        self.drafter.event(origin(partition, record, row), &event);
+        Ok(())
+    }
+}
+
+fn origin(partition: PartitionId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> RecordOrigin {
+    RecordOrigin { item: row.index, partition, has_offset: record.offset.is_some(), applied_at: record.applied_at }
+}

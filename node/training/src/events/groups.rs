@@ -1,0 +1,147 @@
+//! Lists the input in groups of files, and reads a group. Different processes can read the groups of one partition.
+
+use std::ops::Range;
+
+use anyhow::{Context, bail};
+use featuregrid_actors::training::{EventOrder, PartitionStart, QueryScope};
+use featuregrid_files::event_files::{BlockRows, EventFeed, EventFile};
+use featuregrid_files::input;
+use featuregrid_files::past::{fetch_import_file, open_import};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::LogCursor;
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::history::{HistoryGroup, first_needed};
+use super::{EventInput, replaced_tables, source_of, table_files};
+use crate::completeness::NO_HISTORY_ADVICE;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct FileGroup {
+    /// The index of its `--events`.
+    pub(crate) input: usize,
+    files: GroupFiles,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum GroupFiles {
+    /// A file, or all of a folder.
+    Path,
+    Import {
+        source: SourceId,
+        /// Indexes into its index.
+        files: Range<usize>,
+        /// Whether the file before these is read too.
+        continues: bool,
+    },
+    History(Box<HistoryGroup>),
+    /// A partition of a source that no query reads. Tokens may still name it.
+    Unread(PartitionId),
+}
+
+/// The files that can affect the queries, in the order in which they count. A group of the event history or of an
+/// import ends after about `records` records.
+pub(crate) fn list(
+    plan: &Plan,
+    inputs: &[EventInput],
+    scope: &QueryScope,
+    records: u64,
+) -> anyhow::Result<Vec<FileGroup>> {
+    let replaced = replaced_tables(plan, inputs);
+    let mut groups = Vec::new();
+    for (input, events) in inputs.iter().enumerate() {
+        let mut add = |files| groups.push(FileGroup { input, files });
+        let EventInput::History(reader) = events else {
+            add(GroupFiles::Path);
+            continue;
+        };
+        let listing = reader.listing()?;
+        let (store, runtime) = reader.store();
+        for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+            if replaced.contains(&id) || !plan.views.iter().any(|view| view.source == id) {
+                continue;
+            }
+            let from = scope.earliest_needed(id).unwrap_or(Timestamp::MIN);
+            if from < Timestamp::MAX && listing.of_source(&source.name).next().is_none() {
+                bail!("{} has no event history of `{}`; {NO_HISTORY_ADVICE}", reader.place(), source.name);
+            }
+            if let Some(import) = runtime.block_on(open_import(&**store, source))? {
+                let all = &import.index.files;
+                let first = import.index.split_at(from - source.id_retention()).0.len();
+                for files in runs(first..all.len(), records, |at| all[at].first_row) {
+                    add(GroupFiles::Import { source: id, continues: files.start > first, files });
+                }
+            }
+            for history in listing.of_source(&source.name) {
+                let number = history.number;
+                let partition =
+                    PartitionId::of(id, number).with_context(|| format!("there is no partition {number}"))?;
+                if from == Timestamp::MAX {
+                    add(GroupFiles::Unread(partition));
+                    continue;
+                }
+                let all = &history.files;
+                let first = first_needed(reader, source, all, from)?;
+                // Tokens name a partition also if none of its files is read.
+                let no_files = (first == all.len()).then_some(first..first);
+                for files in runs(first..all.len(), records, |at| all[at].name.from).chain(no_files) {
+                    add(GroupFiles::History(Box::new(HistoryGroup::new(partition, history, first, files, from))));
+                }
+            }
+        }
+    }
+    Ok(groups)
+}
+
+/// Splits files into runs of about `records` records. `offset` returns the first offset of a file.
+fn runs(mut files: Range<usize>, records: u64, offset: impl Fn(usize) -> Offset) -> impl Iterator<Item = Range<usize>> {
+    std::iter::from_fn(move || {
+        let first = files.next()?;
+        files.start = files.clone().find(|at| offset(*at) - offset(first) >= records).unwrap_or(files.end);
+        Some(first..files.start)
+    })
+}
+
+impl FileGroup {
+    pub(crate) fn of_path(input: usize) -> Self {
+        Self { input, files: GroupFiles::Path }
+    }
+
+    /// `events` is its input. If it continues a partition, it starts from the maximum event time that was stored.
+    pub(super) fn read(&self, events: &EventInput, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
+        let plan = feed.plan;
+        match (events, &self.files) {
+            (EventInput::File(argument), _) => {
+                let (id, path) = source_of(plan, argument)?;
+                if plan.is_table(id) {
+                    feed.register_partition(PartitionId::of_table(id))?;
+                    // The later of two rows counts, in the order of the files.
+                    feed.order = Some(EventOrder::Arrival);
+                }
+                if plan.sources[usize::from(id.0)].files().is_some() {
+                    return table_files::read(id, path, feed);
+                }
+                input::list_files(path)?.into_iter().try_for_each(|file| EventFile::new(plan, id, file).read(feed))
+            }
+            (EventInput::History(reader), GroupFiles::Import { source, files, continues }) => {
+                let (store, runtime) = reader.store();
+                let import = runtime.block_on(open_import(&**store, &plan.sources[usize::from(source.0)]))?;
+                let import = import.context("the import is gone")?;
+                let all = &import.index.files;
+                if *continues {
+                    let cursor = LogCursor { next: all[files.start].first_row, max: all[files.start - 1].newest };
+                    feed.start_partition(PartitionId::import(*source), PartitionStart { cursor, first_offset: None })?;
+                }
+                let order = feed.begin_file(false)?;
+                all[files.clone()].iter().try_for_each(|file| {
+                    let block = runtime.block_on(fetch_import_file(&**store, plan, *source, &import, file))?;
+                    feed.records(BlockRows::Import(block), order)
+                })
+            }
+            (EventInput::History(reader), GroupFiles::History(group)) => group.read(reader, feed),
+            (EventInput::History(_), GroupFiles::Unread(partition)) => feed.register_partition(*partition),
+            (EventInput::History(_), GroupFiles::Path) => unreachable!("the groups of a history name their files"),
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads files of events as records that can be appended to a topic, each with its time and its entities.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::bail;
+use featuregrid_actors::decode::{DecodedField, InputReport, RawRecord, RecordDecoder};
+use featuregrid_actors::training::{EventOrder, TrainingMode};
+use featuregrid_base::log::NewRecord;
+use featuregrid_files::event_files::{EventFeed, FileRecord, InputPiece, RecordVisitor, RowOfBlock, SharedSchemas};
+use featuregrid_files::input::TableNotation;
+use featuregrid_files::schemas::{OfflineSchemas, RegistryClient};
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::time::Timestamp;
+
+use super::{EventInput, FileGroup};
+
+#[derive(Clone, Debug)]
+pub struct AppendableRecord {
+    /// Its timestamp is [`Timestamp::MAX`] if the file has none.
+    pub record: NewRecord,
+    /// That of its newest row; `None` if it is unusable.
+    pub event_time: Option<Timestamp>,
+    /// The index of the view and the key of each row, even if the record is late.
+    pub rows: Vec<(usize, Vec<u8>)>,
+}
+
+/// Passes the records of `arguments`, each PATH or SOURCE=PATH, in the order of the files. Returns why some are
+/// unusable. Must not be called by a task of a runtime.
+///
+/// # Errors
+/// A file cannot be read or has no payloads, or `take` fails.
+pub fn read_records(
+    plan: &Arc<Plan>,
+    arguments: &[String],
+    registry: Option<RegistryClient>,
+    take: &mut dyn FnMut(AppendableRecord) -> anyhow::Result<()>,
+) -> anyhow::Result<Vec<String>> {
+    let schemas = SharedSchemas::offline(OfflineSchemas::new(None, registry));
+    let mut sampler = RecordSampler {
+        plan,
+        schemas: schemas.clone(),
+        decoders: BTreeMap::new(),
+        report: InputReport::default(),
+        take,
+    };
+    let send = &mut |piece: InputPiece<'_>| match piece {
+        InputPiece::Records(block) => block.read(0..block.row_count(), &mut sampler),
+        _ => Ok(()),
+    };
+    let feed = &mut EventFeed {
+        plan,
+        mode: TrainingMode::AsKnown,
+        reads_all_columns: false,
+        order: Some(EventOrder::Arrival),
+        notation: &TableNotation::default(),
+        schemas,
+        send,
+    };
+    for argument in arguments {
+        FileGroup::of_path(0).read(&EventInput::File(argument.clone()), feed)?;
+    }
+    Ok(sampler.report.lines())
+}
+
+struct RecordSampler<'a> {
+    plan: &'a Arc<Plan>,
+    schemas: SharedSchemas,
+    decoders: BTreeMap<SourceId, RecordDecoder>,
+    report: InputReport,
+    take: &'a mut dyn FnMut(AppendableRecord) -> anyhow::Result<()>,
+}
+
+impl RecordVisitor for RecordSampler<'_> {
+    fn record(&mut self, default: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        let source = record.source(self.plan, default)?;
+        let new_decoder =
+            || RecordDecoder::new(Arc::clone(self.plan), PartitionId::of_table(source), PartitionPosition::start(0));
+        let decoder = self.decoders.entry(source).or_insert_with(new_decoder);
+        let source_plan = decoder.source_plan();
+        if record.is_json && !source_plan.format.is_json() && source_plan.files().is_none() {
+            bail!(
+                "it is JSON, but the topic of `{}` has another format; take files of the event history",
+                source_plan.name
+            );
+        }
+        let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
+        let raw = RawRecord { offset: decoder.position().next, admit: true, ..raw };
+        self.schemas.prepare(decoder, record, &raw)?;
+        let mut newest = None;
+        let outcome = decoder.record_and_inspect(&raw, |event| newest = newest.max(event.event_time));
+        if let Some(outcome) = outcome {
+            self.report.record(decoder, &raw, outcome, || row.at.to_string());
+        }
+        let chunk = decoder.cut();
+        let rows =
+            chunk.iter().flat_map(|chunk| chunk.rows.iter()).map(|row| (usize::from(row.head.view), row.key.to_vec()));
+        (self.take)(AppendableRecord {
+            record: NewRecord {
+                source,
+                key: raw.key.map(<[u8]>::to_vec),
+                timestamp: raw.log_timestamp,
+                admit: record.admit,
+                payload: raw.payload.map(<[u8]>::to_vec),
+                headers: record.headers.clone(),
+                partition: record.offset.map(|_| record.partition),
+            },
+            event_time: newest.filter(|_| outcome.is_some_and(|outcome| outcome.is_accepted())),
+            rows: rows.filter(|(view, _)| *view < self.plan.views.len()).collect(),
+        })
+    }
+
+    fn event(
+        &mut self,
+        _: SourceId,
+        _: &FileRecord<'_>,
+        _: &[DecodedField<'_>],
+        _: RowOfBlock<'_>,
+    ) -> anyhow::Result<()> {
+        bail!("it has columns, but no payload for a topic; take JSON lines, or files of the event history")
+    }
+}

@@ -1,0 +1,121 @@
+//! Adds blocks of records to the history in order, and collects what the user must know about them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_actors::decode::{DecodedField, InputReport};
+use featuregrid_actors::training::{ClockAdvance, DraftBatch, RowBuckets, TrainingHistory};
+use featuregrid_files::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::progress::TrainingProgress;
+use crate::report::EventTotals;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct EventFindings {
+    pub(crate) records: InputReport,
+    /// Warnings about whole files, each with the first file to which it applies.
+    pub(crate) files: BTreeMap<String, String>,
+}
+
+type TakeAdvances<'a> = dyn FnMut(PartitionId, Vec<ClockAdvance>) -> anyhow::Result<()> + 'a;
+
+pub(crate) struct EventSink<'a> {
+    history: TrainingHistory,
+    progress: &'a TrainingProgress,
+    findings: EventFindings,
+    missing: Vec<(SourceId, Timestamp)>,
+    take_advances: Box<TakeAdvances<'a>>,
+}
+
+impl<'a> EventSink<'a> {
+    pub(crate) fn new(
+        history: TrainingHistory,
+        progress: &'a TrainingProgress,
+        take_advances: impl FnMut(PartitionId, Vec<ClockAdvance>) -> anyhow::Result<()> + 'a,
+    ) -> Self {
+        Self {
+            history,
+            progress,
+            findings: EventFindings::default(),
+            missing: Vec::new(),
+            take_advances: Box::new(take_advances),
+        }
+    }
+
+    /// `drafts` are those of the piece's records.
+    pub(super) fn add(&mut self, piece: InputPiece<'_>, drafts: &DraftBatch) -> anyhow::Result<()> {
+        match piece {
+            InputPiece::Order(order) => self.history.set_order(order)?,
+            InputPiece::Partition(partition, None) => self.history.register_partition(partition)?,
+            InputPiece::Partition(partition, Some(start)) => self.history.start_partition(partition, start)?,
+            InputPiece::Missing(source, newest) => self.missing.push((source, newest)),
+            InputPiece::Warning { path, text } => {
+                self.findings.files.entry(text).or_insert_with(|| path.display().to_string());
+            }
+            InputPiece::Records(block) => self.add_block(&block, drafts)?,
+        }
+        Ok(())
+    }
+
+    fn add_block(&mut self, block: &RecordBlock<'_>, drafts: &DraftBatch) -> anyhow::Result<()> {
+        let plan = &Arc::clone(self.history.plan());
+        let report = &mut self.findings.records;
+        let accepted = self.history.add_batch(drafts, block.row_count(), |history, rows| {
+            block.read(rows, &mut OrderedDecoder { plan, history, report, schemas: &block.schemas })
+        })?;
+        report.add_plain(accepted.routed, accepted.unmatched);
+        self.progress.records.add(block.row_count() as u64);
+        self.history.take_advances().try_for_each(|(partition, advances)| (self.take_advances)(partition, advances))?;
+        Ok(self.history.spill_if_full()?)
+    }
+
+    pub(crate) fn finish(self) -> anyhow::Result<(RowBuckets, EventTotals)> {
+        let (rows, mut facts) = self.history.finish()?;
+        self.missing.into_iter().for_each(|(source, newest)| facts.add_missing(source, newest));
+        Ok((rows, EventTotals { facts, findings: self.findings }))
+    }
+}
+
+/// Decodes the records that have no usable draft.
+struct OrderedDecoder<'a> {
+    plan: &'a Plan,
+    history: &'a mut TrainingHistory,
+    report: &'a mut InputReport,
+    schemas: &'a SharedSchemas,
+}
+
+impl RecordVisitor for OrderedDecoder<'_> {
+    fn record(&mut self, default: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        let source = record.source(self.plan, default)?;
+        let (partition, raw) = record.to_raw(self.plan, source, |partition| self.history.next(partition))?;
+        self.history.register_partition(partition)?;
+        if let Some(decoder) = self.history.decoder_mut(partition) {
+            self.schemas.prepare(decoder, record, &raw)?;
+        }
+        let outcome = self.history.record(partition, &raw, record.applied_at)?;
+        if let Some(decoder) = self.history.decoder(partition) {
+            self.report.record(decoder, &raw, outcome, || row.at.to_string());
+        }
+        Ok(())
+    }
+
+    fn event(
+        &mut self,
+        source: SourceId,
+        record: &FileRecord<'_>,
+        fields: &[DecodedField<'_>],
+        row: RowOfBlock<'_>,
+    ) -> anyhow::Result<()> {
+        let (partition, event) =
+            record.to_event(self.plan, source, fields, |partition| self.history.next(partition))?;
+        let outcome = self.history.event(partition, &event, record.applied_at)?;
+        if let Some(decoder) = self.history.decoder(partition) {
+            self.report.event(decoder, &event, outcome, || row.at.to_string());
+        }
+        Ok(())
+    }
+}

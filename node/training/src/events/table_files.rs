@@ -1,0 +1,45 @@
+//! Reads the files of a table as its loader does, and refuses what that would refuse.
+
+use std::path::Path;
+
+use featuregrid_actors::tables::{CheckedSource, LoadError, RecordSort as _, SourceCheck};
+use featuregrid_files::event_files::{EventFeed, EventFile, PayloadSender};
+use featuregrid_files::import::DiskSort;
+use featuregrid_files::input::{self, InputFile, InputFolder};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_tables::rows::RowConverter;
+
+pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
+    let plan = feed.plan;
+    let flags = feed.notation;
+    let mut check = SourceCheck::new(plan, table, DiskSort::new()?);
+    let InputFolder { files, incompleteness } = input::list_folder(path)?;
+    let is_undated = plan.sources[usize::from(table.0)].table.as_ref().is_some_and(|table| table.dated.is_none());
+    let mut incompleteness = incompleteness.filter(|_| is_undated);
+    for input in files {
+        let file = EventFile::new(plan, table, input.clone());
+        let mut rows = file.open()?;
+        // A copy of its history, which a loader has checked.
+        if file.has_log_records(&mut rows)? {
+            file.read_rows(rows, feed)?;
+            continue;
+        }
+        if let Some(why) = incompleteness.take() {
+            feed.warn(path, format!("it may not be complete, so a cluster would not load it; {why}"))?;
+        }
+        let mut sender = PayloadSender::new(file, feed)?;
+        check.read(input.path.display().to_string(), |check| {
+            RowConverter::new(&input, &plan.sources[usize::from(table.0)]).read(rows, flags, &mut |line, record| {
+                sender.push(line, record.payload.as_deref().unwrap_or_default(), feed)?;
+                Ok(check(record)?)
+            })
+        })?;
+        sender.flush(feed)?;
+    }
+    let CheckedSource { warnings, earlier_winners } = check.finish(DiskSort::new)?;
+    warnings.into_iter().try_for_each(|warning| feed.warn(path, warning))?;
+    let folder = InputFile { path: path.to_owned(), ..InputFile::default() };
+    let mut sender = PayloadSender::new(EventFile::new(plan, table, folder), feed)?;
+    earlier_winners.finish(|_, payload| sender.push(0, payload, feed).map_err(|_| LoadError::Interrupted))?;
+    sender.flush(feed)
+}

@@ -1,0 +1,89 @@
+//! Computes the keys and the results of joined views from the columns of their joins.
+
+use featuregrid_actors::joins::{JoinedEvaluator, JoinedRow};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::value::EdgePrecision;
+
+use crate::results::TrainingResults;
+use crate::spine::Spine;
+
+/// The joined views of a training set.
+pub(crate) struct SpineJoins<'a> {
+    plan: &'a Plan,
+    spine: &'a Spine,
+    /// With their read indexes.
+    views: Vec<(usize, JoinedEvaluator<'a>)>,
+}
+
+/// A join that has a `key`.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyedJoin {
+    /// Index into [`SpineJoins::views`].
+    joined: usize,
+    join: usize,
+    pub(crate) read: usize,
+    pub(crate) view: usize,
+}
+
+impl<'a> SpineJoins<'a> {
+    pub(crate) fn new(plan: &'a Plan, spine: &'a Spine) -> Self {
+        let views = spine.joined_views(plan).into_iter().map(|(read, view)| (read, JoinedEvaluator::new(plan, view)));
+        Self { plan, spine, views: views.collect() }
+    }
+
+    /// The joins whose keys need the features of other joins, and with them a second reading of the events; or the others.
+    pub(crate) fn keyed(&self, waits: bool) -> Vec<KeyedJoin> {
+        let mut found = Vec::new();
+        for (joined, view) in self.views.iter().map(|(_, evaluator)| evaluator.view).enumerate() {
+            let joins = view.keyed_joins().filter(|(_, join)| view.waits_for_joins(join) == waits);
+            found.extend(joins.map(|(at, join)| KeyedJoin { joined, join: at, read: join.read, view: join.view }));
+        }
+        found
+    }
+
+    /// `None` if the key is null, or the row does not have the joined view.
+    pub(crate) fn key(
+        &self,
+        keyed: KeyedJoin,
+        row: usize,
+        results: &TrainingResults,
+    ) -> anyhow::Result<Option<Vec<u8>>> {
+        let (read, evaluator) = &self.views[keyed.joined];
+        Ok(self.with_row(*read, row, results, |row| evaluator.key(keyed.join, row))?.flatten())
+    }
+
+    /// Computes all results. A row has none if it lacks a join key, or if its `tokens` lack the view or a join.
+    pub(crate) fn evaluate(&self, results: &mut TrainingResults) -> anyhow::Result<()> {
+        for (read, evaluator) in &self.views {
+            for (number, row) in self.spine.rows.iter().enumerate() {
+                let is_whole = evaluator.view.joins.iter().all(|join| match join.key {
+                    Some(_) => row.query(join.read).is_some(),
+                    None => {
+                        results.of_view(join.read).iter().take(1).all(|column| column.mark(number).status().is_some())
+                    }
+                });
+                if is_whole
+                    && let Some(readings) = self.with_row(*read, number, results, |row| evaluator.results(row))?
+                {
+                    results.put(number, *read, &readings, EdgePrecision::Exact);
+                }
+            }
+            results.arrange([*read]);
+        }
+        results.drop_joins();
+        Ok(())
+    }
+
+    fn with_row<T>(
+        &self,
+        read: usize,
+        row: usize,
+        results: &TrainingResults,
+        compute: impl FnOnce(JoinedRow<'_>) -> T,
+    ) -> anyhow::Result<Option<T>> {
+        let Some((as_of, _)) = self.spine.rows[row].query(read) else { return Ok(None) };
+        let sent = self.spine.request_values(self.plan, read, row)?;
+        let reading = |read, result| results.reading(row, read, result);
+        Ok(Some(compute(JoinedRow { as_of, sent: sent.row(0), reading: &reading })))
+    }
+}

@@ -1,0 +1,322 @@
+//! Builds training sets from files: takes a spine and events, and returns the spine with feature values. The values are
+//! computed by `actors`, with the code that serves reads.
+//!
+//! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, `queries` lists what is computed,
+//! `joins` adds joined views, [`output`] writes the output, [`compare`] checks it against served values. [`checks`]
+//! compares the spine with the event history, by means of [`completeness`], `versions`, [`served_imports`] and
+//! `table_loads`. [`progress`] counts the work, `parallel` spreads it, and `spill` holds what memory cannot. [`report`],
+//! [`summary`] and `warnings` describe the input. [`steps`] splits the same work into tasks for Spark.
+
+pub mod checks;
+pub mod compare;
+pub mod completeness;
+pub mod events;
+mod joins;
+pub mod output;
+mod parallel;
+pub mod progress;
+mod queries;
+pub mod report;
+pub mod results;
+pub mod served_imports;
+mod spill;
+pub mod spine;
+pub mod steps;
+pub mod summary;
+mod table_loads;
+mod versions;
+mod warnings;
+
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use featuregrid_actors::shard::ViewReading;
+use featuregrid_actors::training::{
+    EventOrder, KeyBuckets, QueryHandler, ReplayCounts, RowBuckets, TrainingHistory, TrainingMode, TrainingPart,
+    TrainingQueries, TrainingReplay,
+};
+use featuregrid_files::input::TableNotation;
+use featuregrid_files::schemas::RegistryClient;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::request::TypedRequestColumns;
+use parking_lot::Mutex;
+
+use self::events::{EventInput, EventSink};
+use self::joins::SpineJoins;
+use self::progress::TrainingProgress;
+use self::queries::QueryRound;
+use self::report::{EventTotals, TrainingReport, TrainingTotals};
+use self::results::TrainingResults;
+use self::spill::TemporaryFile;
+use self::spine::{Spine, SpineTooLarge};
+use self::summary::SummaryBuilder;
+pub use self::versions::{EarlierPlan, StoredPast};
+
+/// A spine with its feature values.
+#[derive(Debug)]
+pub struct TrainingSet {
+    pub spine: Spine,
+    pub answers: TrainingResults,
+    pub report: TrainingReport,
+    /// How many threads may encode it.
+    pub threads: usize,
+}
+
+#[derive(Clone, Debug)]
+pub struct TrainingOptions {
+    /// Which events count.
+    pub known: TrainingMode,
+    /// By default, tables without offsets count as sorted by time, unless the mode needs their arrival.
+    pub order: Option<EventOrder>,
+    /// The approximate limit in bytes for the spine, its values and the events that are not on disk.
+    pub memory: usize,
+    /// How many threads decode events, and then evaluate rows.
+    pub threads: usize,
+    /// For files of Avro or Protobuf records with schema ids.
+    pub registry: Option<RegistryClient>,
+    pub notation: TableNotation,
+}
+
+/// Computes the features of every row of a spine from events.
+///
+/// The spine and its values are held in memory. The events of the requested keys go to a temporary file if they do not
+/// fit beside them.
+///
+/// # Errors
+/// A file cannot be read, a row is invalid (the error names file, row and column), no record of the files can be used,
+/// or memory or disk do not suffice.
+pub fn build(
+    plan: &Arc<Plan>,
+    spine: Spine,
+    events: &[EventInput],
+    options: TrainingOptions,
+) -> anyhow::Result<TrainingSet> {
+    build_with_progress(plan, &[], spine, events, options, &TrainingProgress::default())
+}
+
+/// Like [`build`], and counts its work in `progress`. The rows of each of the `earlier` plans are computed with that one.
+pub fn build_with_progress(
+    plan: &Arc<Plan>,
+    earlier: &[EarlierPlan],
+    spine: Spine,
+    events: &[EventInput],
+    options: TrainingOptions,
+    progress: &TrainingProgress,
+) -> anyhow::Result<TrainingSet> {
+    let set = TrainingJob { plan, earlier, events, options, progress, counts_all_keys: false }.run(spine)?;
+    set.answers.check().with_context(|| set.spine.path().display().to_string())?;
+    Ok(set)
+}
+
+/// Like [`build`], for `eval`: values need not fit the columns of a table, and the duplicates of all keys are counted.
+pub fn evaluate(
+    plan: &Arc<Plan>,
+    spine: Spine,
+    events: &[EventInput],
+    options: TrainingOptions,
+) -> anyhow::Result<TrainingSet> {
+    let progress = &TrainingProgress::default();
+    TrainingJob { plan, earlier: &[], events, options, progress, counts_all_keys: true }.run(spine)
+}
+
+struct TrainingJob<'a> {
+    plan: &'a Arc<Plan>,
+    earlier: &'a [EarlierPlan],
+    events: &'a [EventInput],
+    options: TrainingOptions,
+    progress: &'a TrainingProgress,
+    counts_all_keys: bool,
+}
+
+/// One reading of the events, for some rows of a round.
+struct EventPass<'a> {
+    /// Counts the passes of all rounds.
+    number: usize,
+    is_first_of_round: bool,
+    plan: &'a Arc<Plan>,
+    has_row: &'a dyn Fn(usize) -> bool,
+}
+
+impl TrainingJob<'_> {
+    fn run(&self, spine: Spine) -> anyhow::Result<TrainingSet> {
+        let memory = memory_beside(self.plan, &spine, self.options.memory)?;
+        let joins = SpineJoins::new(self.plan, &spine);
+        let rounds = QueryRound::all(self.plan, &spine, &joins)?;
+        if rounds.len() > 1 && self.events.iter().any(|events| events.is_pipe(self.plan)) {
+            bail!("a pipe cannot be read twice, as a join with a feature in its `key` needs; save it as a file");
+        }
+        let mut answers = TrainingResults::new(self.plan, &spine);
+        let mut totals = TrainingTotals::default();
+        let mut plans: Vec<&Arc<Plan>> = self.earlier.iter().map(|earlier| &earlier.plan).collect();
+        let mut plan_of_row = vec![plans.len(); if plans.is_empty() { 0 } else { spine.rows.len() }];
+        for (at, earlier) in self.earlier.iter().enumerate() {
+            earlier.rows.iter().for_each(|row| plan_of_row[*row] = at);
+        }
+        if plans.is_empty() || plan_of_row.contains(&plans.len()) {
+            plans.push(self.plan);
+        }
+        let mut number = 0;
+        for round in &rounds {
+            // The present plan comes first, so that the report describes its events.
+            for (at, plan) in plans.iter().enumerate().rev() {
+                let has_row = &|row: usize| plan_of_row.get(row).is_none_or(|of| *of == at);
+                let pass = EventPass { number, is_first_of_round: at + 1 == plans.len(), plan, has_row };
+                let mut own = self.evaluate_pass(round, &pass, memory, &mut answers)?;
+                if self.counts_all_keys {
+                    // Each pass sees the duplicates of all keys.
+                    own.replay.duplicates =
+                        if number == 0 { own.replay.duplicates + own.replay.other_duplicates } else { 0 };
+                }
+                totals.add(own);
+                number += 1;
+            }
+            answers.arrange(round.reads());
+        }
+        totals.summary.add_spine(self.plan, &spine);
+        joins.evaluate(&mut answers)?;
+        let report = totals.report(self.plan, self.events, self.options.known)?;
+        Ok(TrainingSet { spine, answers, report, threads: self.options.threads })
+    }
+
+    /// Reads the events, and evaluates the queries of a round for the rows of a pass.
+    fn evaluate_pass(
+        &self,
+        round: &QueryRound<'_>,
+        pass: &EventPass<'_>,
+        memory: usize,
+        answers: &mut TrainingResults,
+    ) -> anyhow::Result<TrainingTotals> {
+        let EventPass { number, plan, .. } = *pass;
+        let Self { progress, options: TrainingOptions { known, threads, .. }, .. } = *self;
+        let mut queries = TrainingQueries::new(Arc::clone(plan), known);
+        let mut places = Vec::new();
+        round.for_each(plan, answers, |query| {
+            if (pass.has_row)(query.row) {
+                queries.push(query.view, query.key, query.as_of, query.cutoff);
+                places.push((query.row as u32, query.read as u16));
+            }
+            Ok(())
+        })?;
+        progress.evaluated.set(0);
+        progress.queries.set(places.len() as u64);
+
+        let mut clocks = queries.clocks();
+        let file = Arc::new(TemporaryFile::default());
+        let rows = file.buckets(KeyBuckets::LOCAL, memory, queries.bytes(&clocks));
+        let filter = (!self.counts_all_keys).then(|| queries.filter());
+        let history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, rows);
+        let groups = events::list(plan, self.events, queries.scope(), u64::MAX)?;
+        let mut sink = EventSink::new(history, progress, |partition, advances| {
+            clocks.observe(partition, &advances);
+            Ok(())
+        });
+        events::read(plan, self.events, &groups, &self.options, &mut sink)?;
+        let (rows, events) = sink.finish()?;
+        let EventTotals { facts, .. } = &events;
+        queries.scope().check(plan, facts)?;
+        queries.resolve(clocks.finish(), facts);
+
+        let mut summary = SummaryBuilder::default();
+        let results = &Mutex::new((&mut *answers, &mut summary));
+        let has_request_values = round.reads().any(|read| !plan.readable(read).request().is_empty());
+        let spine = round.spine;
+        let replay = replay(&queries, &rows, threads, || SpineQueries {
+            plan,
+            spine,
+            places: &places,
+            has_request_values,
+            results,
+            progress,
+            pending: Vec::new(),
+        })?;
+        if pass.is_first_of_round {
+            summary.add_reads(plan, spine, &round.reads().collect::<Vec<_>>(), known, facts);
+        }
+        Ok(TrainingTotals { events: [(number, events)].into(), replay, summary, spilled_bytes: file.len() })
+    }
+}
+
+/// What a spine and its values leave of `memory`.
+fn memory_beside(plan: &Plan, spine: &Spine, memory: usize) -> anyhow::Result<usize> {
+    let held = spine.bytes().saturating_add(TrainingResults::bytes(plan, spine));
+    memory.checked_sub(held).filter(|left| *left > 0).with_context(|| {
+        let path = spine.path().display();
+        let rows = spine.rows.len();
+        SpineTooLarge(format!("{path}: its {rows} rows and their values need {held} of {memory} bytes"))
+    })
+}
+
+/// Evaluates all queries, with a handler for each thread.
+fn replay<H: QueryHandler>(
+    queries: &TrainingQueries,
+    rows: &RowBuckets,
+    threads: usize,
+    new_handler: impl Fn() -> H + Sync,
+) -> anyhow::Result<ReplayCounts> {
+    let replay = TrainingReplay::new(queries, rows, threads);
+    let counted = parallel::map(threads, replay.parts(), || {
+        let mut shard = replay.new_shard();
+        let mut handler = new_handler();
+        move |part: TrainingPart<'_>| part.evaluate(&mut shard, &mut handler)
+    });
+    let mut total = ReplayCounts::default();
+    for counts in counted {
+        total += counts?;
+    }
+    Ok(total)
+}
+
+/// Maps each query to its spine row and read index. It stores its last results when it is dropped.
+struct SpineQueries<'a, 'r> {
+    plan: &'a Plan,
+    spine: &'a Spine,
+    places: &'a [(u32, u16)],
+    has_request_values: bool,
+    results: &'a Mutex<(&'r mut TrainingResults, &'r mut SummaryBuilder)>,
+    progress: &'a TrainingProgress,
+    /// Results that are not stored yet, by query.
+    pending: Vec<(usize, ViewReading)>,
+}
+
+impl SpineQueries<'_, '_> {
+    /// Results that a thread collects before it takes the lock.
+    const PENDING_MAX: usize = 64;
+
+    fn store(&mut self) {
+        let mut locked = self.results.lock();
+        let (answers, summary) = &mut *locked;
+        for (query, reading) in &self.pending {
+            let (row, read) = self.places[*query];
+            answers.put(row as usize, read.into(), &reading.readings, reading.edge);
+            summary.add_reading(self.plan, read.into(), reading);
+        }
+        self.progress.evaluated.add(self.pending.len() as u64);
+        drop(locked);
+        self.pending.clear();
+    }
+}
+
+impl Drop for SpineQueries<'_, '_> {
+    fn drop(&mut self) {
+        self.store();
+    }
+}
+
+impl QueryHandler for SpineQueries<'_, '_> {
+    fn request_values(&self, query: usize) -> TypedRequestColumns {
+        // Looking up the row would cost a cache miss.
+        if !self.has_request_values {
+            return TypedRequestColumns::default();
+        }
+        let (row, view) = self.places[query];
+        // Cannot fail: the values were validated when the query was built.
+        self.spine.request_values(self.plan, view.into(), row as usize).unwrap_or_default()
+    }
+
+    fn on_result(&mut self, query: usize, reading: ViewReading) {
+        self.pending.push((query, reading));
+        if self.pending.len() == Self::PENDING_MAX {
+            self.store();
+        }
+    }
+}

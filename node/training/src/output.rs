@@ -1,0 +1,109 @@
+//! Writes a training set: the spine's columns, a value and a status for each result, and flags.
+//!
+//! Parts: `json`, `csv` and `parquet` write one format each, and `labels` types the spine's columns for Parquet.
+
+mod csv;
+mod json;
+mod labels;
+mod parquet;
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use anyhow::bail;
+use featuregrid_base::output_file;
+use featuregrid_files::input::list_files;
+use featuregrid_protocol::plan::Plan;
+
+use self::json::OrderedObject;
+pub use self::json::print;
+use crate::TrainingSet;
+use crate::results::TrainingResults;
+use crate::spine::{Spine, SpineColumn};
+
+/// The name of the flags column.
+const FLAGS: &str = "flags";
+
+enum TableFormat {
+    Json,
+    Csv { separator: u8 },
+    Parquet,
+}
+
+impl TableFormat {
+    fn of(path: &Path) -> anyhow::Result<Self> {
+        Ok(match path.extension().unwrap_or_default().to_string_lossy().to_lowercase().as_str() {
+            // A name without an ending may be a pipe, such as /dev/stdout.
+            "jsonl" | "ndjson" | "json" | "" => Self::Json,
+            "csv" => Self::Csv { separator: b',' },
+            "tsv" => Self::Csv { separator: b'\t' },
+            "parquet" => Self::Parquet,
+            other => bail!("{}: the ending `.{other}` is unknown; use .parquet, .csv, .tsv or .jsonl", path.display()),
+        })
+    }
+}
+
+/// The columns that follow those of the spine in CSV and Parquet.
+fn added_columns(spine: &Spine, results: impl Iterator<Item = String>) -> Vec<String> {
+    if spine.added.has_only_values {
+        return results.collect();
+    }
+    results.flat_map(|name| [name.clone(), status_column(&name)]).chain([FLAGS.to_owned()]).collect()
+}
+
+fn status_column(result: &str) -> String {
+    format!("{result}__status")
+}
+
+/// Fails if the format is unknown, or a spine column has the name of an output column. Called before anything is
+/// computed.
+pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
+    let added_columns: Vec<String> = match TableFormat::of(path)? {
+        TableFormat::Json if spine.added.has_only_values => vec!["features".to_owned()],
+        TableFormat::Json => ["features", "status", FLAGS].map(str::to_owned).to_vec(),
+        _ => added_columns(spine, TrainingResults::names(plan, spine).into_iter()),
+    };
+    match spine.columns.iter().find(|column| added_columns.contains(&column.name)) {
+        None => Ok(()),
+        Some(SpineColumn { name, .. }) => bail!(
+            "{}, column `{name}`: {} adds a column of the same name; rename the one of the spine",
+            spine.path().display(),
+            path.display()
+        ),
+    }
+}
+
+/// Fails if the output is one of the inputs or of the files in their folders, under whatever name.
+pub fn check_is_no_input<'p>(output: &Path, inputs: impl Iterator<Item = &'p Path>) -> anyhow::Result<()> {
+    let identity =
+        |path: &Path| path.metadata().ok().filter(|file| file.is_file()).map(|file| (file.dev(), file.ino()));
+    let Some(own) = identity(output) else { return Ok(()) };
+    // Reading an input reports what is wrong with it.
+    let mut files = inputs.flat_map(|input| list_files(input).unwrap_or_default());
+    match files.find(|file| identity(&file.path) == Some(own)) {
+        Some(input) => bail!(
+            "{}: the output would replace the input {}; choose another name",
+            output.display(),
+            input.path.display()
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Writes the format that the ending of the name selects.
+pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
+    let format = TableFormat::of(path)?;
+    output_file::write(path, |file| match format {
+        TableFormat::Json => json::write(set, file),
+        TableFormat::Csv { separator } => csv::write(set, file, separator),
+        TableFormat::Parquet => parquet::write(set, file),
+    })
+}
+
+/// The flags of a row as JSON, where it has any.
+fn flags(set: &TrainingSet, row: usize) -> Option<String> {
+    let flagged = set.answers.columns.iter().filter(|column| !column.mark(row).is_plain());
+    let flags: Vec<(&str, Vec<&str>)> =
+        flagged.map(|column| (column.name.as_str(), column.mark(row).flags().collect())).collect();
+    if flags.is_empty() { None } else { serde_json::to_string(&OrderedObject(flags)).ok() }
+}

@@ -1,0 +1,34 @@
+//! Writes a training set as CSV, with the same columns as in Parquet. Null is an empty cell.
+
+use std::fs::File;
+
+use featuregrid_protocol::value::{Value, ValueStatus};
+
+use crate::TrainingSet;
+
+pub(super) fn write(set: &TrainingSet, file: &File, separator: u8) -> anyhow::Result<()> {
+    let mut out = csv::WriterBuilder::new().delimiter(separator).from_writer(file);
+    let labels = set.spine.columns.iter().map(|column| column.name.clone());
+    out.write_record(
+        labels.chain(super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()))),
+    )?;
+    let has_statuses = !set.spine.added.has_only_values;
+    for row in 0..set.answers.rows() {
+        for column in &set.spine.columns {
+            out.write_field(column.cells.cell(row).into_text().as_bytes())?;
+        }
+        for column in &set.answers.columns {
+            out.write_field(match column.value(row) {
+                Value::Null => String::new(),
+                Value::Text(text) => text.to_string(),
+                Value::Timestamp(at) => at.to_string(),
+                value => value.to_string(),
+            })?;
+            if has_statuses {
+                out.write_field(column.mark(row).status().map_or("", ValueStatus::name))?;
+            }
+        }
+        out.write_record(has_statuses.then(|| super::flags(set, row).unwrap_or_default()))?;
+    }
+    Ok(out.flush()?)
+}

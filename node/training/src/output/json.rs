@@ -1,0 +1,92 @@
+//! Writes a training set as JSON lines: the spine's columns, and objects with values, statuses and flags.
+
+use std::io::{BufWriter, Write};
+
+use featuregrid_base::convert::json::to_json;
+use featuregrid_protocol::plan::Plan;
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::TrainingSet;
+use crate::results::TrainingColumn;
+use crate::spine::SpineColumn;
+
+#[derive(Serialize)]
+struct OutputLine<'a> {
+    #[serde(flatten)]
+    spine: OrderedObject<'a, Box<RawValue>>,
+    features: OrderedObject<'a, Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<OrderedObject<'a, &'static str>>,
+    #[serde(skip_serializing_if = "OrderedObject::is_empty")]
+    flags: OrderedObject<'a, Vec<&'static str>>,
+}
+
+/// A JSON object in the order of its definition.
+pub(super) struct OrderedObject<'a, T>(pub(super) Vec<(&'a str, T)>);
+
+impl<T> OrderedObject<'_, T> {
+    fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl<T: Serialize> Serialize for OrderedObject<'_, T> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(name, value)| (name, value)))
+    }
+}
+
+impl<'a> OutputLine<'a> {
+    fn new(
+        row: usize,
+        has_statuses: bool,
+        labels: impl Iterator<Item = &'a SpineColumn>,
+        results: impl Iterator<Item = (&'a String, &'a TrainingColumn)>,
+    ) -> serde_json::Result<Self> {
+        let label = |column: &SpineColumn| RawValue::from_string(column.cells.cell(row).into_json().into());
+        let labels = labels.map(|column| Ok((column.name.as_str(), label(column)?)));
+        let mut line = Self {
+            spine: OrderedObject(labels.collect::<serde_json::Result<_>>()?),
+            features: OrderedObject(Vec::new()),
+            status: has_statuses.then(|| OrderedObject(Vec::new())),
+            flags: OrderedObject(Vec::new()),
+        };
+        for (name, column) in results {
+            let Some(status) = column.mark(row).status() else { continue };
+            line.features.0.push((name, to_json(&column.value(row))));
+            let Some(statuses) = &mut line.status else { continue };
+            statuses.0.push((name, status.name()));
+            line.flags.0.push((name, column.mark(row).flags().collect()));
+        }
+        Ok(line)
+    }
+}
+
+pub(super) fn write(set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
+    let mut out = BufWriter::new(out);
+    for row in 0..set.answers.rows() {
+        let results = set.answers.columns.iter().map(|column| (&column.name, column));
+        let mut line = OutputLine::new(row, !set.spine.added.has_only_values, set.spine.columns.iter(), results)?;
+        line.flags.0.retain(|(_, flags)| !flags.is_empty());
+        writeln!(out, "{}", serde_json::to_string(&line)?)?;
+    }
+    Ok(out.flush()?)
+}
+
+/// Writes the lines of `eval`, in which a row does not depend on the others: it has only its own members, sorted by
+/// name, and its results have a prefix only if its own views need one.
+pub fn print(plan: &Plan, set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
+    let mut out = BufWriter::new(out);
+    let mut labels: Vec<&SpineColumn> = set.spine.columns.iter().collect();
+    labels.sort_by_key(|column| &column.name);
+    for row in 0..set.answers.rows() {
+        let is_requested = |view: &usize| set.answers.of_view(*view).iter().any(|it| it.mark(row).status().is_some());
+        let views: Vec<usize> = (0..plan.readable_views().count()).filter(is_requested).collect();
+        let names = plan.result_names(&views, set.spine.added.has_full_names);
+        let results = names.iter().flatten().zip(views.iter().flat_map(|view| set.answers.of_view(*view)));
+        let own = labels.iter().copied().filter(|column| !column.cells.is_absent(row));
+        writeln!(out, "{}", serde_json::to_string(&OutputLine::new(row, true, own, results)?)?)?;
+    }
+    Ok(out.flush()?)
+}

@@ -1,0 +1,185 @@
+//! Writes a training set as Parquet.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow_array::{
+    Array as _, ArrayRef, BooleanArray, Decimal128Array, DictionaryArray, Float64Array, Int8Array, Int64Array,
+    StringArray, TimestampMicrosecondArray, new_empty_array,
+};
+use arrow_buffer::{BooleanBuffer, NullBuffer};
+use arrow_schema::{DataType, Field, Schema};
+use featuregrid_files::arrow::vectors;
+use featuregrid_protocol::value::{Value, ValueStatus};
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_writer::{ArrowColumnChunk, ArrowColumnWriter, compute_leaves};
+use parquet::basic::Compression;
+use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::schema::types::ColumnPath;
+
+use super::labels;
+use crate::results::{StatusAndFlags, TrainingColumn, TrainingValues};
+use crate::spine::SpineCells;
+use crate::{TrainingSet, parallel};
+
+/// Rows handed to the writer of a column at a time.
+const BATCH_ROWS: usize = 8192;
+/// Rows per row group, the default of other writers.
+const GROUP_ROWS: usize = 1 << 20;
+/// The maximum decimal precision, so that a larger sum never changes the column type.
+const DIGITS: u8 = 38;
+
+/// Writes each row group column by column, so that a column's data and encoder state stay in the CPU cache.
+pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
+    let columns = columns(set);
+    let mut fields: Vec<Field> = set.spine.columns.iter().map(labels::field).collect();
+    let names = super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()));
+    for (name, column) in names.into_iter().zip(&columns[fields.len()..]) {
+        fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
+    }
+    // Values rarely repeat, and a dictionary of them costs more than it saves; names of statuses always do. Their
+    // alphabetical minimum and maximum would help no reader.
+    let properties = set.answers.columns.iter().fold(
+        WriterProperties::builder()
+            .set_compression(Compression::SNAPPY)
+            .set_statistics_enabled(EnabledStatistics::Chunk),
+        |properties, column| {
+            properties
+                .set_column_dictionary_enabled(ColumnPath::from(column.name.clone()), false)
+                .set_column_statistics_enabled(
+                    ColumnPath::from(super::status_column(&column.name)),
+                    EnabledStatistics::None,
+                )
+        },
+    );
+    // Nor do the times of a spine.
+    let times = fields.iter().filter(|field| matches!(field.data_type(), DataType::Timestamp(..)));
+    let properties = times.fold(properties, |properties, field| {
+        properties.set_column_dictionary_enabled(ColumnPath::from(field.name().clone()), false)
+    });
+    let pandas = set.spine.pandas_metadata().and_then(labels::pandas_metadata);
+    let metadata: HashMap<String, String> = pandas.map(|notes| ("pandas".to_owned(), notes)).into_iter().collect();
+    let schema = Arc::new(Schema::new_with_metadata(fields.clone(), metadata));
+    let writer = ArrowWriter::try_new(file, schema, Some(properties.build()))?;
+    let (mut file, writers) = writer.into_serialized_writer()?;
+    for (number, from) in (0..set.answers.rows()).step_by(GROUP_ROWS).enumerate() {
+        let until = (from + GROUP_ROWS).min(set.answers.rows());
+        let mut group = file.next_row_group()?;
+        let mut unused = writers.create_column_writers(number)?.into_iter();
+        let mut jobs = Vec::new();
+        for (field, column) in fields.iter().zip(&columns) {
+            // A nested column has one writer for each of its leaves.
+            let leaves = compute_leaves(field, &new_empty_array(field.data_type()))?.len();
+            jobs.push((field, *column, unused.by_ref().take(leaves).collect::<Vec<_>>()));
+        }
+        // Encoded columns wait in memory for their turn, so only a few are begun at a time.
+        while !jobs.is_empty() {
+            let wave = jobs.drain(..jobs.len().min(2 * set.threads));
+            for chunks in
+                parallel::map(set.threads, wave, || |(field, column, own)| encode(set, field, column, from..until, own))
+            {
+                chunks?.into_iter().try_for_each(|chunk| chunk.append_to_row_group(&mut group))?;
+            }
+        }
+        group.close()?;
+    }
+    file.close()?;
+    Ok(())
+}
+
+fn encode(
+    set: &TrainingSet,
+    field: &Field,
+    column: Column<'_>,
+    rows: Range<usize>,
+    mut writers: Vec<ArrowColumnWriter>,
+) -> anyhow::Result<Vec<ArrowColumnChunk>> {
+    let mut row = rows.start;
+    while row < rows.end {
+        let array = array(set, column, field.data_type(), row..(row + BATCH_ROWS).min(rows.end))?;
+        row += array.len();
+        writers.iter_mut().zip(&compute_leaves(field, &array)?).try_for_each(|(writer, leaf)| writer.write(leaf))?;
+    }
+    Ok(writers.into_iter().map(ArrowColumnWriter::close).collect::<Result<_, _>>()?)
+}
+
+/// The source of an output column.
+#[derive(Clone, Copy)]
+enum Column<'a> {
+    Spine(&'a SpineCells),
+    Values(&'a TrainingColumn),
+    Statuses(&'a TrainingColumn),
+    Flags,
+}
+
+/// All output columns, in order.
+fn columns(set: &TrainingSet) -> Vec<Column<'_>> {
+    let spine = set.spine.columns.iter().map(|column| Column::Spine(&column.cells));
+    let answers = set.answers.columns.iter().flat_map(|column| [Column::Values(column), Column::Statuses(column)]);
+    let is_shown = |column: &Column<'_>| !set.spine.added.has_only_values || matches!(column, Column::Values(_));
+    spine.chain(answers.chain([Column::Flags]).filter(is_shown)).collect()
+}
+
+/// A column of the spine gets `label_type`, and may end before `rows` does.
+fn array(set: &TrainingSet, column: Column<'_>, label_type: &DataType, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
+    Ok(match column {
+        Column::Spine(cells) => labels::array(cells, label_type, rows),
+        Column::Values(column) => values(column, rows)?,
+        Column::Statuses(column) => statuses(column, rows)?,
+        Column::Flags => flags(set, rows),
+    })
+}
+
+fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
+    let valid = mask(column.marks(rows.clone()), StatusAndFlags::is_value);
+    Ok(match &column.values {
+        TrainingValues::Int(values) => Arc::new(Int64Array::new(values[rows].to_vec().into(), valid)),
+        TrainingValues::Float(values) => Arc::new(Float64Array::new(values[rows].to_vec().into(), valid)),
+        TrainingValues::Decimal { scale, unscaled } => {
+            let decimals = Decimal128Array::new(unscaled[rows].to_vec().into(), valid);
+            Arc::new(decimals.with_precision_and_scale(DIGITS, *scale as i8)?)
+        }
+        TrainingValues::Timestamp(values) => {
+            Arc::new(TimestampMicrosecondArray::new(values[rows].to_vec().into(), valid).with_timezone("UTC"))
+        }
+        TrainingValues::Bool(values) => Arc::new(BooleanArray::new(values[rows].to_vec().into(), valid)),
+        TrainingValues::Vector(values, _) => vectors(values[rows].iter()),
+        // Lists and counts are JSON: tables have no column for numbers that keep all their digits in a list.
+        TrainingValues::Heap(values) => {
+            let text = |value: &Value| match value {
+                Value::Text(text) => text.to_string(),
+                value => value.to_string(),
+            };
+            let values = column.marks(rows.clone()).iter().zip(&values[rows]);
+            Arc::new(values.map(|(mark, value)| mark.is_value().then(|| text(value))).collect::<StringArray>())
+        }
+    })
+}
+
+fn statuses(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
+    let marks = column.marks(rows);
+    let valid = mask(marks, |mark| mark.status().is_some());
+    let keys = marks.iter().map(|mark| mark.status().map_or(0, |status| status as i8)).collect();
+    let names = StringArray::from_iter_values(ValueStatus::ALL.map(ValueStatus::name));
+    let dictionary = DictionaryArray::try_new(Int8Array::new(keys, valid), Arc::new(names))?;
+    debug_assert!(matches!(dictionary.data_type(), DataType::Dictionary(..)), "statuses are dictionary-encoded");
+    Ok(Arc::new(dictionary))
+}
+
+/// `None` if `is_set` holds for all rows, which is cheaper to write.
+fn mask(marks: &[StatusAndFlags], is_set: impl Fn(StatusAndFlags) -> bool) -> Option<NullBuffer> {
+    let bits = NullBuffer::new(BooleanBuffer::collect_bool(marks.len(), |row| is_set(marks[row])));
+    (bits.null_count() > 0).then_some(bits)
+}
+
+fn flags(set: &TrainingSet, rows: Range<usize>) -> ArrayRef {
+    // Few rows have flags, and columns are faster to search than rows.
+    let mut is_flagged = vec![false; rows.len()];
+    for column in &set.answers.columns {
+        is_flagged.iter_mut().zip(column.marks(rows.clone())).for_each(|(any, mark)| *any |= !mark.is_plain());
+    }
+    let flags = rows.zip(is_flagged).map(|(row, is_flagged)| is_flagged.then(|| super::flags(set, row)).flatten());
+    Arc::new(flags.collect::<StringArray>())
+}

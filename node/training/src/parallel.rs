@@ -1,0 +1,112 @@
+//! Spreads independent parts of a training set over several threads.
+
+use std::panic::resume_unwind;
+use std::sync::mpsc::{SyncSender, sync_channel};
+
+use anyhow::{Context, ensure};
+use parking_lot::Mutex;
+
+/// Transforms each item and returns the results in their order. Each thread has a worker of its own, and takes the next
+/// item when it is free.
+pub(crate) fn map<T, R: Send, W: FnMut(T) -> R>(
+    threads: usize,
+    items: impl Iterator<Item = T> + Send,
+    new_worker: impl Fn() -> W + Sync,
+) -> Vec<R> {
+    let items = Mutex::new(items.enumerate());
+    let run = || {
+        let mut work = new_worker();
+        std::iter::from_fn(|| items.lock().next()).map(|(at, item)| (at, work(item))).collect::<Vec<_>>()
+    };
+    let mut results = std::thread::scope(|scope| {
+        // If the system has no thread left, this one does all the work.
+        let spawn = |_| std::thread::Builder::new().name("training".to_owned()).spawn_scoped(scope, run).ok();
+        let threads: Vec<_> = (1..threads).filter_map(spawn).collect();
+        let mut results = run();
+        results
+            .extend(threads.into_iter().flat_map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic))));
+        results
+    });
+    results.sort_unstable_by_key(|(at, _)| *at);
+    results.into_iter().map(|(_, result)| result).collect()
+}
+
+/// Passes items through three stages that run at the same time: one thread produces them, `workers` threads transform
+/// them, and this thread consumes the results in the order of the items. About two items for each worker are in memory.
+///
+/// # Errors
+/// The first in that order. `produce` must return when its callback fails.
+pub(crate) fn pipeline<T: Send, R: Send, W: FnMut(T) -> R>(
+    workers: usize,
+    produce: impl FnOnce(&mut dyn FnMut(T) -> anyhow::Result<()>) -> anyhow::Result<()> + Send,
+    new_worker: impl Fn() -> W + Sync,
+    mut consume: impl FnMut(R) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let (pending, results) = sync_channel(2 * workers);
+    // Never full, because each job is pending or being consumed.
+    let (jobs, queue) = sync_channel::<(T, SyncSender<R>)>(2 * workers + 1);
+    let queue = Mutex::new(queue);
+    let work = || {
+        let mut transform = new_worker();
+        for (item, done) in std::iter::from_fn(|| queue.lock().recv().ok()) {
+            let _ = done.send(transform(item));
+        }
+    };
+    let produce = move || {
+        produce(&mut |item| {
+            let (done, result) = sync_channel(1);
+            ensure!(pending.send(result).is_ok() && jobs.send((item, done)).is_ok(), "the consumer has stopped");
+            Ok(())
+        })
+    };
+    std::thread::scope(|scope| {
+        let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
+        for _ in 0..workers {
+            thread("training").spawn_scoped(scope, work).context("cannot start a thread")?;
+        }
+        let producer = thread("training-input").spawn_scoped(scope, produce).context("cannot start a thread")?;
+        // An error drops the receiver, which ends the producer and with it the workers.
+        let consumed = results.into_iter().try_for_each(|result| consume(result.recv()?));
+        consumed.and(producer.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::{bail, ensure};
+
+    /// Doubles the numbers from 0, until the producer fails at one number or the consumer at another.
+    fn doubled(producer_fails: u64, consumer_fails: u64) -> (Vec<u64>, String) {
+        let mut seen = Vec::new();
+        let ended = super::pipeline(
+            3,
+            |send| (0..producer_fails).try_for_each(send).and_then(|()| bail!("producer")),
+            || |item| item * 2,
+            |result| {
+                ensure!(result / 2 < consumer_fails, "consumer");
+                seen.push(result);
+                Ok(())
+            },
+        );
+        (seen, ended.unwrap_err().to_string())
+    }
+
+    #[test]
+    fn a_pipeline_keeps_the_order_of_results_and_errors() {
+        let first: Vec<u64> = (0..2000).step_by(2).collect();
+        assert_eq!(doubled(1000, u64::MAX), (first.clone(), "producer".to_owned()));
+        assert_eq!(doubled(1001, 1000), (first.clone(), "consumer".to_owned()));
+        assert_eq!(doubled(u64::MAX, 1000), (first, "consumer".to_owned()));
+    }
+
+    #[test]
+    #[should_panic(expected = "a scoped thread panicked")]
+    fn a_panic_of_the_only_worker_ends_the_pipeline() {
+        let _ = super::pipeline(1, |send| (0..).try_for_each(send), || |item: u64| assert!(item < 10), Ok);
+    }
+
+    #[test]
+    fn results_keep_the_order_of_the_items() {
+        assert!(super::map(3, 0..10_000, || |item| item * 2).into_iter().eq((0..20_000).step_by(2)));
+    }
+}

@@ -1,0 +1,32 @@
+//! Counters through which another thread can follow the building of a training set.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+#[derive(Debug, Default)]
+pub struct TrainingProgress {
+    /// Rows of the event files that were read, over all rounds.
+    pub records: ProgressCounter,
+    /// Queries of the current round. A query is one view of one row.
+    pub queries: ProgressCounter,
+    /// How many of them were evaluated.
+    pub evaluated: ProgressCounter,
+}
+
+/// A counter with one writer at a time, which therefore needs no atomic addition.
+#[derive(Debug, Default)]
+pub struct ProgressCounter(AtomicU64);
+
+impl ProgressCounter {
+    #[must_use]
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set(&self, count: u64) {
+        self.0.store(count, Ordering::Relaxed);
+    }
+
+    pub(crate) fn add(&self, count: u64) {
+        self.set(self.get() + count);
+    }
+}

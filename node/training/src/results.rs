@@ -1,0 +1,348 @@
+//! The values of a training set, stored by column.
+//!
+//! Rows are evaluated entity by entity, not in spine order. Results are appended and reordered at the end, one column
+//! at a time: writing each result directly to its row would cost a cache miss per column.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use anyhow::bail;
+use featuregrid_base::convert::encode;
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::{self, Plan};
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
+use featuregrid_protocol::wire::v1::FeatureColumn;
+
+use crate::spine::Spine;
+
+/// The largest decimal that tables hold has 38 digits.
+const DECIMAL_MAX: u128 = 10u128.pow(38) - 1;
+
+/// The estimated heap size of a text, a list or counts.
+const HEAP_VALUE_BYTES: usize = 64;
+
+/// One result of one view.
+#[derive(Debug)]
+pub struct TrainingColumn {
+    /// As [`Plan::result_names`] has it.
+    pub name: String,
+    /// Whether a joined view of the training set reads its view.
+    pub(crate) is_joined: bool,
+    /// One per row; zero if null or not requested.
+    pub values: TrainingValues,
+    marks: Vec<StatusAndFlags>,
+    /// The values that do not fit the type of the column, by row.
+    unfit: BTreeMap<usize, Value>,
+}
+
+/// Values of one type.
+#[derive(Debug)]
+pub enum TrainingValues {
+    /// Counts, and numbers of `int`.
+    Int(Vec<i64>),
+    /// Numbers of `decimal`.
+    Decimal {
+        /// Digits after the point.
+        scale: u8,
+        /// value x 10^scale
+        unscaled: Vec<i128>,
+    },
+    Float(Vec<f64>),
+    Bool(Vec<bool>),
+    /// Microseconds since 1970.
+    Timestamp(Vec<i64>),
+    /// Texts, lists and counts.
+    Heap(Vec<Value>),
+    /// With the bytes of each.
+    Vector(Vec<Value>, usize),
+}
+
+/// The status (low three bits) and the [`FeatureColumn`] flags (high four bits) of a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StatusAndFlags(u8);
+
+impl StatusAndFlags {
+    const ABSENT: Self = Self(0x08);
+
+    #[must_use]
+    pub fn of(reading: &FeatureReading, edge: EdgePrecision) -> Self {
+        Self(reading.status as u8 | (encode::flags(reading.compact(), edge) << 4) as u8)
+    }
+
+    /// `None` if the row lacks the join keys of the view.
+    #[must_use]
+    pub fn status(self) -> Option<ValueStatus> {
+        if self == Self::ABSENT { None } else { ValueStatus::ALL.get(usize::from(self.0 & 0x07)).copied() }
+    }
+
+    fn bits(self) -> u32 {
+        u32::from(self.0 >> 4)
+    }
+
+    /// Whether there is a value.
+    #[must_use]
+    pub fn is_value(self) -> bool {
+        self != Self::ABSENT && self.bits() & FeatureColumn::NO_VALUE == 0
+    }
+
+    /// The flags that are set.
+    pub fn flags(self) -> impl Iterator<Item = &'static str> {
+        FeatureColumn::flag_names(self.bits())
+    }
+
+    /// Whether no flag is set.
+    #[must_use]
+    pub fn is_plain(self) -> bool {
+        self.bits() & !FeatureColumn::NO_VALUE == 0
+    }
+}
+
+/// Every result, view by view.
+#[derive(Debug)]
+pub struct TrainingResults {
+    /// In the order of the plan. Until [`Self::drop_joins`], the columns that only joined views need follow.
+    pub columns: Vec<TrainingColumn>,
+    /// By read index.
+    views: BTreeMap<usize, RequestedView>,
+    /// The number of columns of the output.
+    outputs: usize,
+    rows: usize,
+}
+
+#[derive(Debug)]
+struct RequestedView {
+    columns: Range<usize>,
+    /// The rows in evaluation order, which is the order within the columns; `None` once they are arranged.
+    rows: Option<Vec<u32>>,
+}
+
+impl TrainingResults {
+    /// Creates empty columns for the views for which the spine has join keys.
+    #[must_use]
+    pub fn new(plan: &Plan, spine: &Spine) -> Self {
+        Self::of_rows(plan, spine, spine.rows.len())
+    }
+
+    /// The names of the results that a spine asks for.
+    #[must_use]
+    pub fn names(plan: &Plan, spine: &Spine) -> Vec<String> {
+        plan.result_names(&spine.outputs(plan), spine.added.has_full_names).concat()
+    }
+
+    /// Bytes that the answers to a spine will take.
+    #[must_use]
+    pub fn bytes(plan: &Plan, spine: &Spine) -> usize {
+        let value = |column: &TrainingColumn| match column.values {
+            TrainingValues::Int(_) | TrainingValues::Float(_) | TrainingValues::Timestamp(_) => size_of::<i64>(),
+            TrainingValues::Decimal { .. } => size_of::<i128>(),
+            TrainingValues::Bool(_) => size_of::<bool>(),
+            TrainingValues::Heap(_) => size_of::<Value>() + HEAP_VALUE_BYTES,
+            TrainingValues::Vector(_, bytes) => size_of::<Value>() + bytes,
+        };
+        let none = Self::of_rows(plan, spine, 0);
+        let row: usize = none.columns.iter().map(|column| value(column) + size_of::<StatusAndFlags>()).sum();
+        // Add the evaluation order and a copy of the column that is being arranged.
+        let order = none.views.len() * size_of::<u32>();
+        let arranged = none.columns.iter().map(value).max().unwrap_or_default() + size_of::<StatusAndFlags>();
+        spine.rows.len().saturating_mul(row + order + arranged)
+    }
+
+    fn of_rows(plan: &Plan, spine: &Spine, rows: usize) -> Self {
+        let shown = spine.outputs(plan);
+        let names = plan.result_names(&shown, spine.added.has_full_names);
+        let outputs = names.iter().map(Vec::len).sum();
+        let hidden = spine.reads(plan).into_keys().filter(|read| !shown.contains(read));
+        let hidden = hidden.map(|read| (read, plan.readable(read).results().map(str::to_owned).collect()));
+        let joins: Vec<usize> =
+            spine.joined_views(plan).iter().flat_map(|(_, view)| &view.joins).map(|join| join.read).collect();
+        let mut columns = Vec::new();
+        let mut views = BTreeMap::new();
+        for (read, names) in shown.iter().copied().zip(names).chain(hidden) {
+            let first = columns.len();
+            columns.extend(names.into_iter().enumerate().map(|(at, name)| TrainingColumn {
+                name,
+                is_joined: joins.contains(&read),
+                values: empty(plan.readable(read).result_type(at), rows),
+                marks: Vec::with_capacity(rows),
+                unfit: BTreeMap::new(),
+            }));
+            views.insert(read, RequestedView { columns: first..columns.len(), rows: Some(Vec::with_capacity(rows)) });
+        }
+        Self { columns, views, outputs, rows }
+    }
+
+    #[must_use]
+    pub fn rows(&self) -> usize {
+        self.rows
+    }
+
+    /// Empty if the spine lacks the join keys of the view.
+    #[must_use]
+    pub fn of_view(&self, view: usize) -> &[TrainingColumn] {
+        self.views.get(&view).map_or(&[], |requested| &self.columns[requested.columns.clone()])
+    }
+
+    /// `None` if the row has no such read, or the read is not arranged yet.
+    pub(crate) fn reading(&self, row: usize, read: usize, result: usize) -> Option<FeatureReading> {
+        let requested = self.views.get(&read).filter(|requested| requested.rows.is_none())?;
+        let column = &self.columns[requested.columns.start + result];
+        let mark = column.mark(row);
+        Some(FeatureReading {
+            value: column.value(row),
+            status: mark.status()?,
+            inexact_input: mark.bits() & FeatureColumn::INEXACT_INPUT != 0,
+            partial_coverage: mark.bits() & FeatureColumn::PARTIAL_COVERAGE != 0,
+            rounded: mark.bits() & FeatureColumn::ROUNDED != 0,
+        })
+    }
+
+    /// Stores the results of a read index for a row. Call once per row and read.
+    pub fn put(&mut self, row: usize, read: usize, readings: &[FeatureReading], edge: EdgePrecision) {
+        let Some(requested) = self.views.get_mut(&read) else { return };
+        requested.rows.get_or_insert_default().push(row as u32);
+        let columns = self.columns.get_mut(requested.columns.clone()).unwrap_or_default();
+        for (column, reading) in columns.iter_mut().zip(readings) {
+            column.marks.push(StatusAndFlags::of(reading, edge));
+            if !column.values.push(&reading.value) {
+                column.unfit.insert(row, reading.value.clone());
+            }
+        }
+    }
+
+    /// Reorders the columns of these reads to spine order, after their last result is stored and before any is read.
+    pub fn arrange(&mut self, reads: impl IntoIterator<Item = usize>) {
+        for read in reads {
+            let Some(requested) = self.views.get_mut(&read) else { continue };
+            let Some(order) = requested.rows.take() else { continue };
+            for column in self.columns.get_mut(requested.columns.clone()).unwrap_or_default() {
+                arrange(&mut column.marks, &order, vec![StatusAndFlags::ABSENT; self.rows]);
+                column.values.arrange(&order, self.rows);
+            }
+        }
+    }
+
+    pub(crate) fn drop_joins(&mut self) {
+        self.columns.truncate(self.outputs);
+        self.views.retain(|_, requested| requested.columns.end <= self.outputs);
+    }
+
+    /// Fails with the first value that does not fit its column.
+    pub fn check(&self) -> anyhow::Result<()> {
+        let unfit = self.columns.iter().find_map(|column| Some((&column.name, column.unfit.first_key_value()?)));
+        let Some((name, (row, value))) = unfit else { return Ok(()) };
+        bail!(
+            "row {row}, `{name}`: {value} is too large for its column; declare the field as decimal(0), which has 38 digits"
+        )
+    }
+}
+
+impl TrainingColumn {
+    #[must_use]
+    pub fn mark(&self, row: usize) -> StatusAndFlags {
+        self.marks[row]
+    }
+
+    #[must_use]
+    pub fn marks(&self, rows: Range<usize>) -> &[StatusAndFlags] {
+        &self.marks[rows]
+    }
+
+    #[must_use]
+    pub fn value(&self, row: usize) -> Value {
+        if !self.marks[row].is_value() {
+            return Value::Null;
+        }
+        if let Some(value) = self.unfit.get(&row) {
+            return value.clone();
+        }
+        match &self.values {
+            TrainingValues::Int(values) => Value::Int(values[row].into()),
+            TrainingValues::Decimal { scale, unscaled } => Value::Decimal { unscaled: unscaled[row], scale: *scale },
+            TrainingValues::Float(values) => Value::Float(values[row]),
+            TrainingValues::Bool(values) => Value::Bool(values[row]),
+            TrainingValues::Timestamp(values) => Value::Timestamp(Timestamp(values[row])),
+            TrainingValues::Heap(values) | TrainingValues::Vector(values, _) => values[row].clone(),
+        }
+    }
+}
+
+/// Moves each result to its row. `none` holds the defaults for rows without a result.
+fn arrange<T>(answers: &mut Vec<T>, order: &[u32], mut none: Vec<T>) {
+    for (row, answer) in order.iter().zip(answers.drain(..)) {
+        none[*row as usize] = answer;
+    }
+    *answers = none;
+}
+
+impl TrainingValues {
+    fn arrange(&mut self, order: &[u32], rows: usize) {
+        match self {
+            Self::Int(values) | Self::Timestamp(values) => arrange(values, order, vec![0; rows]),
+            Self::Decimal { unscaled, .. } => arrange(unscaled, order, vec![0; rows]),
+            Self::Float(values) => arrange(values, order, vec![0.0; rows]),
+            Self::Bool(values) => arrange(values, order, vec![false; rows]),
+            Self::Heap(values) | Self::Vector(values, _) => arrange(values, order, vec![Value::Null; rows]),
+        }
+    }
+
+    /// Appends a value and returns whether it fits. If not, a placeholder is appended.
+    fn push(&mut self, value: &Value) -> bool {
+        let fits = match self {
+            Self::Int(values) => {
+                let int = if let Value::Int(int) = value { i64::try_from(*int).ok() } else { None };
+                values.push(int.unwrap_or_default());
+                int.is_some()
+            }
+            Self::Decimal { scale, unscaled } => {
+                let number = match value {
+                    Value::Decimal { unscaled, scale: own } if own == scale => Some(*unscaled),
+                    // A derived number without digits after the point.
+                    Value::Int(int) if *scale == 0 => Some(*int),
+                    _ => None,
+                };
+                let number = number.filter(|number| number.unsigned_abs() <= DECIMAL_MAX);
+                unscaled.push(number.unwrap_or_default());
+                number.is_some()
+            }
+            Self::Float(values) => {
+                let float = if let Value::Float(float) = value { Some(*float) } else { None };
+                values.push(float.unwrap_or_default());
+                float.is_some()
+            }
+            Self::Bool(values) => {
+                let truth = if let Value::Bool(truth) = value { Some(*truth) } else { None };
+                values.push(truth.unwrap_or_default());
+                truth.is_some()
+            }
+            Self::Timestamp(values) => {
+                let micros = if let Value::Timestamp(at) = value { Some(at.0) } else { None };
+                values.push(micros.unwrap_or_default());
+                micros.is_some()
+            }
+            Self::Heap(values) | Self::Vector(values, _) => {
+                let is_whole = matches!(value, Value::Text(_) | Value::List(_) | Value::Counts(_) | Value::Vector(_));
+                values.push(if is_whole { value.clone() } else { Value::Null });
+                is_whole
+            }
+        };
+        fits || matches!(value, Value::Null)
+    }
+}
+
+/// An empty column of the result's type, with capacity for `rows`.
+fn empty(of: plan::ResultType, rows: usize) -> TrainingValues {
+    match of {
+        plan::ResultType::Scalar(ValueType::Int) => TrainingValues::Int(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Decimal(scale)) => {
+            TrainingValues::Decimal { scale, unscaled: Vec::with_capacity(rows) }
+        }
+        plan::ResultType::Scalar(ValueType::Float) => TrainingValues::Float(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Bool) => TrainingValues::Bool(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Timestamp) => TrainingValues::Timestamp(Vec::with_capacity(rows)),
+        plan::ResultType::Vector(_) => TrainingValues::Vector(Vec::with_capacity(rows), of.vector_bytes()),
+        plan::ResultType::Scalar(ValueType::Text) | plan::ResultType::List(_) | plan::ResultType::Counts(_) => {
+            TrainingValues::Heap(Vec::with_capacity(rows))
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Finds the rows of a spine that were served before the last import of one of their sources.
+//!
+//! After additions alone, a row sees a prefix of the present import. Rows whose import was replaced get a further pass
+//! over the events, with the import of their time. A warning counts the rows for which neither is possible.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_actors::training::{ImportStages, VisibilityCutoff};
+use featuregrid_files::past::{HistoryReader, PastError, open_import};
+use featuregrid_object_store::read::list;
+use featuregrid_protocol::ids::{ControlIndex, SourceId};
+use featuregrid_protocol::plan::Plan;
+use serde::{Deserialize, Serialize};
+
+use crate::spine::Spine;
+
+/// Each pass reads the events again.
+pub const PASSES_MAX: usize = 32;
+
+/// Rows that need the same earlier imports.
+#[derive(Debug)]
+pub struct ImportPass {
+    /// For each source whose import was replaced, the last entry before that.
+    pub(crate) entries: BTreeMap<SourceId, ControlIndex>,
+    /// Ascending.
+    pub(crate) rows: Vec<usize>,
+}
+
+/// Why a row is computed with the present imports, although it may have been served with others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum OtherImportCause {
+    NoControlIndex,
+    Deleted,
+    NoPass,
+}
+
+impl OtherImportCause {
+    pub(crate) fn warning(self, rows: usize) -> String {
+        let consequence = "so their values may differ from the served ones";
+        match self {
+            Self::NoControlIndex => format!(
+                "{rows} rows may have been served before the last import, {consequence}; add the column `control_index` of their replies"
+            ),
+            Self::Deleted => {
+                format!(
+                    "{rows} rows were served with an import that was replaced since, and whose files are deleted or damaged, {consequence}"
+                )
+            }
+            Self::NoPass => format!(
+                "{rows} rows were served before an import that replaced events, {consequence}; `featuregrid training-set` reproduces them on one machine, for up to {PASSES_MAX} such imports"
+            ),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ServedImports {
+    pub(crate) passes: Vec<ImportPass>,
+    pub(crate) other_imports: BTreeMap<OtherImportCause, usize>,
+}
+
+impl ServedImports {
+    /// Keeps the passes with the most rows.
+    pub(crate) fn find(plan: &Plan, spine: &Spine, reader: &HistoryReader, passes_max: usize) -> anyhow::Result<Self> {
+        let mut found = Self::default();
+        let Some(history) = reader.activations()? else { return Ok(found) };
+        let mut passes = found.group_rows(plan, spine, history);
+        if passes.is_empty() {
+            return Ok(found);
+        }
+        let (store, runtime) = reader.store();
+        let stored = runtime.block_on(list(&**store, ObjectPrefix::Imports))?.into_iter().map(|it| it.key).collect();
+        passes.sort_by_key(|pass| std::cmp::Reverse(pass.rows.len()));
+        for pass in passes {
+            if found.passes.len() == passes_max {
+                found.count(OtherImportCause::NoPass, pass.rows.len());
+            } else if pass.is_stored(plan, history, reader, &stored)? {
+                found.passes.push(pass);
+            } else {
+                found.count(OtherImportCause::Deleted, pass.rows.len());
+            }
+        }
+        Ok(found)
+    }
+
+    fn group_rows(&mut self, plan: &Plan, spine: &Spine, history: &ActivationHistory) -> Vec<ImportPass> {
+        let stages: Vec<ImportStages> = plan.sources.iter().map(|it| ImportStages::of(history, &it.name)).collect();
+        if stages.iter().all(|stages| *stages == ImportStages::default()) {
+            return Vec::new();
+        }
+        let reads = spine.reads(plan);
+        let mut groups: BTreeMap<BTreeMap<SourceId, ControlIndex>, Vec<usize>> = BTreeMap::new();
+        for (number, (row, index)) in spine.rows.iter().zip(spine.control_indexes()).enumerate() {
+            let mut tokens = reads.iter().filter_map(|(read, view)| {
+                let (_, VisibilityCutoff::Token(token)) = row.query(*read)? else { return None };
+                let source = plan.views[*view].source;
+                Some((source, &stages[usize::from(source.0)], token))
+            });
+            let Some(index) = index.filter(|index| history.plan(*index).is_some()) else {
+                if tokens.any(|(source, stages, token)| stages.may_follow(token, source)) {
+                    self.count(OtherImportCause::NoControlIndex, 1);
+                }
+                continue;
+            };
+            // An import takes effect with the entry that ends its backfill, so the entry before has the earlier one.
+            let before = |replaced_at| history.iter().rev().map(|it| it.index).find(|index| *index < replaced_at);
+            let entries =
+                tokens.filter_map(|(source, stages, _)| Some((source, before(stages.served_at(index)?.replaced_at?)?)));
+            let entries: BTreeMap<SourceId, ControlIndex> = entries.collect();
+            if !entries.is_empty() {
+                groups.entry(entries).or_default().push(number);
+            }
+        }
+        groups.into_iter().map(|(entries, rows)| ImportPass { entries, rows }).collect()
+    }
+
+    fn count(&mut self, cause: OtherImportCause, rows: usize) {
+        *self.other_imports.entry(cause).or_default() += rows;
+    }
+}
+
+impl ImportPass {
+    fn is_stored(
+        &self,
+        plan: &Plan,
+        history: &ActivationHistory,
+        reader: &HistoryReader,
+        stored: &BTreeSet<ObjectKey>,
+    ) -> Result<bool, PastError> {
+        let (store, runtime) = reader.store();
+        for (id, index) in &self.entries {
+            let name = &plan.sources[usize::from(id.0)].name;
+            let then = history.plan(*index).and_then(|then| then.source(then.source_id(name)?));
+            match then.map(|source| runtime.block_on(open_import(&**store, source))) {
+                Some(Err(PastError::Damaged(_))) => return Ok(false),
+                Some(Err(error)) => return Err(error),
+                Some(Ok(Some(import))) if !import.index.files.iter().all(|it| stored.contains(&import.key(it))) => {
+                    return Ok(false);
+                }
+                Some(Ok(_)) | None => {}
+            }
+        }
+        Ok(true)
+    }
+}

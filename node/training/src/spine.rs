@@ -1,0 +1,375 @@
+//! The spine: the requested rows of a training set, with join keys, `as_of`, and optionally `token` or `known_at`.
+//! Other columns are passed through. The submodules hold the column type and the loader.
+
+mod cells;
+mod load;
+mod tokens;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+pub use cells::{SpineCells, SpineColumn};
+use featuregrid_actors::training::VisibilityCutoff;
+use featuregrid_files::input::{TableNotation, names};
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::plan::{JoinedViewPlan, ReadableView};
+use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::request::{self, TypedRequestColumns};
+use featuregrid_protocol::time::Timestamp;
+use serde_json::Value as Json;
+pub use tokens::ServedView;
+
+use self::load::SpineOrigin;
+
+/// The column of the evaluation time. Either of the next two columns defines the events that were visible.
+pub const AS_OF: &str = SinkPlan::AS_OF;
+/// The token of a reply, by source and partition: `{"payments": {"0": 17}}`.
+pub const TOKEN: &str = "token";
+/// A time on the node's clock.
+pub const KNOWN_AT: &str = "known_at";
+
+/// The version of the definitions that served a row.
+const CONTROL_INDEX: &str = "control_index";
+/// The evaluation time in the output of `get -o json`, which serves if there is no `as_of`.
+const EFFECTIVE_INSTANT: &str = "effective_instant";
+/// The members of that output whose names a training set needs for its own results.
+const SERVED_RESULTS: [&str; 3] = ["features", "status", "flags"];
+
+/// The approximate memory per offset of a token, in an ordered map.
+const OFFSET_BYTES: usize = 24;
+
+/// The spine, or the spine with its values, does not fit into memory. The text says by how much.
+#[derive(Debug)]
+pub struct SpineTooLarge(pub(crate) String);
+
+impl fmt::Display for SpineTooLarge {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; split it, or increase --memory", self.0)
+    }
+}
+
+/// The memory budget for loading a file.
+struct Budget<'a> {
+    path: &'a Path,
+    left: usize,
+    given: usize,
+}
+
+impl Budget<'_> {
+    /// Reserves memory, so that an oversized file is rejected before it is fully loaded.
+    fn take(&mut self, bytes: usize) -> anyhow::Result<()> {
+        match self.left.checked_sub(bytes) {
+            Some(left) => self.left = left,
+            None => bail!(SpineTooLarge(format!("{}: it needs more than {} bytes", self.path.display(), self.given))),
+        }
+        Ok(())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SpineRow {
+    /// The evaluation time.
+    pub as_of: Timestamp,
+    /// The visible events; by default, those applied at `as_of`.
+    pub knowledge: VisibilityCutoff,
+    /// The views of the column `tokens`. If there are any, they replace the two fields above.
+    pub served: Box<[ServedView]>,
+}
+
+/// The columns that a training set adds to a spine.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AddedColumns {
+    /// Whether every result is `VIEW__RESULT`, and not only one whose name several views have.
+    pub has_full_names: bool,
+    /// Whether statuses and flags are left out.
+    pub has_only_values: bool,
+}
+
+/// A spine, column by column.
+#[derive(Debug)]
+pub struct Spine {
+    path: PathBuf,
+    /// The approximate memory use.
+    bytes: usize,
+    origin: SpineOrigin,
+    /// The read indexes of the views to compute; if empty, all whose join keys are columns.
+    selected: Vec<usize>,
+    pub added: AddedColumns,
+    /// In file order.
+    pub columns: Vec<SpineColumn>,
+    pub rows: Vec<SpineRow>,
+}
+
+impl Spine {
+    /// Reads a spine from a file or a folder, using at most `memory` bytes.
+    ///
+    /// # Errors
+    /// When the file cannot be read, is too large, or has no usable `as_of`: file, row and column.
+    pub fn read(path: &Path, plan: &Plan, memory: usize, notation: &TableNotation) -> anyhow::Result<Self> {
+        Self::load(path, plan, memory, notation, true)
+    }
+
+    /// Like [`Self::read`], but `token`, `tokens` and `known_at` are ordinary columns, and the file may be empty.
+    pub fn read_without_cutoffs(
+        path: &Path,
+        plan: &Plan,
+        memory: usize,
+        notation: &TableNotation,
+    ) -> anyhow::Result<Self> {
+        Self::load(path, plan, memory, notation, false)
+    }
+
+    fn load(
+        path: &Path,
+        plan: &Plan,
+        memory: usize,
+        notation: &TableNotation,
+        has_cutoffs: bool,
+    ) -> anyhow::Result<Self> {
+        let mut budget = Budget { path, left: memory, given: memory };
+        let time = notation.as_of_column.as_deref().unwrap_or(AS_OF);
+        let (origin, columns) = load::load(plan, &mut budget, notation, time)?;
+        let count = origin.rows;
+        if u32::try_from(count).is_err() {
+            bail!("{}: the spine has {count} rows; the limit is {}: split it", path.display(), u32::MAX);
+        }
+        budget.take(count * size_of::<SpineRow>())?;
+        let mut spine = Self {
+            path: path.to_owned(),
+            bytes: 0,
+            origin,
+            selected: Vec::new(),
+            added: AddedColumns::default(),
+            columns,
+            rows: Vec::new(),
+        };
+        if count == 0 && spine.columns.is_empty() && !has_cutoffs {
+            return Ok(spine);
+        }
+        let is_reply = time == AS_OF && spine.column(AS_OF).is_none() && spine.column(EFFECTIVE_INSTANT).is_some();
+        let time = if is_reply { EFFECTIVE_INSTANT } else { time };
+        for column in spine.columns.iter_mut().filter(|column| is_reply && SERVED_RESULTS.contains(&&*column.name)) {
+            column.name.insert_str(0, "served_");
+        }
+        let as_of = spine.time_column(time)?;
+        // Next to `as_of`, a column `Token` is a label.
+        let is_exact = spine.columns[as_of].name == time;
+        let cutoff =
+            |name| spine.column(name).filter(|at| has_cutoffs && (!is_exact || spine.columns[*at].name == name));
+        let token = cutoff(TOKEN);
+        let tokens = cutoff(tokens::TOKENS);
+        let known_at = spine.column(KNOWN_AT).filter(|_| has_cutoffs);
+        let mut rows = Vec::with_capacity(count);
+        for row in 0..count {
+            let timestamp = |column: usize| {
+                let place = || format!("{}, column `{}`", spine.location(row), spine.columns[column].name);
+                spine.columns[column].cells.timestamp(row, notation.zone.as_deref()).with_context(place)
+            };
+            let as_of = timestamp(as_of)?.with_context(|| format!("{}: `{time}` is missing", spine.location(row)))?;
+            let (served, bytes) = tokens::parse(plan, tokens.and_then(|column| spine.columns[column].cells.json(row)))
+                .with_context(|| format!("{}, column `{}`", spine.location(row), tokens::TOKENS))?;
+            budget.take(bytes)?;
+            let token = token.filter(|_| served.is_empty()).and_then(|column| spine.columns[column].cells.json(row));
+            let known_at = known_at.map(timestamp).transpose()?.flatten();
+            let knowledge = match (token, known_at) {
+                (Some(token), _) => {
+                    let place = || format!("{}, column `{TOKEN}`", spine.location(row));
+                    let token = parse_token(plan, &token).with_context(place)?;
+                    budget.take(token.0.len() * OFFSET_BYTES)?;
+                    VisibilityCutoff::Token(token)
+                }
+                (None, Some(timestamp)) => VisibilityCutoff::At(timestamp),
+                (None, None) => VisibilityCutoff::At(as_of),
+            };
+            rows.push(SpineRow { as_of, knowledge, served });
+        }
+        spine.bytes = budget.given - budget.left;
+        spine.rows = rows;
+        Ok(spine)
+    }
+
+    /// Restricts the training set to the named views, unless there are none.
+    ///
+    /// # Errors
+    /// A view does not exist, or the spine lacks one of its join keys.
+    pub fn with_views(mut self, plan: &Plan, views: &[String]) -> anyhow::Result<Self> {
+        for name in views {
+            let Some(view) = plan.readable_index(name) else {
+                let known: Vec<&str> = plan.readable_views().map(ReadableView::name).collect();
+                bail!("there is no feature view `{name}`; available: {}", known.join(", "));
+            };
+            if let Some(key) = plan.readable(view).join_keys().into_iter().find(|key| self.column(key).is_none()) {
+                bail!("{}: add the column `{key}`, a join key of `{name}`", self.path.display());
+            }
+            self.selected.push(view);
+        }
+        Ok(self)
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The approximate memory use.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The file and row, for messages.
+    #[must_use]
+    pub fn location(&self, row: usize) -> String {
+        self.origin.location(row).to_string()
+    }
+
+    /// That of each row, if it has one.
+    pub(crate) fn control_indexes(&self) -> impl Iterator<Item = Option<ControlIndex>> {
+        let column = self.columns.iter().find(|column| column.name == CONTROL_INDEX);
+        (0..self.rows.len()).map(move |row| column?.cells.json(row)?.as_u64().map(ControlIndex))
+    }
+
+    pub(crate) fn warnings(&self) -> &[String] {
+        &self.origin.warnings
+    }
+
+    pub(crate) fn pandas_metadata(&self) -> Option<&str> {
+        self.origin.pandas.as_deref()
+    }
+
+    fn names(&self) -> impl Iterator<Item = &String> + Clone {
+        self.columns.iter().map(|column| &column.name)
+    }
+
+    fn column(&self, name: &str) -> Option<usize> {
+        names::find(self.names(), name)
+    }
+
+    fn time_column(&self, name: &str) -> anyhow::Result<usize> {
+        let path = self.path.display();
+        let columns = || names::listed(self.names());
+        self.column(name).with_context(|| match self.column("event_timestamp") {
+            _ if self.columns.is_empty() => format!("{path}: it is empty; add `{name}` and the join keys"),
+            _ if name != AS_OF => format!("{path}: there is no column `{name}` for the times; the columns are {}", columns()),
+            Some(_) => format!("{path}: `event_timestamp` is called `{AS_OF}` in a spine; rename the column, or add `--as-of-column event_timestamp`"),
+            None => format!(
+                "{path}: add `{AS_OF}`, a time such as 2026-01-01T12:00:00Z; the columns are {}; if one of them has the times, name it with `--as-of-column`",
+                columns()
+            ),
+        })
+    }
+
+    /// The views that are not computed although no `--views` excludes them, with the join keys that the spine lacks.
+    pub(crate) fn left_out(&self, plan: &Plan) -> Vec<(String, Vec<String>)> {
+        let views = plan.readable_views().filter(|_| self.selected.is_empty()).map(|view| {
+            let missing = view.join_keys().into_iter().filter(|key| self.column(key).is_none());
+            (view.name().to_owned(), missing.map(str::to_owned).collect::<Vec<_>>())
+        });
+        views.filter(|(_, missing)| !missing.is_empty()).collect()
+    }
+
+    /// The read indexes of the selected views whose join keys are columns. The output has their results.
+    pub(crate) fn outputs(&self, plan: &Plan) -> Vec<usize> {
+        let own =
+            plan.readable_views().enumerate().filter(|(at, _)| self.selected.is_empty() || self.selected.contains(at));
+        own.filter(|(_, view)| view.join_keys().iter().all(|name| self.column(name).is_some()))
+            .map(|(at, _)| at)
+            .collect()
+    }
+
+    /// The joined views among the outputs, with their read indexes.
+    pub(crate) fn joined_views<'p>(&self, plan: &'p Plan) -> Vec<(usize, &'p JoinedViewPlan)> {
+        self.outputs(plan).into_iter().filter_map(|read| Some((read, plan.joined_view(read)?))).collect()
+    }
+
+    /// The read index and the view of everything that is computed from events: feature views and joins.
+    pub(crate) fn reads(&self, plan: &Plan) -> BTreeMap<usize, usize> {
+        let stored = self.outputs(plan).into_iter().filter(|read| *read < plan.views.len()).map(|view| (view, view));
+        let joins = self.joined_views(plan).into_iter().flat_map(|(_, view)| &view.joins);
+        stored.chain(joins.map(|join| (join.read, join.view))).collect()
+    }
+
+    /// The views that are read with the join keys of the spine, with their columns.
+    pub(crate) fn views(&self, plan: &Plan) -> anyhow::Result<Vec<(usize, Vec<usize>)>> {
+        let direct = self.reads(plan).into_keys().filter_map(|at| Some((at, plan.views.get(at)?)));
+        let columns = |view: &ViewPlan| view.keys.iter().filter_map(|(name, _)| self.column(name)).collect();
+        let keyed: Vec<(usize, Vec<usize>)> = direct.map(|(at, view)| (at, columns(view))).collect();
+        if keyed.is_empty() && !self.rows.is_empty() {
+            let wanted = plan
+                .views
+                .iter()
+                .map(|view| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", "));
+            let wanted = wanted.collect::<Vec<_>>().join("; ");
+            bail!(
+                "{}: its columns ({}) do not contain the join keys of a view; available: {wanted}",
+                self.path.display(),
+                names::listed(self.names())
+            );
+        }
+        Ok(keyed)
+    }
+
+    /// The request values of a row for a read index, from the columns with the declared names.
+    pub(crate) fn request_values(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
+        request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.written(row)))
+            .with_context(|| self.location(row))
+    }
+
+    /// Passes on one part of a view's key, spelled as in the rows of events; `None` if null.
+    pub(crate) fn with_key<T>(
+        &self,
+        plan: &Plan,
+        view: &ViewPlan,
+        part: usize,
+        column: usize,
+        row: usize,
+        take: impl FnOnce(&str) -> T,
+    ) -> anyhow::Result<Option<T>> {
+        let SpineColumn { name, cells } = &self.columns[column];
+        let key = cells.key(row).with_context(|| format!("{}, column `{name}`", self.location(row)))?;
+        let reading = plan.source_of(view).reading;
+        Ok(key.and_then(|(text, is_number)| {
+            let text = if is_number { reading.number_key(&text) } else { text.as_ref().into() };
+            plan.read_key(view, part, &text).map(|text| take(&text))
+        }))
+    }
+}
+
+/// `{"payments": {"0": 17}}`: the next offset of each partition of each source.
+fn parse_token(plan: &Plan, token: &Json) -> anyhow::Result<OffsetVector> {
+    const FORM: &str = r#"write it as {"SOURCE": {"PARTITION": NEXT_OFFSET}}"#;
+    let mut vector = OffsetVector::default();
+    let parsed: Json;
+    let token = match token {
+        Json::String(text) => {
+            parsed = serde_json::from_str(text).context(FORM)?;
+            &parsed
+        }
+        other => other,
+    };
+    for (source, partitions) in token.as_object().context(FORM)? {
+        let id = plan.source_id(source);
+        let id = id.with_context(|| format!("there is no source `{source}`; available: {}", plan.source_names()))?;
+        for (number, next) in partitions.as_object().context(FORM)? {
+            let number = number.parse().ok().and_then(|number| PartitionId::of(id, number));
+            vector.0.insert(number.context(FORM)?, next.as_u64().context(FORM)?);
+        }
+    }
+    Ok(vector)
+}
+
+/// An offset vector as [`parse_token`] reads it.
+#[must_use]
+pub fn token_json(plan: &Plan, vector: &OffsetVector) -> Json {
+    let mut token = serde_json::Map::new();
+    for (partition, next) in &vector.0 {
+        let Some(source) = plan.source(partition.source()) else { continue };
+        let partitions = token.entry(source.name.clone()).or_insert_with(|| Json::Object(serde_json::Map::new()));
+        if let Some(partitions) = partitions.as_object_mut() {
+            partitions.insert(partition.number().to_string(), Json::from(*next));
+        }
+    }
+    Json::Object(token)
+}

@@ -1,0 +1,107 @@
+//! The columns of a spine, stored as they came so that the output has the same values and types.
+
+use std::borrow::Cow;
+
+use anyhow::{Context, bail};
+use arrow_array::ArrayRef;
+use arrow_schema::{DataType, FieldRef};
+use featuregrid_files::input::cell::{TableCell, is_number, without_trailing_zeros};
+use featuregrid_protocol::request::RawRequestValue;
+use featuregrid_protocol::time::{Timestamp, civil, epoch};
+use serde_json::Value as Json;
+
+#[derive(Clone, Debug)]
+pub struct SpineColumn {
+    pub name: String,
+    pub cells: SpineCells,
+}
+
+#[derive(Clone, Debug)]
+pub enum SpineCells {
+    /// JSON texts; `None` if the row lacks the member.
+    Json(Vec<Option<Box<str>>>),
+    /// Batches from Parquet, each with the number of its first row.
+    Arrow(FieldRef, Vec<(usize, ArrayRef)>),
+}
+
+impl SpineCells {
+    pub(crate) fn cell(&self, row: usize) -> TableCell<'_> {
+        match self {
+            Self::Json(cells) => cells[row].as_deref().map_or(TableCell::Null, TableCell::of_json),
+            Self::Arrow(_, batches) => {
+                let (first, array) = &batches[batches.partition_point(|(first, _)| *first <= row) - 1];
+                TableCell::of(array.as_ref(), row - first)
+            }
+        }
+    }
+
+    pub(crate) fn is_absent(&self, row: usize) -> bool {
+        matches!(self, Self::Json(cells) if cells[row].is_none())
+    }
+
+    /// The cell as JSON; `None` where it is null.
+    #[must_use]
+    pub fn json(&self, row: usize) -> Option<Json> {
+        match self.cell(row) {
+            TableCell::Text(text) => Some(text.into()),
+            other => serde_json::from_str(&other.into_json()).ok()?,
+        }
+    }
+
+    /// The cell as an unparsed request value; numbers keep their digits.
+    pub(super) fn written(&self, row: usize) -> RawRequestValue<'_> {
+        match self.cell(row) {
+            TableCell::Null => RawRequestValue::Null,
+            TableCell::Bool(truth) => RawRequestValue::Bool(truth),
+            TableCell::Float(float) => RawRequestValue::Number(float.to_string().into()),
+            number @ (TableCell::Int(_) | TableCell::Number(_)) => RawRequestValue::Number(number.into_text()),
+            text @ (TableCell::Text(_) | TableCell::Bytes(_)) => RawRequestValue::Text(text.into_text()),
+            TableCell::Time(time) | TableCell::Date(time) => RawRequestValue::Timestamp(time),
+            TableCell::Nested(_) => RawRequestValue::Composite,
+        }
+    }
+
+    /// A join key as text, and whether it is a number.
+    pub(super) fn key(&self, row: usize) -> anyhow::Result<Option<(Cow<'_, str>, bool)>> {
+        Ok(Some(match self.cell(row).with_whole_floats() {
+            TableCell::Null => return Ok(None),
+            wrong @ (TableCell::Bool(_) | TableCell::Nested(_)) => {
+                bail!("{:.60} is not a key; keys are texts or numbers", wrong.into_json())
+            }
+            TableCell::Number(decimal) if matches!(self, Self::Arrow(..)) => {
+                (without_trailing_zeros(&decimal).to_owned().into(), true)
+            }
+            number @ (TableCell::Int(_) | TableCell::Float(_) | TableCell::Number(_)) => (number.into_text(), true),
+            other => (other.into_text(), false),
+        }))
+    }
+
+    /// Accepts a time as text, a timestamp, a date, or a count since 1970 whose unit follows from its size. `zone` is
+    /// that of times without one; for timestamps and dates it defaults to UTC.
+    pub(super) fn timestamp(&self, row: usize, zone: Option<&str>) -> anyhow::Result<Option<Timestamp>> {
+        let has_zone =
+            matches!(self, Self::Arrow(field, _) if matches!(field.data_type(), DataType::Timestamp(_, Some(_))));
+        Ok(Some(match self.cell(row).with_whole_floats() {
+            TableCell::Null => return Ok(None),
+            TableCell::Time(time) | TableCell::Date(time) => match zone.filter(|_| !has_zone) {
+                Some(zone) => civil::as_local(time, zone).with_context(|| format!("{time} is not a time"))?,
+                None => time,
+            },
+            TableCell::Text(text) if !is_number(&text) => parse_time(text.trim(), zone)?,
+            other => {
+                let text = other.into_text();
+                epoch::by_size(&text)
+                    .with_context(|| format!("{text:.60} is not a time; write RFC 3339, or seconds since 1970"))?
+            }
+        }))
+    }
+}
+
+fn parse_time(text: &str, zone: Option<&str>) -> anyhow::Result<Timestamp> {
+    let with_offset = Timestamp::parse(text).or_else(|error| civil::parse_exported(text).ok_or(error));
+    with_offset.or_else(|error| match civil::parse(text, zone.unwrap_or("UTC")) {
+        Some(time) if zone.is_some() => Ok(time),
+        Some(_) => bail!("{error}, or name the zone of such times, for example with `--zone UTC`"),
+        None => Err(error.into()),
+    })
+}

@@ -1,0 +1,216 @@
+//! Loads the columns of a spine from a file or a folder, within a memory budget.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use arrow_schema::DataType;
+use featuregrid_files::input::cell::{TableCell, is_number};
+use featuregrid_files::input::{
+    self, ColumnKind, CsvTable, ExpectedRows, FileRows, JsonRows, ParquetTable, ParquetTypes, RowLocation,
+    TableNotation, names,
+};
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::ReadableView;
+use featuregrid_protocol::plan::{FieldKind, Plan};
+use serde_json::Value as Json;
+
+use super::{Budget, KNOWN_AT, SpineCells, SpineColumn};
+
+/// The allocator's overhead for the text of a cell.
+const ALLOCATION_BYTES: usize = 16;
+
+/// Where the rows came from.
+#[derive(Debug, Default)]
+pub(super) struct SpineOrigin {
+    /// Each file with its first row.
+    files: Vec<(usize, PathBuf)>,
+    /// The line of each row; empty for Parquet.
+    lines: Vec<usize>,
+    pub(super) rows: usize,
+    /// The notes of pandas on the types of the columns.
+    pub(super) pandas: Option<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl SpineOrigin {
+    pub(super) fn location(&self, row: usize) -> RowLocation<'_> {
+        let (first, path) = &self.files[self.files.partition_point(|(first, _)| *first <= row) - 1];
+        self.lines.get(row).map_or(RowLocation::Row(path, row - first), |line| RowLocation::Line(path, *line))
+    }
+}
+
+struct SpineLoader<'a, 'b> {
+    budget: &'a mut Budget<'b>,
+    origin: SpineOrigin,
+    columns: Vec<SpineColumn>,
+    /// The index of each column, and whether it came without a type: from CSV or from the name of a folder.
+    indexes: BTreeMap<String, (usize, bool)>,
+}
+
+/// Returns the columns in order of first mention.
+pub(super) fn load(
+    plan: &Plan,
+    budget: &mut Budget<'_>,
+    notation: &TableNotation,
+    as_of: &str,
+) -> anyhow::Result<(SpineOrigin, Vec<SpineColumn>)> {
+    let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
+    let texts = plan.readable_views().flat_map(ReadableView::request).filter(|value| value.kind == FieldKind::Text);
+    let texts: Vec<String> = keys.chain(texts.map(|value| value.name.clone())).collect();
+    let known = [texts.as_slice(), &[as_of.to_owned()]].concat();
+    let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
+    let files = input::list_files(budget.path)?;
+    let mut loader =
+        SpineLoader { budget, origin: SpineOrigin::default(), columns: Vec::new(), indexes: BTreeMap::new() };
+    for file in files {
+        let first = loader.origin.rows;
+        loader.origin.files.push((first, file.path.clone()));
+        match input::open(&file.path, &expected)? {
+            FileRows::Json(rows) => loader.json(&file.path, rows)?,
+            FileRows::Csv(mut table) => {
+                table.rewrite(notations(plan, &table.names, &texts, as_of).into_iter(), notation);
+                loader.csv(&file.path, *table)?;
+            }
+            FileRows::Parquet(table) => loader.parquet(&file.path, *table)?,
+        }
+        let lines = loader.origin.lines.len();
+        let has_parquet = loader.columns.iter().any(|column| matches!(column.cells, SpineCells::Arrow(..)));
+        if lines > 0 && has_parquet {
+            bail!("{}: the folder mixes Parquet and text files; use one format", file.path.display());
+        }
+        for (name, value) in file.constants {
+            let column = loader.column(&name, true);
+            let value = Json::from(value).to_string();
+            (first..loader.origin.rows).try_for_each(|row| loader.put(column, row, &value))?;
+        }
+    }
+    for (name, (column, is_untyped)) in std::mem::take(&mut loader.indexes) {
+        let SpineCells::Json(cells) = &mut loader.columns[column].cells else { continue };
+        loader.budget.take((loader.origin.rows - cells.len()) * size_of::<Option<Box<str>>>())?;
+        cells.resize(loader.origin.rows, None);
+        if is_untyped && !texts.iter().any(|text| names::are_alike(text, &name)) {
+            infer_type(cells);
+        }
+    }
+    Ok((loader.origin, loader.columns))
+}
+
+impl SpineLoader<'_, '_> {
+    fn column(&mut self, name: &str, is_untyped: bool) -> usize {
+        if let Some((column, _)) = self.indexes.get(name) {
+            return *column;
+        }
+        self.indexes.insert(name.to_owned(), (self.columns.len(), is_untyped));
+        self.columns.push(SpineColumn { name: name.to_owned(), cells: SpineCells::Json(Vec::new()) });
+        self.columns.len() - 1
+    }
+
+    /// Sets a cell unless it is set: a column of the file takes precedence over the name of its folder.
+    fn put(&mut self, column: usize, row: usize, json: &str) -> anyhow::Result<()> {
+        if let SpineCells::Json(cells) = &mut self.columns[column].cells
+            && let Some(gap) = row.checked_sub(cells.len())
+        {
+            self.budget.take((gap + 1) * size_of::<Option<Box<str>>>() + json.len() + ALLOCATION_BYTES)?;
+            cells.resize(row, None);
+            cells.push(Some(json.into()));
+        }
+        Ok(())
+    }
+
+    fn end_row(&mut self, line: usize) -> anyhow::Result<()> {
+        self.origin.lines.push(line);
+        self.origin.rows += 1;
+        self.budget.take(size_of::<usize>())
+    }
+
+    fn json(&mut self, path: &Path, rows: JsonRows) -> anyhow::Result<()> {
+        for row in rows {
+            let (line, text) = row?;
+            // An output row must fit on one line. JSON has no literal line end inside a string.
+            let text: String = text.split(['\r', '\n']).map(str::trim_ascii).collect();
+            let members = input::members(text.trim_start_matches('\u{feff}'));
+            for (name, value) in members.with_context(|| RowLocation::Line(path, line).to_string())? {
+                let column = self.column(&name, false);
+                self.put(column, self.origin.rows, value.get())?;
+            }
+            self.end_row(line)?;
+        }
+        Ok(())
+    }
+
+    fn csv(&mut self, path: &Path, mut table: CsvTable) -> anyhow::Result<()> {
+        let columns: Vec<usize> = table.names.iter().map(|name| self.column(name, true)).collect();
+        for batch in &mut table {
+            let batch = batch?;
+            for (row, line) in batch.numbers.into_iter().enumerate() {
+                for (column, array) in columns.iter().zip(&batch.columns) {
+                    self.put(*column, self.origin.rows, &TableCell::of(array, row).into_json())?;
+                }
+                self.end_row(line)?;
+            }
+        }
+        self.origin.warnings.extend(table.warning().map(|text| format!("{}: {text}", path.display())));
+        Ok(())
+    }
+
+    fn parquet(&mut self, path: &Path, table: ParquetTable<File>) -> anyhow::Result<()> {
+        let schema = table.schema();
+        let file = path.display();
+        let mut columns = Vec::new();
+        let mut seen = BTreeSet::new();
+        for field in schema.fields() {
+            let name = field.name();
+            let column = self.column(name, false);
+            match &mut self.columns[column].cells {
+                _ if !seen.insert(column) => bail!("{file}: it has two columns `{name}`; rename one"),
+                // The Parquet library drops their months.
+                _ if matches!(field.data_type(), DataType::Interval(_)) => {
+                    bail!("{file}, column `{name}`: an INTERVAL cannot be copied; cast it to text or to seconds")
+                }
+                cells if self.origin.rows == 0 => *cells = SpineCells::Arrow(field.clone(), Vec::new()),
+                SpineCells::Arrow(first, _) if first.data_type() == field.data_type() => {}
+                _ => bail!("{file}, column `{name}`: earlier files lack it or have another type; use one schema"),
+            }
+            columns.push(column);
+        }
+        for (at, SpineColumn { name, cells }) in self.columns.iter().enumerate() {
+            if matches!(cells, SpineCells::Arrow(..)) && !seen.contains(&at) {
+                bail!("{file}: column `{name}` of earlier files is missing; use one schema");
+            }
+        }
+        self.origin.pandas = schema.metadata().get("pandas").cloned();
+        for batch in table.batches(path, (0..columns.len()).collect())? {
+            let batch = batch?;
+            for (column, array) in columns.iter().zip(batch.columns) {
+                self.budget.take(array.get_array_memory_size())?;
+                if let SpineCells::Arrow(_, batches) = &mut self.columns[*column].cells {
+                    batches.push((self.origin.rows, array));
+                }
+            }
+            self.origin.rows += batch.numbers.len();
+        }
+        Ok(())
+    }
+}
+
+/// The columns of numbers and times that are used. All others are copied as they are written.
+fn notations(plan: &Plan, columns: &[String], texts: &[String], as_of: &str) -> BTreeMap<usize, ColumnKind> {
+    let request = plan.readable_views().flat_map(ReadableView::request).filter(|value| !texts.contains(&value.name));
+    let request = request.filter_map(|value| match ValueType::from(value.kind) {
+        ValueType::Timestamp => Some((value.name.as_str(), ColumnKind::TimeWithoutZone { is_required: false })),
+        of => of.is_number().then_some((value.name.as_str(), ColumnKind::Number)),
+    });
+    let used = request.chain([as_of, KNOWN_AT].map(|name| (name, ColumnKind::Time)));
+    used.filter_map(|(name, kind)| Some((names::find(columns.iter(), name)?, kind))).collect()
+}
+
+/// Removes the quotes if all texts are numbers, or all are booleans.
+fn infer_type(cells: &mut [Option<Box<str>>]) {
+    let texts = || cells.iter().flatten().filter(|json| &***json != "null").map(|json| json.trim_matches('"'));
+    let is_bool = |text: &str| text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false");
+    if texts().all(is_number) || texts().all(is_bool) {
+        cells.iter_mut().flatten().for_each(|json| *json = json.trim_matches('"').to_ascii_lowercase().into());
+    }
+}

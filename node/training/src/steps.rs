@@ -1,0 +1,121 @@
+//! A training set as steps that an engine such as Spark runs as tasks. The engine moves `messages` between them.
+//!
+//! The spine is split into parts, the events into groups of files, and the keys into buckets. `decode` and `replay` do
+//! the arithmetic, with the code of a single machine. `spine` has the steps of a part of the spine, `driver` those that
+//! run one time, and `clocks` finds the T of as-known queries.
+//!
+//! ```text
+//! begin, then for each round of joins:
+//!     keys -> plan -> decode -> link -> queries -> clocks -> replay
+//! and at the end: finish, table
+//! ```
+//!
+//! Invariant: the content that a step sends to a target depends only on the rows that it gets, not on their order in the
+//! spine. Queries are named by their content. So a task that is retried changes nothing.
+
+mod clocks;
+mod decode;
+mod driver;
+mod messages;
+mod replay;
+mod spine;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use featuregrid_protocol::plan::Plan;
+
+use self::messages::{StepInbox, StepOutbox};
+use crate::TrainingOptions;
+use crate::checks::{HistoryChecks, HistoryFindings};
+use crate::events::EventInput;
+use crate::report::TrainingReport;
+use crate::spine::Spine;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum TrainingStep {
+    /// Checks the columns of an empty spine, writes an empty table and counts the rounds.
+    Begin,
+    /// Sums up a part of the spine.
+    Keys,
+    /// Checks the whole spine, and lists the groups of files.
+    Plan,
+    /// Decodes a group of files, or a file with a part of a frame.
+    Decode,
+    /// Checks that each group began where the one before it ended.
+    Link,
+    /// Sends the queries of a part of the spine to their buckets.
+    Queries,
+    /// Finds the event time that a group had reached at the cutoffs of queries.
+    Clocks,
+    /// Evaluates the queries of a bucket.
+    Replay,
+    /// Adds up the counts and warnings.
+    Finish,
+    /// Writes a part of the spine with its results.
+    Table,
+}
+
+/// One run of a step.
+pub struct StepTask<'a> {
+    pub plan: Arc<Plan>,
+    /// A path `-` stands for a frame, whose parts are passed to [`TrainingStep::Decode`] as files.
+    pub events: &'a [EventInput],
+    pub options: TrainingOptions,
+    pub checks: HistoryChecks,
+    /// Reads the part of the spine, for the steps that have one.
+    pub spine: &'a dyn Fn(&Plan) -> anyhow::Result<Spine>,
+    pub output: &'a Path,
+    /// The number of the part of the spine, or of a frame.
+    pub number: u32,
+    pub round: usize,
+    pub buckets: u32,
+    /// The approximate number of records in a group of files.
+    pub group_records: u64,
+}
+
+/// What a step tells the engine, apart from its messages.
+#[derive(Debug)]
+pub enum StepOutcome {
+    Sent,
+    Rounds(usize),
+    Warnings(Vec<String>),
+    Report(Box<(TrainingReport, HistoryFindings)>),
+}
+
+impl StepTask<'_> {
+    /// Reads the messages of the file `inbox`, and writes new ones to `outbox`.
+    ///
+    /// # Errors
+    /// As [`build`](crate::build).
+    pub fn run(self, step: TrainingStep, inbox: &Path, outbox: &Path) -> anyhow::Result<StepOutcome> {
+        let inbox = StepInbox::open(inbox)?;
+        let Some(past) = inbox.past.clone() else { return self.run_with(step, inbox, outbox) };
+        let read_spine = self.spine;
+        let spine = |plan: &Plan| {
+            let mut spine = read_spine(plan)?;
+            past.limit_tokens(&mut spine, &[]);
+            Ok(spine)
+        };
+        StepTask { plan: Arc::new(past.apply(&self.plan)), spine: &spine, ..self }.run_with(step, inbox, outbox)
+    }
+
+    fn run_with(&self, step: TrainingStep, inbox: StepInbox, outbox: &Path) -> anyhow::Result<StepOutcome> {
+        let mut outbox = StepOutbox::create(outbox)?;
+        let sent = |()| StepOutcome::Sent;
+        let outcome = match step {
+            TrainingStep::Begin => self.begin().map(StepOutcome::Rounds),
+            TrainingStep::Keys => self.send_keys(inbox, &mut outbox).map(sent),
+            TrainingStep::Plan => self.plan_groups(inbox, &mut outbox).map(StepOutcome::Warnings),
+            TrainingStep::Decode => self.decode(inbox, &mut outbox).map(sent),
+            TrainingStep::Link => driver::link(&self.plan, self.round, inbox, &mut outbox).map(sent),
+            TrainingStep::Queries => self.send_queries(inbox, &mut outbox).map(sent),
+            TrainingStep::Clocks => clocks::find(inbox, &mut outbox).map(sent),
+            TrainingStep::Replay => self.replay(inbox, &mut outbox).map(sent),
+            TrainingStep::Finish => self.finish(inbox).map(|report| StepOutcome::Report(Box::new(report))),
+            TrainingStep::Table => self.write_table(inbox).map(sent),
+        }?;
+        outbox.close()?;
+        Ok(outcome)
+    }
+}

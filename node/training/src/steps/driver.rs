@@ -1,0 +1,128 @@
+//! The steps that run one time. They hold listings, a filter and the progress of partitions, but no events or rows.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::bail;
+use featuregrid_actors::training::{KeyFilter, PartitionStart, QueryScope, TrainingHistoryError};
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::LogCursor;
+use featuregrid_protocol::time::Timestamp;
+
+use super::StepTask;
+use super::clocks::ProgressIndex;
+use super::messages::{GroupTask, StepInbox, StepMessage, StepOutbox, misrouted};
+use crate::checks::HistoryFindings;
+use crate::report::{EventTotals, TrainingReport, TrainingTotals};
+use crate::{StoredPast, events};
+
+/// The path of events that the engine has as a frame.
+const FRAME: &str = "-";
+
+impl StepTask<'_> {
+    /// Returns the warnings about the spine.
+    pub(super) fn plan_groups(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<Vec<String>> {
+        let mut scope = QueryScope::new(self.options.known);
+        let mut filter = KeyFilter::with_capacity(usize::MAX);
+        let mut findings = HistoryFindings::default();
+        for message in &mut inbox {
+            match message? {
+                StepMessage::Scope(part) => scope.add(&part),
+                StepMessage::Keys(hashes) => hashes.into_iter().for_each(|hash| filter.insert(hash)),
+                StepMessage::Findings(part) => findings.add(part),
+                _ => return Err(misrouted()),
+            }
+        }
+        filter.shrink();
+        let mut warnings = Vec::new();
+        if self.round == 0 {
+            warnings = self.checks.judge(&findings, self.events)?;
+            outbox.send(("finish", Some(0)), &StepMessage::Findings(findings))?;
+        }
+        // All rounds and tasks must have the same past, also if the cluster changes it meanwhile.
+        let past = inbox.past.map_or_else(|| StoredPast::read(&self.plan, self.events), Ok)?;
+        let mut groups = events::list(&past.apply(&self.plan), self.events, &scope, self.group_records)?;
+        groups.retain(|group| self.events[group.input].path(&self.plan) != Some(Path::new(FRAME)));
+        outbox.send(("all", None), &StepMessage::Past(past))?;
+        outbox.send(("link", None), &StepMessage::Scope(scope.clone()))?;
+        outbox.send(("decode", None), &StepMessage::Scope(scope))?;
+        outbox.send(("decode", None), &StepMessage::Filter(filter))?;
+        for (number, files) in (0..).zip(groups) {
+            outbox.send(
+                ("decode", Some(number)),
+                &StepMessage::Group(GroupTask { number, files, starts: BTreeMap::new() }),
+            )?;
+        }
+        Ok(warnings)
+    }
+
+    pub(super) fn finish(&self, inbox: StepInbox) -> anyhow::Result<(TrainingReport, HistoryFindings)> {
+        let mut totals = TrainingTotals::default();
+        let mut findings = HistoryFindings::default();
+        for message in inbox {
+            match message? {
+                StepMessage::Totals(part) => totals.add(*part),
+                StepMessage::Findings(all) => findings = all,
+                _ => return Err(misrouted()),
+            }
+        }
+        Ok((totals.report(&self.plan, self.events, self.options.known)?, findings))
+    }
+}
+
+/// Lateness and duplicates depend on the maximum event time of the records before. A group assumes the one that was
+/// stored with its files, which is wrong if the definitions now find other times. Such groups are sent to `decode` again.
+pub(super) fn link(plan: &Plan, round: usize, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+    let Some(StepMessage::Scope(scope)) = inbox.next().transpose()? else { return Err(misrouted()) };
+    let mut all = EventTotals::default();
+    let mut progress = ProgressIndex::default();
+    let mut ends: BTreeMap<PartitionId, PartitionStart> = BTreeMap::new();
+    let mut is_linked = true;
+    let mut spilled_bytes = 0;
+    for message in inbox {
+        let (group, decoded) = match message? {
+            StepMessage::Decoded(group, decoded) => (group, *decoded),
+            StepMessage::Totals(totals) => {
+                spilled_bytes += totals.spilled_bytes;
+                continue;
+            }
+            _ => return Err(misrouted()),
+        };
+        if let Some(group) = group {
+            let mut starts = BTreeMap::new();
+            let mut has_right_starts = true;
+            for (&partition, span) in &decoded.facts.partitions {
+                let Some((offset, applied_at)) = span.first else { continue };
+                let start = PartitionStart { cursor: LogCursor::start(0), first_offset: None };
+                let end = ends.entry(partition).or_insert(start);
+                starts.insert(partition, *end);
+                has_right_starts &= span.start.max == end.cursor.max && span.start.next >= end.cursor.next;
+                let before = all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |it| it.last_applied_at);
+                // Records from before the first start are known from the maximum event time, so that must be right.
+                if applied_at < before && is_linked && has_right_starts {
+                    let partition = plan.partition_name(partition);
+                    bail!(TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before });
+                }
+                // A maximum that the group has not raised is only its assumption.
+                let own_max = if span.end.max > span.start.max { span.end.max } else { Timestamp::MIN };
+                end.cursor = LogCursor { next: span.end.next, max: end.cursor.max.max(own_max) };
+                end.first_offset.get_or_insert(offset);
+                progress.push(partition, group.number, span);
+            }
+            if !has_right_starts {
+                is_linked = false;
+                outbox.send(("decode", Some(group.number)), &StepMessage::Group(GroupTask { starts, ..group }))?;
+            }
+        }
+        all.append(decoded);
+    }
+    if !is_linked {
+        return Ok(());
+    }
+    scope.check(plan, &all.facts)?;
+    outbox.send(("queries", None), &StepMessage::Progress(progress))?;
+    let facts = StepMessage::Facts(all.facts.clone());
+    ["queries", "replay"].into_iter().try_for_each(|step| outbox.send((step, None), &facts))?;
+    outbox.send_totals(TrainingTotals { events: [(round, all)].into(), spilled_bytes, ..TrainingTotals::default() })
+}

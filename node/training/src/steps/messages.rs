@@ -1,0 +1,220 @@
+//! The messages between steps, as Arrow streams with the columns `step`, `target`, `order` and `data`.
+//!
+//! The engine passes a task the messages for the step `all`, then those for its step with the target -1, then its own
+//! in ascending `order`. It never looks into `data`, which only the same release can read.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufReader, BufWriter};
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context;
+use arrow_array::cast::AsArray as _;
+use arrow_array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray};
+use arrow_ipc::reader::StreamReader;
+use arrow_ipc::writer::StreamWriter;
+use featuregrid_actors::shard::ViewReading;
+use featuregrid_actors::training::{
+    ClockAdvance, EventChunk, HistoryFacts, KeyFilter, PartitionCutoff, PartitionStart, QueryScope, VisibilityCutoff,
+};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::clocks::ProgressIndex;
+use crate::StoredPast;
+use crate::checks::HistoryFindings;
+use crate::events::FileGroup;
+use crate::report::{EventTotals, TrainingTotals};
+
+const MESSAGE: &str = "message between the steps of a training set";
+/// A batch of the stream ends at about this size.
+const BATCH_BYTES: usize = 4 << 20;
+/// The small items that a task collects before it sends them.
+const PENDING_MAX: usize = 1 << 16;
+
+/// A hash of all that determines the result of a query.
+pub(super) type QueryId = u128;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum StepMessage {
+    Past(StoredPast),
+    /// The [`KeyFilter::hash`] of some queried entities.
+    Keys(Vec<u64>),
+    Scope(QueryScope),
+    Findings(HistoryFindings),
+    Filter(KeyFilter),
+    Group(GroupTask),
+    Rows(EventChunk),
+    Advances(PartitionId, Vec<ClockAdvance>),
+    /// Without a task for the part of a frame.
+    Decoded(Option<GroupTask>, Box<EventTotals>),
+    Progress(ProgressIndex),
+    Facts(HistoryFacts),
+    Queries(Vec<SentQuery>),
+    Cutoffs(Vec<SentCutoff>),
+    /// Lower bounds of T.
+    Clocks(Vec<(QueryId, Timestamp)>),
+    Results(Vec<(QueryId, ViewReading)>),
+    Totals(Box<TrainingTotals>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct GroupTask {
+    pub(super) number: u32,
+    pub(super) files: FileGroup,
+    /// Where the groups before it ended, if that is not what the files state.
+    pub(super) starts: BTreeMap<PartitionId, PartitionStart>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SentQuery {
+    pub(super) id: QueryId,
+    /// The part of the spine that gets the result.
+    pub(super) part: u32,
+    pub(super) read: usize,
+    pub(super) view: usize,
+    pub(super) key: Vec<u8>,
+    pub(super) as_of: Timestamp,
+    pub(super) cutoff: VisibilityCutoff,
+    pub(super) sent: TypedRequestColumns,
+    /// A lower bound of its T.
+    pub(super) clock: Timestamp,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SentCutoff {
+    pub(super) id: QueryId,
+    pub(super) bucket: u32,
+    pub(super) partition: PartitionId,
+    pub(super) cutoff: PartitionCutoff,
+}
+
+/// A step, and the number of one of its tasks; `None` for all of them.
+pub(super) type StepRecipient = (&'static str, Option<u32>);
+
+/// The messages of a task.
+pub(super) struct StepInbox {
+    pub(super) past: Option<StoredPast>,
+    messages: Box<dyn Iterator<Item = anyhow::Result<StepMessage>>>,
+}
+
+impl StepInbox {
+    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+        let file = File::open(path).with_context(|| path.display().to_string())?;
+        let decode = |batch: Result<RecordBatch, _>| {
+            let batch = batch?;
+            let data = batch.column_by_name("data").and_then(|column| column.as_binary_opt::<i32>());
+            let data = data.context("the messages have no binary column `data`")?.clone();
+            let rows = 0..batch.num_rows();
+            anyhow::Ok(rows.map(move |row| Ok(codec::decode_unbounded(data.value(row), MESSAGE)?)))
+        };
+        let batches = StreamReader::try_new(BufReader::new(file), None)?.map(decode);
+        let mut messages = batches.flat_map(|batch| {
+            let (messages, error) =
+                batch.map_or_else(|error| (None, Some(Err(error))), |messages| (Some(messages), None));
+            messages.into_iter().flatten().chain(error)
+        });
+        Ok(match messages.next().transpose()? {
+            Some(StepMessage::Past(past)) => Self { past: Some(past), messages: Box::new(messages) },
+            other => Self { past: None, messages: Box::new(other.map(Ok).into_iter().chain(messages)) },
+        })
+    }
+}
+
+impl Iterator for StepInbox {
+    type Item = anyhow::Result<StepMessage>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.messages.next()
+    }
+}
+
+/// The error for a message that the step does not take, or for one that is missing.
+pub(super) fn misrouted() -> anyhow::Error {
+    anyhow::anyhow!("the messages are not those of this step; run the steps through `featuregrid.spark`")
+}
+
+pub(super) struct StepOutbox {
+    writer: StreamWriter<BufWriter<File>>,
+    pending: Vec<(StepRecipient, i64, Vec<u8>)>,
+    pending_bytes: usize,
+    order: i64,
+}
+
+impl StepOutbox {
+    pub(super) fn create(path: &Path) -> anyhow::Result<Self> {
+        let file = File::create(path).with_context(|| path.display().to_string())?;
+        let writer = StreamWriter::try_new(BufWriter::new(file), &batch(&[])?.schema())?;
+        Ok(Self { writer, pending: Vec::new(), pending_bytes: 0, order: 0 })
+    }
+
+    /// Orders its messages after those of lower groups, and after all of other steps.
+    pub(super) fn order_as_group(&mut self, group: u32) {
+        self.order = (i64::from(group) + 1) << 32;
+    }
+
+    pub(super) fn send(&mut self, to: StepRecipient, message: &StepMessage) -> anyhow::Result<()> {
+        let data = codec::encode_unbounded(message, MESSAGE)?;
+        self.pending_bytes += data.len();
+        self.pending.push((to, self.order, data));
+        self.order += 1;
+        if self.pending_bytes >= BATCH_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    pub(super) fn send_totals(&mut self, totals: TrainingTotals) -> anyhow::Result<()> {
+        self.send(("finish", Some(0)), &StepMessage::Totals(Box::new(totals)))
+    }
+
+    fn flush(&mut self) -> anyhow::Result<()> {
+        self.pending_bytes = 0;
+        self.writer.write(&batch(&std::mem::take(&mut self.pending))?).context(NO_SPACE)
+    }
+
+    pub(super) fn close(mut self) -> anyhow::Result<()> {
+        self.flush()?;
+        self.writer.into_inner().context(NO_SPACE)?.into_inner().map(drop).context(NO_SPACE)
+    }
+}
+
+const NO_SPACE: &str = "cannot write the messages of a step; set TMPDIR to a folder with space";
+
+fn batch(messages: &[(StepRecipient, i64, Vec<u8>)]) -> anyhow::Result<RecordBatch> {
+    let targets = messages.iter().map(|((_, target), ..)| target.map_or(-1, i64::from));
+    let columns: [(&str, ArrayRef, bool); 4] = [
+        ("step", Arc::new(StringArray::from_iter_values(messages.iter().map(|((step, _), ..)| step))), true),
+        ("target", Arc::new(Int64Array::from_iter_values(targets)), true),
+        ("order", Arc::new(Int64Array::from_iter_values(messages.iter().map(|(_, order, _)| *order))), true),
+        ("data", Arc::new(BinaryArray::from_iter_values(messages.iter().map(|(.., data)| data))), true),
+    ];
+    Ok(RecordBatch::try_from_iter_with_nullable(columns)?)
+}
+
+/// Collects small items for the tasks of one step, and sends them in lists.
+pub(super) struct ItemSender<T> {
+    step: &'static str,
+    message: fn(Vec<T>) -> StepMessage,
+    lists: BTreeMap<u32, Vec<T>>,
+    len: usize,
+}
+
+impl<T> ItemSender<T> {
+    pub(super) fn new(step: &'static str, message: fn(Vec<T>) -> StepMessage) -> Self {
+        Self { step, message, lists: BTreeMap::new(), len: 0 }
+    }
+
+    pub(super) fn push(&mut self, outbox: &mut StepOutbox, target: u32, item: T) -> anyhow::Result<()> {
+        self.lists.entry(target).or_default().push(item);
+        self.len += 1;
+        if self.len == PENDING_MAX { self.flush(outbox) } else { Ok(()) }
+    }
+
+    pub(super) fn flush(&mut self, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+        self.len = 0;
+        let mut lists = std::mem::take(&mut self.lists).into_iter();
+        lists.try_for_each(|(target, items)| outbox.send((self.step, Some(target)), &(self.message)(items)))
+    }
+}

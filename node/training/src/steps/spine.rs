@@ -1,0 +1,157 @@
+//! The steps of a part of the spine. Each reads its rows again, with the results of the rounds before.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::Context;
+use featuregrid_actors::shard::ViewReading;
+use featuregrid_actors::training::{KeyBuckets, TrainingMode, TrainingQueries};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::time::Timestamp;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::StepTask;
+use super::messages::{ItemSender, QueryId, SentCutoff, SentQuery, StepInbox, StepMessage, StepOutbox, misrouted};
+use crate::joins::SpineJoins;
+use crate::queries::{QueryRound, SpineQuery};
+use crate::report::{TrainingReport, TrainingTotals};
+use crate::results::TrainingResults;
+use crate::spine::Spine;
+use crate::{TrainingSet, memory_beside, output};
+
+type QueryResults = BTreeMap<QueryId, ViewReading>;
+
+impl StepTask<'_> {
+    pub(super) fn begin(&self) -> anyhow::Result<usize> {
+        let spine = self.read_spine()?;
+        let rounds = QueryRound::all(&self.plan, &spine, &SpineJoins::new(&self.plan, &spine))?.len();
+        self.write(spine, &QueryResults::new())?;
+        Ok(rounds)
+    }
+
+    pub(super) fn send_keys(&self, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+        let spine = self.read_spine()?;
+        let (results, _) = results_of(inbox)?;
+        let mut queries = TrainingQueries::new(Arc::clone(&self.plan), self.options.known);
+        self.for_each_query(&spine, &results, |query| {
+            queries.push(query.view, query.key, query.as_of, query.cutoff);
+            Ok(())
+        })?;
+        let plan = ("plan", Some(0));
+        outbox.send(plan, &StepMessage::Scope(queries.scope().clone()))?;
+        let mut keys = ItemSender::new("plan", StepMessage::Keys);
+        queries.entity_hashes().try_for_each(|hash| keys.push(outbox, 0, hash))?;
+        keys.flush(outbox)?;
+        if self.round == 0 {
+            let findings = self.checks.find(&self.plan, &spine, self.events, self.options.known)?;
+            outbox.send(plan, &StepMessage::Findings(findings))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn send_queries(&self, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+        let spine = self.read_spine()?;
+        let (results, others) = results_of(inbox)?;
+        let [StepMessage::Progress(progress), StepMessage::Facts(facts)] = &others[..] else { return Err(misrouted()) };
+        let buckets = KeyBuckets::distributed(self.buckets);
+        let mut queries = ItemSender::new("replay", StepMessage::Queries);
+        let mut cutoffs = ItemSender::new("clocks", StepMessage::Cutoffs);
+        let reads = self.for_each_query(&spine, &results, |query| {
+            let id = id_of(&query)?;
+            let SpineQuery { read, view, key, as_of, cutoff, sent, .. } = query;
+            let bucket = buckets.of(KeyHash::of(key)) as u32;
+            let mut clock = Timestamp::MIN;
+            if self.options.known == TrainingMode::AsKnown {
+                let open;
+                (clock, open) = progress.locate(self.plan.views[view].source, |it| cutoff.in_partition(as_of, it));
+                for (group, partition, cutoff) in open {
+                    cutoffs.push(outbox, group, SentCutoff { id, bucket, partition, cutoff })?;
+                }
+            }
+            let part = self.number;
+            let query =
+                SentQuery { id, part, read, view, key: key.to_vec(), as_of, cutoff: cutoff.clone(), sent, clock };
+            queries.push(outbox, bucket, query)
+        })?;
+        queries.flush(outbox)?;
+        cutoffs.flush(outbox)?;
+        let mut totals = TrainingTotals::default();
+        if self.round == 0 {
+            totals.summary.add_spine(&self.plan, &spine);
+        }
+        totals.summary.add_reads(&self.plan, &spine, &reads, self.options.known, facts);
+        outbox.send_totals(totals)
+    }
+
+    pub(super) fn write_table(&self, inbox: StepInbox) -> anyhow::Result<()> {
+        self.write(self.read_spine()?, &results_of(inbox)?.0)
+    }
+
+    fn read_spine(&self) -> anyhow::Result<Spine> {
+        let spine = (self.spine)(&self.plan)?;
+        memory_beside(&self.plan, &spine, self.options.memory).map(|_| spine)
+    }
+
+    /// Visits the queries of this round, and returns its reads.
+    fn for_each_query(
+        &self,
+        spine: &Spine,
+        results: &QueryResults,
+        visit: impl FnMut(SpineQuery<'_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Vec<usize>> {
+        let joins = SpineJoins::new(&self.plan, spine);
+        let rounds = QueryRound::all(&self.plan, spine, &joins)?;
+        let round = rounds.get(self.round).ok_or_else(misrouted)?;
+        round.for_each(&self.plan, &self.answers(spine, &rounds[..self.round], results)?, visit)?;
+        Ok(round.reads().collect())
+    }
+
+    fn write(&self, spine: Spine, results: &QueryResults) -> anyhow::Result<()> {
+        let joins = SpineJoins::new(&self.plan, &spine);
+        let mut answers = self.answers(&spine, &QueryRound::all(&self.plan, &spine, &joins)?, results)?;
+        joins.evaluate(&mut answers)?;
+        answers.check().with_context(|| spine.path().display().to_string())?;
+        let set = TrainingSet { spine, answers, report: TrainingReport::default(), threads: self.options.threads };
+        output::write(&set, self.output)
+    }
+
+    fn answers(
+        &self,
+        spine: &Spine,
+        rounds: &[QueryRound<'_>],
+        results: &QueryResults,
+    ) -> anyhow::Result<TrainingResults> {
+        let mut answers = TrainingResults::new(&self.plan, spine);
+        for round in rounds {
+            let mut found = Vec::new();
+            round.for_each(&self.plan, &answers, |query| {
+                let reading = results.get(&id_of(&query)?).with_context(|| {
+                    format!("{}: the row was not there when its values were computed; save the spine, so that it cannot change", spine.location(query.row))
+                })?;
+                found.push((query.row, query.read, reading));
+                Ok(())
+            })?;
+            found.into_iter().for_each(|(row, read, reading)| answers.put(row, read, &reading.readings, reading.edge));
+            answers.arrange(round.reads());
+        }
+        Ok(answers)
+    }
+}
+
+/// The results, and all other messages.
+fn results_of(inbox: StepInbox) -> anyhow::Result<(QueryResults, Vec<StepMessage>)> {
+    let mut results = QueryResults::new();
+    let mut others = Vec::new();
+    for message in inbox {
+        match message? {
+            StepMessage::Results(list) => results.extend(list),
+            other => others.push(other),
+        }
+    }
+    Ok((results, others))
+}
+
+fn id_of(SpineQuery { read, key, as_of, cutoff, sent, .. }: &SpineQuery<'_>) -> anyhow::Result<QueryId> {
+    Ok(xxh3_128(&codec::encode_unbounded(&(read, key, as_of, cutoff, sent), "query")?))
+}

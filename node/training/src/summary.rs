@@ -1,0 +1,273 @@
+//! What a training set tells about its input: the times on both sides, and the rows that found no entity, with the cause.
+
+use std::collections::BTreeMap;
+
+use featuregrid_actors::shard::ViewReading;
+use featuregrid_actors::training::{HistoryFacts, ReplayCounts, TrainingMode, ViewEvents, VisibilityCutoff};
+use featuregrid_protocol::key;
+use featuregrid_protocol::plan::{MissingPolicy, Plan, ReadableView, ViewPlan};
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::ValueStatus;
+use serde::{Deserialize, Serialize};
+
+use crate::results::TrainingResults;
+use crate::spine::Spine;
+use crate::warnings;
+
+/// The oldest and the newest time.
+pub type TimeRange = (Timestamp, Timestamp);
+
+#[derive(Debug, Default)]
+pub struct TrainingSummary {
+    pub rows: usize,
+    pub results: usize,
+    pub spine_times: Option<TimeRange>,
+    /// The feature views and tables of the output, and those that its joined views read.
+    pub views: Vec<ViewSummary>,
+    /// Each view with the join keys that the spine lacks.
+    pub left_out: Vec<(String, Vec<String>)>,
+}
+
+#[derive(Debug)]
+pub struct ViewSummary {
+    pub name: String,
+    pub missing: MissingPolicy,
+    /// With `missing: empty`, the rows that would be NOT_FOUND without it.
+    pub not_found: usize,
+    /// The rows that did not read the view.
+    pub null_keys: usize,
+    /// `None` for a table.
+    pub event_times: Option<TimeRange>,
+    /// The rows that may know no event, because they precede the first `applied_at`.
+    pub before_first_applied: usize,
+}
+
+/// Collects the summary over all rounds and all parts of the spine.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct SummaryBuilder {
+    rows: usize,
+    results: usize,
+    times: Option<TimeRange>,
+    left_out: Vec<(String, Vec<String>)>,
+    /// About the spine, or about the first of its parts that has some.
+    pub(crate) warnings: Vec<String>,
+    /// By read index.
+    reads: BTreeMap<usize, ReadCounts>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct ReadCounts {
+    /// Its index in the plan, from the time that its round is added.
+    view: Option<usize>,
+    rows: usize,
+    not_found: usize,
+    before_first_applied: usize,
+    /// The rows that precede all that was applied from the topic, although it may have events before their time.
+    before_topic: usize,
+    sample_key: Option<Vec<String>>,
+}
+
+impl SummaryBuilder {
+    pub(crate) fn add_reading(&mut self, plan: &Plan, read: usize, reading: &ViewReading) {
+        let ReadableView::Stored(view) = plan.readable(read) else { return };
+        let is_expired =
+            |newest| view.longest_window().is_some_and(|it| it.begins_after(newest, reading.evaluation_time));
+        let is_missing = match view.missing {
+            MissingPolicy::Empty => reading.newest_event.is_none_or(is_expired),
+            MissingPolicy::NotFound => reading.readings.first().is_some_and(|it| it.status == ValueStatus::NotFound),
+        };
+        let counts = self.reads.entry(read).or_default();
+        counts.rows += 1;
+        counts.not_found += usize::from(is_missing);
+    }
+
+    /// Adds the reads of one round, for the spine or a part of it.
+    pub(crate) fn add_reads(
+        &mut self,
+        plan: &Plan,
+        spine: &Spine,
+        reads: &[usize],
+        known: TrainingMode,
+        facts: &HistoryFacts,
+    ) {
+        let counts = |(read, view): (usize, usize)| {
+            let first_applied = first_applied(&plan.views[view], known, facts);
+            let before_first_applied = first_applied.map_or(0, |first| rows_known_before(spine, read, first).count());
+            let unknown = unknown_topic(plan, view, known, facts);
+            let before_topic = unknown.map_or(0, |unknown| {
+                rows_known_before(spine, read, unknown.first_applied).filter(|as_of| *as_of > unknown.from).count()
+            });
+            let sample_key = sample_key(plan, spine, read);
+            (
+                read,
+                ReadCounts {
+                    view: Some(view),
+                    before_first_applied,
+                    before_topic,
+                    sample_key,
+                    ..ReadCounts::default()
+                },
+            )
+        };
+        let own = spine.reads(plan).into_iter().filter(|(read, _)| reads.contains(read));
+        self.add(Self { reads: own.map(counts).collect(), ..Self::default() });
+    }
+
+    /// Adds the spine or a part of it.
+    pub(crate) fn add_spine(&mut self, plan: &Plan, spine: &Spine) {
+        let times = || spine.rows.iter().map(|row| row.as_of);
+        self.add(Self {
+            rows: spine.rows.len(),
+            results: TrainingResults::names(plan, spine).len(),
+            times: times().min().zip(times().max()),
+            left_out: spine.left_out(plan),
+            warnings: warnings::about_spine(spine).into_iter().chain(spine.warnings().iter().cloned()).collect(),
+            reads: BTreeMap::new(),
+        });
+    }
+
+    pub(crate) fn add(&mut self, other: Self) {
+        self.rows += other.rows;
+        self.times =
+            self.times.into_iter().chain(other.times).reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
+        if self.results == 0 {
+            self.results = other.results;
+            self.left_out = other.left_out;
+        }
+        if self.warnings.is_empty() {
+            self.warnings = other.warnings;
+        }
+        for (read, other) in other.reads {
+            let counts = self.reads.entry(read).or_default();
+            counts.view = counts.view.or(other.view);
+            counts.rows += other.rows;
+            counts.not_found += other.not_found;
+            counts.before_first_applied += other.before_first_applied;
+            counts.before_topic += other.before_topic;
+            counts.sample_key = counts.sample_key.take().or(other.sample_key);
+        }
+    }
+
+    /// Also returns a warning for each view that has no value in any row, or whose rows precede its events' arrival.
+    pub(crate) fn finish(
+        self,
+        plan: &Plan,
+        known: TrainingMode,
+        facts: &HistoryFacts,
+        replay: &ReplayCounts,
+    ) -> (TrainingSummary, Vec<String>) {
+        let Self { rows, results, times: spine_times, left_out, reads, .. } = self;
+        let mut summary = TrainingSummary { rows, results, spine_times, views: Vec::new(), left_out };
+        let mut warnings = Vec::new();
+        for (read, counts) in reads {
+            let Some(at) = counts.view else { continue };
+            let view = &plan.views[at];
+            let events = facts.views.get(at).cloned().unwrap_or_default();
+            let own = ViewSummary {
+                name: plan.read_name(read),
+                missing: view.missing,
+                not_found: counts.not_found,
+                null_keys: rows - counts.rows,
+                event_times: events.times.filter(|_| view.table.is_none()),
+                before_first_applied: counts.before_first_applied,
+            };
+            if let Some(times) = spine_times.filter(|_| counts.rows == counts.not_found) {
+                let cause = match first_applied(view, known, facts).filter(|_| own.before_first_applied > 0) {
+                    _ if counts.rows == 0 => format!(
+                        "`{}` is null in all of them",
+                        view.keys.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join("` or `")
+                    ),
+                    _ if !replay.matched_views.contains(&(at as u16)) => {
+                        other_keys(&own.name, counts.sample_key, &events)
+                    }
+                    Some(first) if own.event_times.is_none_or(|(oldest, _)| oldest < times.1) => format!(
+                        "{} of them precede the first `applied_at`, {first}; to count events from the time at which they happened, use `--known as-happened`",
+                        own.before_first_applied
+                    ),
+                    _ => other_times(view, times.0, times.1, own.event_times),
+                };
+                let state = if view.missing == MissingPolicy::Empty { "has no events" } else { "is NOT_FOUND" };
+                warnings.push(format!("`{}` {state} in all {rows} rows: {cause}", own.name));
+            }
+            let is_named = counts.rows == counts.not_found && own.before_first_applied >= counts.before_topic;
+            if let Some(unknown) =
+                unknown_topic(plan, at, known, facts).filter(|_| counts.before_topic > 0 && !is_named)
+            {
+                warnings.push(format!(
+                    "{} rows of `{}` precede the first `applied_at` of `{}`, {}, and so lack the events that arrived later; to count events from the time at which they happened, use `--known as-happened`",
+                    counts.before_topic,
+                    own.name,
+                    plan.source_of(view).name,
+                    unknown.first_applied
+                ));
+            }
+            summary.views.push(own);
+        }
+        (summary, warnings)
+    }
+}
+
+fn first_applied(view: &ViewPlan, known: TrainingMode, facts: &HistoryFacts) -> Option<Timestamp> {
+    facts.first_applied_at(view.source).filter(|_| known == TrainingMode::AsKnown)
+}
+
+/// The evaluation times of the rows that know only what was applied before `time`.
+fn rows_known_before(spine: &Spine, read: usize, time: Timestamp) -> impl Iterator<Item = Timestamp> {
+    let queries = spine.rows.iter().filter_map(move |row| row.query(read));
+    queries.filter(move |(_, cutoff)| matches!(cutoff, VisibilityCutoff::At(at) if *at < time)).map(|(as_of, _)| as_of)
+}
+
+/// The time in which a topic may have events, while none of them is known.
+#[derive(Clone, Copy)]
+struct UnknownTopic {
+    /// Earlier events are imported, if there are any.
+    from: Timestamp,
+    first_applied: Timestamp,
+}
+
+fn unknown_topic(plan: &Plan, at: usize, known: TrainingMode, facts: &HistoryFacts) -> Option<UnknownTopic> {
+    let view = &plan.views[at];
+    if known != TrainingMode::AsKnown || view.table.is_some() {
+        return None;
+    }
+    let (oldest, _) = facts.views.get(at)?.times?;
+    let from = plan.source_of(view).past.import.as_ref().map_or(oldest, |import| oldest.max(import.until()));
+    Some(UnknownTopic { from, first_applied: facts.first_applied_from_log(view.source)? })
+}
+
+/// The first key that the spine has for a read, unless it is that of a join.
+fn sample_key(plan: &Plan, spine: &Spine, read: usize) -> Option<Vec<String>> {
+    let (view, columns) = spine.views(plan).into_iter().flatten().find(|(view, _)| *view == read)?;
+    let part = |row, (part, at): (usize, &usize)| {
+        spine.with_key(plan, &plan.views[view], part, *at, row, str::to_owned).ok()?
+    };
+    (0..spine.rows.len()).find_map(|row| columns.iter().enumerate().map(|it| part(row, it)).collect())
+}
+
+/// Shows a key of each side, because they often differ only in spelling.
+fn other_keys(view: &str, requested: Option<Vec<String>>, events: &ViewEvents) -> String {
+    let mut cause = format!("no key of the spine is in the events of `{view}`");
+    if let Some(requested) = requested {
+        let sample = events.sample_key.as_ref().map(|sample| format!(", the events {:?}", key::parts(sample)));
+        cause = format!("{cause}; for example, the spine has {requested:?}{}", sample.unwrap_or_default());
+    }
+    cause
+}
+
+fn other_times(view: &ViewPlan, first: Timestamp, last: Timestamp, events: Option<TimeRange>) -> String {
+    const ADVICE: &str = "check the years, units and zones of both";
+    match events {
+        Some((oldest, _)) if last <= oldest => {
+            format!(
+                "the spine ends at {last}, and the events begin at {oldest}; only events before a row count, so {ADVICE}"
+            )
+        }
+        Some((_, newest)) if view.longest_window().is_some_and(|window| window.begins_after(newest, first)) => {
+            format!(
+                "the spine begins at {first}, more than the longest window after the last event, {newest}; {ADVICE}"
+            )
+        }
+        Some(_) => "no row has an event of its key in the longest window before its time".to_owned(),
+        None => "no key has a row of the table at its time".to_owned(),
+    }
+}

@@ -1,0 +1,90 @@
+//! What a training set needs to know of the loads of the tables whose history it reads.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_files::past::HistoryReader;
+use featuregrid_protocol::ids::{Offset, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::table_log::LoaderCursor;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_tables::log::TableLog;
+use serde::{Deserialize, Serialize};
+
+use crate::spine::Spine;
+
+/// By source of the training set.
+pub(crate) struct TableLoads(BTreeMap<SourceId, LoaderCursor>);
+
+impl TableLoads {
+    pub(crate) fn read(plan: &Plan, reader: &HistoryReader, replaced: &[SourceId]) -> anyhow::Result<Self> {
+        let mut cursors = BTreeMap::new();
+        let mut tables = plan.tables().filter(|table| !replaced.contains(&table.source)).peekable();
+        let served = if tables.peek().is_some() { reader.served_plan()? } else { None };
+        let (store, runtime) = reader.store();
+        for table in tables {
+            // The cluster may have added its sources in another order.
+            if let Some(id) = served.and_then(|served| served.source_id(&table.name)) {
+                cursors.insert(table.source, runtime.block_on(TableLog::new(Arc::clone(store), id).refresh())?.cursor);
+            }
+        }
+        Ok(Self(cursors))
+    }
+
+    /// The offset after the first load of a table; `None` if its history is not read, or it has not ended.
+    pub(crate) fn first_load_end(&self, table: SourceId) -> Option<Offset> {
+        Some(self.0.get(&table)?.first_load?.end)
+    }
+
+    pub(crate) fn find(&self, plan: &Plan, spine: &Spine) -> TableFindings {
+        let mut findings = TableFindings::default();
+        for (id, cursor) in &self.0 {
+            let source = &plan.sources[usize::from(id.0)];
+            let rows = |time| Some(((source.name.clone(), time), rows_until(plan, spine, *id, time)?));
+            findings.expired.extend(cursor.expired_until.and_then(rows));
+            let is_undated = source.table.as_ref().is_some_and(|it| it.dated.is_none());
+            findings.early.extend(cursor.first_load.filter(|_| is_undated).and_then(|load| rows(load.time)));
+        }
+        findings
+    }
+}
+
+/// The numbers of rows of the spine up to a time, by table and time.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct TableFindings {
+    /// They may need rows which had expired when their files were found.
+    expired: BTreeMap<(String, Timestamp), usize>,
+    /// An undated table has only later values for them.
+    early: BTreeMap<(String, Timestamp), usize>,
+}
+
+impl TableFindings {
+    pub(crate) fn add(&mut self, other: Self) {
+        for (own, other) in [(&mut self.expired, other.expired), (&mut self.early, other.early)] {
+            other.into_iter().for_each(|(table, rows)| *own.entry(table).or_default() += rows);
+        }
+    }
+
+    pub(crate) fn expired_lines(&self) -> Vec<String> {
+        let lines = self.expired.iter().map(|((name, until), rows)| {
+            format!("{rows} rows up to {until} may need rows of `{name}` that were past their `ttl` and were not loaded; add --events {name}=PATH")
+        });
+        lines.collect()
+    }
+
+    pub(crate) fn early_lines(&self) -> Vec<String> {
+        let lines = self.early.iter().map(|((name, time), rows)| {
+            format!("{rows} rows are from before the first load of `{name}` at {time}, and have at best its values of that time")
+        });
+        lines.collect()
+    }
+}
+
+/// The number of rows that read the table at `time` or earlier, if there are any.
+fn rows_until(plan: &Plan, spine: &Spine, table: SourceId, time: Timestamp) -> Option<usize> {
+    let mut reads = spine.reads(plan);
+    reads.retain(|_, view| plan.views[*view].source == table);
+    let rows =
+        spine.rows.iter().filter(|row| reads.keys().any(|read| row.query(*read).is_some_and(|(at, _)| at <= time)));
+    Some(rows.count()).filter(|rows| *rows > 0)
+}

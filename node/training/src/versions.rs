@@ -1,0 +1,178 @@
+//! Relates a training set to the control log: what its sources have from their past, and which rows of the spine were
+//! served under other definitions, by their column `control_index`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_actors::training::{ImportStages, import_of};
+use featuregrid_files::past::HistoryReader;
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
+use featuregrid_protocol::import::ImportedPast;
+use featuregrid_protocol::plan::{FeaturePlan, Plan, SourcePast};
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::events::{EventInput, histories, replaced_tables};
+use crate::served_imports::ImportPass;
+use crate::spine::Spine;
+use crate::table_loads::TableLoads;
+
+/// The number of rows for each control index whose sources or views differ from those of `plan`. Indexes that the store
+/// does not have are left out: a copy of the history may lack the control log.
+pub(crate) fn rows_of_other_definitions(
+    plan: &Plan,
+    spine: &Spine,
+    reader: &HistoryReader,
+) -> anyhow::Result<BTreeMap<u64, usize>> {
+    let mut rows: BTreeMap<u64, usize> = BTreeMap::new();
+    for index in spine.control_indexes().flatten() {
+        *rows.entry(index.0).or_default() += 1;
+    }
+    let mut other = BTreeMap::new();
+    for (index, count) in rows {
+        // Entries are numbered without gaps, so no later one exists.
+        let Some(entry) = reader.control_entry(ControlIndex(index))? else { break };
+        let served = definition::compile(entry.change.definitions(), "the control log", None, plan.index);
+        if !served.is_ok_and(|served| {
+            (&served.sources, &served.views, &served.joined_views) == (&plan.sources, &plan.views, &plan.joined_views)
+        }) {
+            other.insert(index, count);
+        }
+    }
+    Ok(other)
+}
+
+/// The number of rows that were served while a feature lacked events that it has in `plan`, as after `--from-now`.
+pub(crate) fn rows_served_partial(plan: &Plan, spine: &Spine, reader: &HistoryReader) -> anyhow::Result<usize> {
+    let Some(history) = reader.activations()? else { return Ok(0) };
+    let reads = spine.reads(plan);
+    let mut whole_from = BTreeMap::new();
+    let mut is_partial = |index: ControlIndex, view: usize, as_of: Timestamp| {
+        let view = &plan.views[view];
+        let times: &Vec<Range<Timestamp>> = whole_from.entry((index, view.id)).or_insert_with(|| {
+            let served = history.plan(index).and_then(|served| Some((served, served.view(&view.name)?)));
+            let partial_times = |feature: &FeaturePlan| {
+                let (served, then) = served?;
+                let same = then.features.iter().find(|it| it.name == feature.name)?;
+                // What its source lacked, it also lacks with the import of that time.
+                let lacked = served.source_of(then).newest_missing(Timestamp::MIN);
+                Some(same.whole_after(lacked)..served.whole_from(then, same))
+            };
+            view.features.iter().filter_map(partial_times).collect()
+        });
+        times.iter().any(|times| times.contains(&as_of))
+    };
+    let rows = spine.rows.iter().zip(spine.control_indexes()).filter_map(|(row, index)| Some((row, index?)));
+    let partial = rows.filter(|(row, index)| {
+        reads.iter().any(|(read, view)| row.query(*read).is_some_and(|(as_of, _)| is_partial(*index, *view, as_of)))
+    });
+    Ok(partial.count())
+}
+
+/// What the cluster knows of the past of each source. It is empty without an event history.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct StoredPast {
+    sources: BTreeMap<SourceId, StoredSourcePast>,
+    imports: BTreeMap<SourceId, ImportStages>,
+    /// The last entry of the control log that is active.
+    latest: Option<ControlIndex>,
+}
+
+/// Rows of the spine, and the plan with the imports that they were served with.
+#[derive(Debug)]
+pub struct EarlierPlan {
+    pub(crate) plan: Arc<Plan>,
+    pub(crate) rows: Vec<usize>,
+}
+
+/// The fields of [`SourcePast`] that a training set uses.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct StoredSourcePast {
+    import: Option<ImportedPast>,
+    newest_deleted: Timestamp,
+    first_load_end: Option<Offset>,
+    unserved_stages: BTreeSet<ControlIndex>,
+    backlog_ends: BTreeMap<u32, Offset>,
+}
+
+impl StoredPast {
+    /// # Errors
+    /// The store does not answer, or an entry is damaged.
+    pub fn read(plan: &Plan, events: &[EventInput]) -> anyhow::Result<Self> {
+        let mut past = Self::default();
+        for reader in histories(events) {
+            let Some(history) = reader.activations()? else { continue };
+            past.latest = Some(history.latest().index);
+            let loads = TableLoads::read(plan, reader, &replaced_tables(plan, events))?;
+            let mut backlog = reader.first_backlog()?;
+            for served in &history.latest().plan.sources {
+                let Some(id) = plan.source_id(&served.name) else { continue };
+                let stored = StoredSourcePast {
+                    import: served.past.import.clone(),
+                    newest_deleted: served.past.newest_deleted,
+                    first_load_end: loads.first_load_end(id),
+                    unserved_stages: served.past.unserved_stages.clone(),
+                    backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
+                };
+                past.sources.insert(id, stored);
+                past.imports.insert(id, ImportStages::of(history, &served.name));
+            }
+        }
+        Ok(past)
+    }
+
+    /// `plan` with this past, and so with partial coverage where its topics had deleted records.
+    #[must_use]
+    pub fn apply(&self, plan: &Plan) -> Plan {
+        let mut plan = plan.clone();
+        for (id, stored) in &self.sources {
+            let StoredSourcePast { import, newest_deleted, first_load_end, unserved_stages, backlog_ends } =
+                stored.clone();
+            let past = &mut plan.sources[usize::from(id.0)].past;
+            *past =
+                SourcePast { import, newest_deleted, first_load_end, unserved_stages, backlog_ends, ..past.clone() };
+        }
+        if !self.sources.is_empty() {
+            plan.cover_from_start();
+        }
+        plan
+    }
+
+    /// Lets each row with a token and a control index see the imported rows that its reply has seen. If these were
+    /// replaced, it must be in one of the `passes`.
+    pub fn limit_tokens(&self, spine: &mut Spine, passes: &[ImportPass]) {
+        let indexes: Vec<Option<ControlIndex>> = spine.control_indexes().collect();
+        for (number, (row, index)) in spine.rows.iter_mut().zip(indexes).enumerate() {
+            let Some(index) = index.filter(|index| Some(*index) <= self.latest) else { continue };
+            let pass = passes.iter().find(|pass| pass.rows.binary_search(&number).is_ok());
+            for (source, stages) in &self.imports {
+                let has_pass = pass.is_some_and(|pass| pass.entries.contains_key(source));
+                if let Some(served) = stages.served_at(index).filter(|it| it.replaced_at.is_none() || has_pass) {
+                    row.see_imported_rows(*source, served.rows);
+                }
+            }
+        }
+    }
+}
+
+impl EarlierPlan {
+    /// `plan` has the present past.
+    ///
+    /// # Errors
+    /// As [`StoredPast::read`].
+    pub fn of(pass: ImportPass, plan: &Plan, events: &[EventInput]) -> anyhow::Result<Self> {
+        let mut plan = plan.clone();
+        for reader in histories(events) {
+            let Some(history) = reader.activations()? else { continue };
+            for (id, index) in &pass.entries {
+                let source = &mut plan.sources[usize::from(id.0)];
+                let import = history.plan(*index).and_then(|then| import_of(then, &source.name));
+                source.past.import = import.cloned();
+            }
+        }
+        plan.cover_from_start();
+        Ok(Self { plan: Arc::new(plan), rows: pass.rows })
+    }
+}

@@ -1,0 +1,27 @@
+//! Warns about input that is valid, but probably does not produce the intended table.
+
+use featuregrid_protocol::position::PartitionCounters;
+use featuregrid_protocol::time::epoch;
+
+use crate::spine::Spine;
+
+pub(crate) fn about_counts(counters: &PartitionCounters) -> Option<String> {
+    let PartitionCounters { records, late, .. } = *counters;
+    if records == 0 {
+        return Some("the events have no rows, so no entity is found".to_owned());
+    }
+    (late * 100 > records).then(|| {
+        format!("{late} of {records} records are late; if the rows are not in order of arrival, add `--order time`")
+    })
+}
+
+pub(crate) fn about_spine(spine: &Spine) -> Option<String> {
+    if spine.rows.is_empty() {
+        return Some(format!("{}: the spine has no rows", spine.path().display()));
+    }
+    // Such a time is almost always a number with another meaning, such as 20260305.
+    let (row, when) =
+        spine.rows.iter().enumerate().find_map(|(at, row)| Some((at, epoch::implausibility(row.as_of)?)))?;
+    let as_of = spine.rows[row].as_of;
+    Some(format!("{}: `as_of` is read as {as_of}, {when}; write it as 2026-01-01T12:00:00Z", spine.location(row)))
+}

@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 from harness import DEFINITIONS, PATIENCE
 
-from featuregrid._wire import DESCRIBE, GET_FEATURES, PUSH
+from featuregrid._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, PUSH
 from featuregrid.definitions import catalog_of
 
 DESCRIPTION = catalog_of(DEFINITIONS).description
@@ -34,6 +34,8 @@ class ScriptedNode(grpc.GenericRpcHandler):
     def _reply(self, path: str, context: Any) -> Any:
         if path == DESCRIBE.path:
             return DESCRIBE.response(description=self.description, addresses=self.members)
+        if path == GET_DEFINITIONS.path:
+            return GET_DEFINITIONS.response()
         self.calls.append(dict(context.invocation_metadata()))
         if self.frozen:
             if not context.add_callback(self.cancelled.set):

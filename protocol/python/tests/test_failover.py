@@ -185,7 +185,8 @@ def test_read_fails_over_to_a_member_that_joined_later(nodes: Nodes, monkeypatch
         (StatusCode.OUT_OF_RANGE, fg.LimitExceeded, 1),
         (StatusCode.DEADLINE_EXCEEDED, fg.DeadlineExceeded, 1),
         (StatusCode.UNAVAILABLE, fg.Unavailable, 3),
-        (StatusCode.UNIMPLEMENTED, fg.UnsupportedNode, 3),
+        (StatusCode.FAILED_PRECONDITION, fg.Refused, 1),
+        (StatusCode.DATA_LOSS, fg.Damaged, 1),
     ],
 )
 def test_error_names_node_and_reason(nodes: Nodes, code: StatusCode, error: type[fg.Error], calls: int) -> None:
@@ -217,6 +218,30 @@ def test_push_without_event_id_is_not_retried(nodes: Nodes, reason: str) -> None
         connect(nodes).push("logins" if reason == "not declared" else "payments", event)
     assert failed.value.outcome == "unknown"
     assert [len(node.calls) for node in nodes] == [1, 0, 0]
+
+
+def test_refused_push_was_not_appended(nodes: Nodes) -> None:
+    nodes[0].code = StatusCode.FAILED_PRECONDITION
+    with pytest.raises(fg.Refused) as failed:
+        connect(nodes).push("logins", payment())
+    assert failed.value.outcome is None
+
+
+@pytest.mark.parametrize(
+    ("code", "error"),
+    [
+        (StatusCode.INVALID_ARGUMENT, fg.DefinitionsError),
+        (StatusCode.FAILED_PRECONDITION, fg.DefinitionsError),
+        (StatusCode.UNAVAILABLE, fg.Unavailable),
+        (StatusCode.DATA_LOSS, fg.Damaged),
+        (StatusCode.INTERNAL, fg.Error),
+    ],
+)
+def test_only_a_refusal_blames_the_definitions(nodes: Nodes, code: StatusCode, error: type[fg.Error]) -> None:
+    nodes[0].code = code
+    with pytest.raises(fg.Error) as failed:
+        connect(nodes).apply(DEFINITIONS)
+    assert type(failed.value) is error
 
 
 def test_push_that_times_out_has_an_unknown_outcome(nodes: Nodes) -> None:
@@ -315,9 +340,9 @@ def test_http_port_is_not_mistaken_for_an_old_node(nodes: Nodes) -> None:
         read(connect(nodes[:1]))
 
 
-def test_read_skips_a_node_of_the_first_release(nodes: Nodes) -> None:
-    nodes[0].code = StatusCode.INVALID_ARGUMENT
-    nodes[0].details = "name the feature views, or a feature service"
+def test_read_skips_a_node_without_the_method(nodes: Nodes) -> None:
+    nodes[0].code = StatusCode.UNIMPLEMENTED
+    nodes[0].details = ""
     assert read(connect(nodes)) == 7
     with pytest.raises(fg.UnsupportedNode, match="upgrade"):
         read(connect(nodes[:1]))

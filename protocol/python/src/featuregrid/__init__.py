@@ -13,6 +13,7 @@ from .client import Client
 from .definition_types import DefinitionsDict
 from .definitions import dump, infer, plan, validate
 from .errors import (
+    Damaged,
     DataWarning,
     DeadlineExceeded,
     DefinitionsError,
@@ -27,6 +28,7 @@ from .errors import (
     ProgramFailed,
     ProgramNotFound,
     RateLimited,
+    Refused,
     Unauthenticated,
     Unavailable,
     UnsupportedNode,
@@ -41,6 +43,7 @@ __path__ = pkgutil.extend_path(__path__, __name__)
 __all__ = [
     "AsyncClient",
     "Client",
+    "Damaged",
     "DataWarning",
     "DeadlineExceeded",
     "DefinitionsDict",
@@ -58,6 +61,7 @@ __all__ = [
     "ProgramNotFound",
     "PushResult",
     "RateLimited",
+    "Refused",
     "Row",
     "Rows",
     "Status",

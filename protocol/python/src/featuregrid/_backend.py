@@ -22,6 +22,7 @@ from .errors import (
     NotFound,
     PermissionDenied,
     RateLimited,
+    Refused,
     Unauthenticated,
     Unavailable,
     UnsupportedNode,
@@ -29,7 +30,7 @@ from .errors import (
 from .results import Identity, PushResult, Row, TableLoad
 
 # Errors that a node returns before it appends an event. Another LimitExceeded can concern the reply.
-_REFUSALS = (InvalidRequest, NotFound, Unauthenticated, PermissionDenied, RateLimited, UnsupportedNode)
+_REFUSALS = (InvalidRequest, Refused, NotFound, Unauthenticated, PermissionDenied, RateLimited, UnsupportedNode)
 _ACTIVATION_POLL_SECONDS = 0.01
 
 

@@ -13,7 +13,16 @@ from ._program import run_program
 from ._progress import ShowProgress
 from ._waiting import CallContext, Steps
 from ._wire import APPLY, GET_BACKFILL, GET_DEFINITIONS, Message
-from .errors import DeadlineExceeded, DefinitionsError, Error, InvalidRequest, Mistake, RateLimited, Unavailable
+from .errors import (
+    DeadlineExceeded,
+    DefinitionsError,
+    Error,
+    InvalidRequest,
+    Mistake,
+    RateLimited,
+    Refused,
+    Unavailable,
+)
 
 _BACKFILL_LEVEL = 3
 _POLL_SECONDS = 0.2
@@ -46,7 +55,7 @@ def apply(nodes: NodePool, request: ApplyRequest, show: ShowProgress, context: C
     )
     try:
         reply = yield from ClusterCall(nodes, call, APPLY, message, repeatable=False).run()
-    except Error as error:
+    except (InvalidRequest, Refused) as error:
         raise _as_refusal(error, request.definitions) from None
     index = (yield from follow(nodes, reply.control_index, show, context)) if reply.backfills else reply.control_index
     for warning in reply.warnings:
@@ -55,11 +64,12 @@ def apply(nodes: NodePool, request: ApplyRequest, show: ShowProgress, context: C
     return {"control_index": index, "changes": changes, "warnings": list(reply.warnings)}
 
 
-def _as_refusal(error: Error, definitions: DefinitionsText) -> Error:
+def _as_refusal(error: Error, definitions: DefinitionsText) -> DefinitionsError:
+    """A node reports each mistake in the documented form `FILE:LINE:COLUMN: MESSAGE`."""
     found = re.findall(rf"{re.escape(definitions.origin)}:(\d+):(\d+): (.*)", str(error))
     if found:
         return definitions.error([Mistake(int(line), int(column), message) for line, column, message in found])
-    return DefinitionsError(str(error)) if type(error) in (Error, InvalidRequest) else error
+    return DefinitionsError(str(error))
 
 
 def start_import(nodes: NodePool, arguments: Sequence[str], show: ShowProgress) -> dict[str, Any]:

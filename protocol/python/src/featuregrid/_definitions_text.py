@@ -35,8 +35,8 @@ class DefinitionsText:
             return f"{self.origin}:{mistake.line}:{mistake.column}: {mistake.message}"
         by_line = {str(key.line): f"in {key.path}" for key in reversed(self.keys)}
         message = re.sub(r"in line (\d+)", lambda found: by_line.get(found[1], found[0]), mistake.message)
-        # A key that is missing at the top is reported at the first one.
-        return message if message.startswith("the file: `") else f"{paths[-1]}: {message}"
+        # A mistake at the top names its key itself. One about a missing key is located at another.
+        return message if mistake.column == 1 else f"{paths[-1]}: {message}"
 
 
 def read(definitions: WrittenDefinitions) -> DefinitionsText:

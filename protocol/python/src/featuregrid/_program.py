@@ -17,6 +17,8 @@ from ._times import from_micros, to_micros
 from .errors import IncompleteHistory, ProgramFailed, ProgramNotFound
 
 JSON = "--output=json"
+PROGRESS_LINES = ('{"progress"', '{"waiting"')
+"""How the lines of `--progress json` begin."""
 
 _ADVICE = "install the platform wheel, run `cargo install --path node` in a clone, or set FEATUREGRID_PROGRAM"
 _ARGUMENTS = {
@@ -84,7 +86,9 @@ def run_program(
         raise _incomplete_history(report["error"])
     if process.returncode < 0:
         raise ProgramFailed(f"`featuregrid {command}` ended by signal {-process.returncode}; check for lack of memory")
-    raise ProgramFailed(f"`featuregrid {command}` failed: {process.stderr.strip().removeprefix('error: ')}")
+    failure = ProgramFailed(f"`featuregrid {command}` failed: {process.stderr.strip().removeprefix('error: ')}")
+    failure.reason = report.get("error", {}).get("reason")
+    raise failure
 
 
 def _in_python_terms(message: str) -> str:
@@ -116,7 +120,7 @@ def _execute(
                 for line in process.stderr or ():
                     if on_line:
                         on_line(line)
-                    if not line.startswith('{"progress"'):
+                    if not line.startswith(PROGRESS_LINES):
                         log.info("%s", line.rstrip())
                         messages.append(_in_python_terms(line))
                 process.wait()

@@ -52,6 +52,8 @@ SYNC_TABLE = _method("Tables", "SyncTable")
 _ERRORS: dict[StatusCode, type[errors.Error]] = {
     StatusCode.INVALID_ARGUMENT: errors.InvalidRequest,
     StatusCode.NOT_FOUND: errors.NotFound,
+    StatusCode.FAILED_PRECONDITION: errors.Refused,
+    StatusCode.DATA_LOSS: errors.Damaged,
     StatusCode.DEADLINE_EXCEEDED: errors.DeadlineExceeded,
     StatusCode.UNAVAILABLE: errors.Unavailable,
     StatusCode.ABORTED: errors.Unavailable,
@@ -71,12 +73,12 @@ def error_of(address: str, call: Any) -> errors.Error:
         seconds = dict(call.trailing_metadata() or ()).get("retry-after", "")
         if seconds.isdecimal():
             return errors.RateLimited(f"{address}: {details}", int(seconds))
-    # grpcio reports the answer of a plain HTTP server as an unimplemented method.
-    if code == StatusCode.UNIMPLEMENTED and "status: 404" in details:
-        return errors.Unavailable(f"{address}: this port serves HTTP, not gRPC; use the client port (default: 7450)")
-    # A node of the first release ignores the field `features`, which every read has, and refuses with these words.
-    if code == StatusCode.UNIMPLEMENTED or details == "name the feature views, or a feature service":
-        return errors.UnsupportedNode(f"{address}: {details or 'unknown method'} (upgrade it to the package's release)")
+    # grpcio reports the answer of a plain HTTP server with this code too. A node sends it without a message.
+    if code == StatusCode.UNIMPLEMENTED and details:
+        advice = "this port serves HTTP, not gRPC, or another service; use the client port (default: 7450)"
+        return errors.Unavailable(f"{address}: {details}; {advice}")
+    if code == StatusCode.UNIMPLEMENTED:
+        return errors.UnsupportedNode(f"{address}: unknown method (upgrade it to the package's release)")
     error = _ERRORS.get(code, errors.Error)(f"{address}: {details}")
     if ("featuregrid-outcome", "appended") in (call.trailing_metadata() or ()):
         error.outcome = "appended"

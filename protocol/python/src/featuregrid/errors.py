@@ -29,6 +29,14 @@ class Unavailable(Error):
     """No node could serve the call. A read can be retried."""
 
 
+class Refused(Error):
+    """The request is valid, but not possible in the present state of the cluster. A retry does not help."""
+
+
+class Damaged(Error):
+    """Stored data is damaged or gone, or a partition is halted. The message has the remedy."""
+
+
 class Unauthenticated(Error):
     """The credential is missing or invalid."""
 
@@ -63,6 +71,9 @@ class ProgramNotFound(Error):
 
 class ProgramFailed(Error):
     """The `featuregrid` program refused its input or was killed."""
+
+    reason: str | None = None
+    """The `error.reason` of its report in JSON, if that has one."""
 
 
 class IncompleteHistory(Error):

@@ -12,7 +12,7 @@ from ._catalog import Features
 from ._definitions_text import DefinitionsText
 from ._diagnostics import log, optional_import
 from ._encoding import plain
-from ._program import flags, run_program
+from ._program import PROGRESS_LINES, flags, run_program
 from ._progress import ShowProgress, progress_bar
 from ._scratch import scratch_folder
 from ._streams import ArrowStream
@@ -189,9 +189,10 @@ def evaluate(definitions: Definitions, events: Any, spine: Any, **options: Unpac
 
 def _show(show: ShowProgress, line: str) -> None:
     """Takes a line of the program's stderr."""
-    if line.startswith("waiting"):
+    report = json.loads(line) if line.startswith(PROGRESS_LINES) else {}
+    if "waiting" in report:
         show("waiting for the event history", 0, 0)
-    elif line.startswith('{"progress"') and (counts := json.loads(line)["progress"])["queries"]:
+    elif (counts := report.get("progress")) and counts["queries"]:
         show(f"{counts['records']:,} events read", counts["evaluated"], counts["queries"])
 
 

@@ -13,6 +13,7 @@ import pyarrow as pa
 
 from .._program import flags, run_program
 from .._training_options import wait_flags
+from ..errors import ProgramFailed
 from ._remote import Batches
 
 MESSAGES = "step string, target long, order long, data binary"
@@ -48,7 +49,13 @@ class ProgramSteps:
         arguments = flags(step=step, task=task, round=self.round, buckets=self.buckets)
         arguments += flags(inbox=inbox, outbox=folder / "outbox", spine=folder / SPINE, output=folder / OUTPUT)
         arguments += [f"--events={events}" for events in self.events] + wait_flags(self.wait_until - time.time())
-        return run_program("training-set", str(definitions), *self.options, *arguments)
+        try:
+            return run_program("training-set", str(definitions), *self.options, *arguments)
+        except ProgramFailed as error:
+            if error.reason != "spine_too_large":
+                raise
+            advice = "decrease `part_rows`, or increase `memory`"
+            raise ProgramFailed(f"a part of the spine does not fit into memory with its values; {advice}") from None
 
 
 def read_outbox(folder: Path) -> Batches:

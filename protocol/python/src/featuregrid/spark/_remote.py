@@ -59,5 +59,4 @@ def errors_of_tasks() -> Iterator[None]:
         if not (found := re.search(rf'{_MARK}(\[".*"\])', str(error))):
             raise
         kind, message = json.loads(found[1])
-        message = message.replace("split it, or increase --memory", "decrease `part_rows`, or increase `memory`")
         raise getattr(errors, kind)(message) from None

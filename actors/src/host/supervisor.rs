@@ -13,7 +13,7 @@ pub type ChildStarter =
 pub struct SupervisedChild {
     /// Called for the first start and each restart.
     pub start: ChildStarter,
-    /// Called with the reason each time that the child has stopped.
+    /// Called with the reason each time that the child has stopped, or could not be restarted.
     pub should_restart: Box<dyn FnMut(&str) -> bool + Send + Sync>,
 }
 
@@ -55,17 +55,22 @@ impl Actor for ActorSupervisor {
         event: SupervisionEvent,
         running: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        let (stopped, why) = match event {
+        let (stopped, mut why) = match event {
             SupervisionEvent::ActorFailed(stopped, error) => (stopped, error.to_string()),
             SupervisionEvent::ActorTerminated(stopped, _, why) => {
                 (stopped, why.unwrap_or_else(|| "it stopped".to_owned()))
             }
             _ => return Ok(()),
         };
-        if let Some(mut child) = running.remove(&stopped.get_id())
-            && (child.should_restart)(&why)
-        {
-            running.insert((child.start)(myself.get_cell()).await?.get_id(), child);
+        let Some(mut child) = running.remove(&stopped.get_id()) else { return Ok(()) };
+        while (child.should_restart)(&why) {
+            match (child.start)(myself.get_cell()).await {
+                Ok(started) => {
+                    running.insert(started.get_id(), child);
+                    break;
+                }
+                Err(error) => why = error.to_string(),
+            }
         }
         Ok(())
     }

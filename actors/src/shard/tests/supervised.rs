@@ -245,6 +245,27 @@ fn acts() -> impl Strategy<Value = Vec<(u8, u8)>> {
     prop::collection::vec(any::<(u8, u8)>(), 0..30)
 }
 
+#[tokio::test]
+async fn a_restart_that_fails_is_another_failure_of_the_child() {
+    let starts = AtomicU32::new(0);
+    let start = move |supervisor| {
+        let is_first = starts.fetch_add(1, Ordering::Relaxed) == 0;
+        Box::pin(async move {
+            if !is_first {
+                return Err(ractor::SpawnErr::StartupFailed("no thread is left".into()));
+            }
+            let (actor, _) = ractor::Actor::spawn_linked(None, ActorSupervisor, Vec::new(), supervisor).await?;
+            actor.stop(None);
+            Ok(actor.get_cell())
+        }) as Pin<Box<dyn Future<Output = _> + Send>>
+    };
+    let (sender, mut reasons) = tokio::sync::mpsc::channel(2);
+    let should_restart = Box::new(move |why: &str| sender.try_send(why.to_owned()).is_ok() && why == "it stopped");
+    ActorSupervisor::start(vec![SupervisedChild { start: Box::new(start), should_restart }]).await.unwrap();
+    assert_eq!(reasons.recv().await.unwrap(), "it stopped");
+    assert!(reasons.recv().await.unwrap().contains("no thread is left"));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 

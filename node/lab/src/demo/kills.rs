@@ -21,7 +21,7 @@ use crate::chaos::kills::{KillSchedule, STEP, records_per_step};
 use crate::in_process::catch_up;
 use crate::load::clients::{ClientSettings, WorkloadClients};
 use crate::load::pace::schedule;
-use crate::load::producer::{ProducerPace, WorkloadProducer, append};
+use crate::load::producer::{ProducerPace, WorkloadProducer, fill};
 use crate::load::session::ENTITIES;
 use crate::outcome::CheckOutcome;
 use crate::processes::local_cluster::{LocalCluster, SINGLE_NODE};
@@ -46,12 +46,12 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills
     let mut plan = KillSchedule::new(seed, kills);
     let clients = connect(settings, &address)?;
     let mark_restart = || clients.log.lock().restarted_at = Some(Instant::now());
-    let mut records = workload.verification_records(seed, events);
+    let records = || workload.verification_records(seed, events);
     let ended = Notify::new();
 
     let incarnations = async {
         let pending_kills = Arc::new(AtomicUsize::new(plan.pending()));
-        let during_kills = workload.verification_records(seed, events).take(bulk(events) as usize);
+        let during_kills = records().take(bulk(events) as usize);
         let pace = spread(bulk(events), Arc::clone(&pending_kills));
         let producer = WorkloadProducer::start(during_kills, pace, Arc::clone(&resources.log))?;
         let on_start = |pending| {
@@ -62,8 +62,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills
         let appended = producer.stop().await.appended()?;
 
         // The final incarnation starts normally and ingests the remaining records.
-        let left = records.by_ref().take(bulk(events) as usize).skip(appended as usize);
-        tokio::task::block_in_place(|| append(&*resources.log, left))?;
+        fill(Arc::clone(&resources.log), records().take(bulk(events) as usize).skip(appended as usize)).await?;
         let begin = Instant::now();
         mark_restart();
         let data = Arc::new(DataDir::open(&injector.cluster.data_folder(SINGLE_NODE))?);
@@ -78,7 +77,9 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills
     let ((node, server, speed), ()) = tokio::try_join!(incarnations, reads)?;
     clients.read_in_each_session().await?;
     server.stop().await;
-    let verified = DemoVerification::of(&node, records, settings.deadline).await?;
+    let mut last_records = records();
+    last_records.by_ref().take(bulk(events) as usize).for_each(drop);
+    let verified = DemoVerification::of(&node, last_records, settings.deadline).await?;
     node.stop_shared().await;
     judge(verified, speed, &plan, &clients)
 }

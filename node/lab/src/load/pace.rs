@@ -48,10 +48,10 @@ pub(crate) async fn send_reads<T: Send + 'static, F: Future<Output = anyhow::Res
         let mut tasks = JoinSet::new();
         let mut results = Vec::new();
         for (number, due) in schedule(rate, duration).take_while(|_| caller.strong_count() > 0).enumerate() {
-            tasks.spawn(read(ScheduledRead { number, due, in_flight: tasks.len() }));
             while let Some(ended) = tasks.try_join_next() {
                 results.push(ended.context("a read panicked")??);
             }
+            tasks.spawn(read(ScheduledRead { number, due, in_flight: tasks.len() }));
         }
         while let Some(ended) = Handle::current().block_on(tasks.join_next()) {
             results.push(ended.context("a read panicked")??);

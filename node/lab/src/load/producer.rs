@@ -166,12 +166,18 @@ fn produce(
 ) -> anyhow::Result<()> {
     let mut records = records.peekable();
     let mut backoff = RetryPolicy::OUTAGE.backoff();
+    let mut allowed = 0;
     while !progress.stop.load(Ordering::Relaxed) && records.peek().is_some() {
         let appended = progress.records.load(Ordering::Relaxed);
         let (due, now) = match &mut pace {
             ProducerPace::FullSpeed => (u64::MAX, Timestamp::MAX),
             ProducerPace::RealTime { .. } => (u64::MAX, clock::wall()),
-            ProducerPace::Counts(counts) => (counts.next().unwrap_or(u64::MAX), Timestamp::MAX),
+            ProducerPace::Counts(counts) => {
+                if appended >= allowed {
+                    allowed = counts.next().unwrap_or(u64::MAX);
+                }
+                (allowed, Timestamp::MAX)
+            }
         };
         let room = due.saturating_sub(appended).min(APPEND_RECORDS as u64) as usize;
         let batch: Vec<_> = std::iter::from_fn(|| records.next_if(|it| it.timestamp <= now)).take(room).collect();

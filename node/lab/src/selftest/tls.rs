@@ -62,7 +62,9 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
         let folder = &folder.join(name);
         let settings =
             LocalClusterSettings { folder, definitions: &definitions, brokers: &brokers, store: Vec::new(), tls };
-        anyhow::Ok(FaultInjector::start_cluster(settings, NODES).await?.cluster)
+        let injector = FaultInjector::start_cluster(settings, NODES).await?;
+        anyhow::ensure!(injector.fenced == 0, "a node has lost its lease; test on a machine that is less busy");
+        Ok(injector.cluster)
     };
     let cluster = begin("plain", None).await?;
     let plain = cpu_per_read(&cluster, &Client::connect(&cluster.addresses(), timeouts)?, duration).await?;

@@ -13,13 +13,14 @@ const FILTER: &str = "warn,featuregrid=info";
 const AUDIT: &str = "featuregrid_access::audit=info";
 
 /// The targets of log lines are module paths. Filters may name these paths of earlier releases.
-const MOVED_TARGETS: [(&str, &str); 7] = [
+const MOVED_TARGETS: [(&str, &str); 8] = [
     ("featuregrid_server::ingest::kafka", "featuregrid_kafka"),
     ("featuregrid_server::object_store", "featuregrid_object_store"),
     ("featuregrid_server::telemetry::obstacles", "featuregrid_base::obstacles"),
     ("featuregrid_node::cli::demo", "featuregrid_lab::load"),
     ("featuregrid_lab::demo", "featuregrid_lab::load"),
     ("featuregrid_lab::demo_modes", "featuregrid_lab::load"),
+    ("featuregrid_lab::load::clients", "featuregrid_lab::load"),
     ("featuregrid_node::cli::selftest", "featuregrid_lab::selftest"),
 ];
 

@@ -68,7 +68,9 @@ class Deployment(contextlib.ExitStack):
         self.nodes = []
         self.exports = folder / CONNECTION
         self.exports.mkdir()
-        self.env = {"FEATUREGRID_CONSOLE__LISTEN": "off"}
+        self.panics = folder / "panics"
+        self.panics.mkdir()
+        self.env = {"FEATUREGRID_CONSOLE__LISTEN": "off", "FEATUREGRID_PANIC_FOLDER": str(self.panics)}
         self.env[f"FEATUREGRID_CONNECTIONS__{CONNECTION.upper()}__URL"] = f"file://{self.exports}"
         # The flags that actions have added, by name.
         self.settings = {}

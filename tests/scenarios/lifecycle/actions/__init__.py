@@ -4,7 +4,7 @@ from .changes import Apply, ApplyOwnFile, Cancel, Import, Rebuild
 from .damage import Damage
 from .events import Invalid, Late, Midnight, OnTime, Repeat, Replay
 from .operations import CopyStore, Evict, KeepHistory, Restart, Split
-from .overlaps import Crash, CrashWithTable, Detach, DetachTable, LoadDuringBackfill
+from .overlaps import Crash, CrashWithTable, Detach, DetachTable, LoadDuringBackfill, Panic, PanicWithTable
 from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
 from .table_sources import (
     DeleteFile,
@@ -20,12 +20,12 @@ from .table_sources import (
 TABLE_ACTIONS = (
     *(WriteFile, WriteAgain, DeleteFile, ReplaceDay, UnfinishedExport, DeltaLog, SyncTable, PushRows),
     *(AddTable, ChangeTable, RenameTable, RemoveTable, CancelTableChange),
-    *(CrashWithTable, DetachTable, LoadDuringBackfill),
+    *(CrashWithTable, PanicWithTable, DetachTable, LoadDuringBackfill),
 )
 ACTIONS = (
     *(OnTime, Late, Repeat, Invalid, Replay, Midnight),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),
     *(Restart, Split, Evict, KeepHistory, CopyStore, Damage),
-    *(Detach, Crash),
+    *(Detach, Crash, Panic),
     *TABLE_ACTIONS,
 )

@@ -1,6 +1,7 @@
 """Actions during which another one happens."""
 
 import functools
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -45,6 +46,26 @@ class Crash(Action):
         world.has_started_during_a_change(versions)
 
 
+class Panic(Action):
+    """A task that is restarted panics, some milliseconds after an action has begun. The action must not notice."""
+
+    task: str = choice("backfills", "snapshots", "history", "reader", "topics", "memory")
+    during: Action = action_among(OnTime, Apply, Import, Rebuild, Split)
+    millis: int = choice(0, 10, 30, 60, 120, 250, 500)
+
+    def run(self, world):
+        request = world.deployment.panics / self.task
+        world.deployment.note("#", "the task", self.task, "panics")
+        timer = threading.Timer(self.millis / 1000, request.touch)
+        timer.start()
+        try:
+            self.during.run(world)
+        finally:
+            timer.join()
+        # Otherwise it panics during the checks, or in a later step. A build without `plants` never does.
+        world.counts[f"panic during {type(self.during).__name__}"] += not request.exists()
+
+
 class Detach(Action):
     """A change with --detach, and an action while its backfill runs, unless that ends first."""
 
@@ -69,6 +90,13 @@ class CrashWithTable(Crash):
     weight = 1
     during: Action = action_among(WriteFile, ReplaceDay, SyncTable, PushRows, ChangeTable, RenameTable, RemoveTable)
     millis: int = choice(0, 5, 10, 20, 60, 120, 250, 500)
+
+
+class PanicWithTable(Panic):
+    """A task panics during a load, or during a change of a table."""
+
+    task: str = choice("table_loader", "tables", "table_log", "backfills", "reader")
+    during: Action = action_among(WriteFile, ReplaceDay, SyncTable, PushRows, ChangeTable, RenameTable, RemoveTable)
 
 
 class DetachTable(Detach):

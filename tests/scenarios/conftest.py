@@ -16,7 +16,7 @@ pytest.register_assert_rewrite("stored_shop")
 
 from kubernetes_release import build_image  # noqa: E402
 from python_package import import_package  # noqa: E402
-from servers import PROGRAM, ROOT, Servers, release, run  # noqa: E402
+from servers import LAST_RELEASE, PROGRAM, ROOT, Servers, run  # noqa: E402
 from sink_grid import SinkGrid  # noqa: E402
 
 SOAK_TIMEOUT_SECONDS = 6 * 3600
@@ -76,8 +76,8 @@ def wheels(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def released():
-    """The program of the first release."""
-    return release("02b0c23")
+    """The program of the last release. The first use on a machine builds it."""
+    return os.environ.get("RELEASED_PROGRAM") or run(ROOT / "tests/released", LAST_RELEASE).stdout.split()[-1]
 
 
 @pytest.fixture(scope="session")

@@ -4,7 +4,6 @@ import base64
 import json
 import secrets
 
-import pytest
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 
 from access_rules import DEBUG, change, payment, replace
@@ -12,7 +11,7 @@ from clusters import Cluster, Load, balanced, payments_cluster
 from kafka_topics import Topic, kafka_settings, wait_for_records
 from mock_http import serve
 from mock_issuer import Issuer
-from servers import FRAUD, PROGRAM, PUSH, featuregrid, release, until
+from servers import FRAUD, PROGRAM, PUSH, featuregrid, until
 
 RELOADED = "a secret was reloaded"
 NOT_RELOADED = "cannot load the changed secret; the previous one stays in use"
@@ -21,11 +20,6 @@ SINKS = """sinks:
   bearer: { trigger: event, features: [spend], http: { connection: bearer } }
   basic: { trigger: event, features: [spend], http: { connection: basic } }
 """
-
-
-@pytest.fixture
-def previous():
-    return release("e8495e68")
 
 
 def gossip_key(access):
@@ -178,9 +172,9 @@ def test_no_setting_and_no_command_shows_a_secret(servers, access):
     assert access.leaks(*(done.stdout + done.stderr for done in runs)) == []
 
 
-def test_access_is_turned_on_by_a_rolling_restart_from_the_previous_release(servers, access, kafka, s3, previous):
+def test_access_is_turned_on_by_a_rolling_restart_from_the_previous_release(servers, access, kafka, s3, released):
     flags = access.cluster_flags()
-    cluster = payments_cluster(servers, kafka, s3.url, prefill=2000, program=previous)
+    cluster = payments_cluster(servers, kafka, s3.url, prefill=2000, program=released)
 
     def is_refused(node):
         return "valid credential" in node.command("ranges", env={"FEATUREGRID_TOKEN": ""}, check=False).stderr

@@ -9,7 +9,7 @@ import pytest
 
 from kafka_topics import Topic
 from past_payments import iso, refused
-from servers import PROGRAM, WAIT, release, until
+from servers import PROGRAM, WAIT, until
 from shop_tables import EXAMPLE, Exports, sync
 from stored_history import DAY, MORE, StoredHistory, event, row, text
 
@@ -76,17 +76,17 @@ def test_other_tools_read_and_rewrite_files_with_checksums(servers):
     assert history.train([row()]).values() == [20]
 
 
-def test_releases_with_and_without_checksums_read_each_other(servers):
-    history = StoredHistory(servers, program=(earlier := release("51a6da3b")))
+def test_releases_with_and_without_checksums_read_each_other(servers, released):
+    history = StoredHistory(servers, program=released)
     node = history.node
     history.push(1)
-    for program, amount in ((PROGRAM, 20), (earlier, 300)):
+    for program, amount in ((PROGRAM, 20), (released, 300)):
         node.stop()
         node.program = program
         node.start().ready()
         history.push(amount)
     assert [b"FGCHECK1" in it.read_bytes() for it in history.files()] == [False, True, False]
-    assert history.train([row()]).values() == history.train([row()], program=earlier).values() == [321]
+    assert history.train([row()]).values() == history.train([row()], program=released).values() == [321]
     node.command("apply", history.definitions, "--rebuild", "v")
     assert history.served() == 321
 

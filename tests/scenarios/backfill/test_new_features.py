@@ -8,7 +8,7 @@ import pytest
 from clusters import balanced
 from forms import sizes
 from past_payments import LONG, RECENT, PastPayments, refused, view, write_history
-from servers import PROGRAM, WAIT, release, until
+from servers import PROGRAM, WAIT, until
 
 BEFORE = {
     "users": view(RECENT),
@@ -45,20 +45,19 @@ def test_new_features_have_all_past_events(servers, kafka, s3, report, count):
     apply_and_compare(payments, payments.cluster(kafka, s3, payments.file(BEFORE)), topic, report)
 
 
-def test_history_of_the_previous_release_is_backfilled_after_the_upgrade(servers, kafka, s3, report):
+def test_history_of_level_two_is_backfilled_after_the_upgrade(servers, kafka, s3, report):
     payments = PastPayments(servers, 20_000, 120)
     topic = payments.topic(kafka, batch_days=30)
-    cluster = payments.cluster(kafka, s3, payments.file(BEFORE), program=release("e8495e68"))
+    cluster = payments.cluster(kafka, s3, payments.file(BEFORE), level=2)
     write_history(cluster)
     digest = cluster[0].digest()
     after = payments.file(AFTER)
-    cluster.restart(cluster[0], PROGRAM)
     for node in cluster[:2]:
         assert {it["effect"] for it in node.json("plan", after)[-1]["changes"]} == {"from_activation"}
         assert "featuregrid upgrade" in refused(node, "apply", after, "--rebuild", "users")
         assert "featuregrid upgrade" in refused(node, "import", "payments", after, "--until", "2020-01-01T00:00:00Z")
-    for node in cluster[1:]:
-        cluster.restart(node, PROGRAM)
+    for node in cluster:
+        cluster.restart(node)
     assert cluster[2].digest() == digest and cluster[2].status()["control_index"] == 0
     cluster[0].command("upgrade", *WAIT)
     apply_and_compare(payments, cluster, topic, report)

@@ -8,7 +8,7 @@ from proxy import S3Proxy
 from clusters import Cluster, Load, balanced, payments_cluster
 from kafka_topics import Topic, payment, wait_for_records
 from mock_http import serve
-from servers import PROGRAM, PUSH, WAIT, featuregrid, release, until
+from servers import PROGRAM, PUSH, WAIT, featuregrid, until
 
 ASKED = "featuregrid_lease_asked_total"
 
@@ -57,8 +57,8 @@ def test_killed_and_frozen_nodes_are_replaced_under_load(servers, kafka, s3, rep
     assert [key for key in proxy.written - written if re.search("/(lease|manifest|control)/", key)] == []
 
 
-def test_takeover_times_of_both_releases(servers, kafka, s3, report):
-    for name, program in (("previous", release("e8495e68")), ("this", PROGRAM)):
+def test_takeover_times_of_both_releases(servers, kafka, s3, report, released):
+    for name, program in (("previous", released), ("this", PROGRAM)):
         topic = Topic(kafka)
         cluster = Cluster(servers, *topic.flags(servers), "--store", f"{s3.url}/{name}", program=program)
         balanced(cluster)
@@ -70,9 +70,9 @@ def test_takeover_times_of_both_releases(servers, kafka, s3, report):
             node.kill()
 
 
-def test_cpu_per_event_of_both_releases(servers, kafka, report):
+def test_cpu_per_event_of_both_releases(servers, kafka, report, released):
     events, topic = 100_000, Topic(kafka)
-    for name, program in (("previous", release("e8495e68")), ("this", PROGRAM)):
+    for name, program in (("previous", released), ("this", PROGRAM)):
         node = servers.node(*topic.flags(servers), program=program).ready()
         read, before = node.total("records"), node.cpu_seconds()
         topic.produce(payment(f"u{number % 1000}") for number in range(events))
@@ -85,9 +85,8 @@ def test_cpu_per_event_of_both_releases(servers, kafka, report):
 def test_lease_is_rewritten_until_the_upgrade_and_stale_reads_are_refused(servers, s3):
     proxy = S3Proxy(s3.address)
     store = ["--store", s3.url, "--store-endpoint", serve(servers, proxy.forward)]
-    node = servers.node("--definitions", PUSH, "--ranges", 4, *store, program=release("e8495e68")).ready()
+    node = servers.node("--definitions", PUSH, "--ranges", 4, *store, level=2).ready()
     node.stop()
-    node.program = PROGRAM
     node.start().ready()
 
     def of_lease(counts):

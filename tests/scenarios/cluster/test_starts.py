@@ -6,7 +6,7 @@ import pytest
 
 from clusters import Cluster
 from kafka_topics import Topic, payment, spend, wait_for_records
-from servers import featuregrid, free_address, release, until
+from servers import featuregrid, free_address, until
 
 
 def cluster_of(servers, kafka, **options):
@@ -57,8 +57,8 @@ def test_wrong_store_or_file_of_one_node_changes_nothing(servers, kafka):
     assert second.start().process.wait() == 1 and "amuont" in second.log()[-1000:]
 
 
-def test_seed_of_the_last_release_also_prevents_a_second_cluster(servers, kafka):
-    cluster = cluster_of(servers, kafka, size=1, program=release("e8495e68"))
+def test_seed_of_the_last_release_also_prevents_a_second_cluster(servers, kafka, released):
+    cluster = cluster_of(servers, kafka, size=1, program=released)
     flags = [
         *cluster.flags[:-1],
         f"file://{servers.folder}/frist",

@@ -24,7 +24,7 @@ from explanations import (
 from forms import sizes
 from kafka_topics import Topic
 from past_payments import DAY, definitions, iso, payment, refused, seconds_of, view, write_history
-from servers import PROGRAM, WAIT, Servers, release, until
+from servers import PROGRAM, WAIT, Servers, until
 from value_profiles import await_rows, health
 
 SPEND = {"sum": "amount", "window": "30d", "where": "kind == 'purchase'"}
@@ -35,11 +35,6 @@ def shared():
     """A broker and a bucket for all tests."""
     with Servers() as servers:
         yield servers.kafka(), servers.s3()
-
-
-@pytest.fixture(scope="module")
-def level_two():
-    return release("e8495e68")
 
 
 class Payments:
@@ -216,11 +211,12 @@ def test_deleted_records_make_the_check_incomplete(servers, payments):
         assert listed(report) == [(0, offset, "counted") for offset in range(10, 20)]
 
 
-def test_at_level_two_a_node_explains_its_own_keys_and_reports_its_own_reads(servers, payments, level_two):
+def test_at_level_two_a_node_explains_its_own_keys_and_reports_its_own_reads(servers, payments, released):
     users = [f"u{number}" for number in range(24)]
     for user in users:
         payments.pay(time.time() - 60, 5, user=user)
-    cluster = payments.start(payments.definitions(reading=None), size=1, program=level_two)
+    cluster = payments.start(payments.definitions(reading=None), size=1, level=2)
+    cluster.restart(cluster[0], released)
     cluster.flags += ("--health-sample", "all", "--health-every", "1s")
     old, first, second = cluster[0], cluster.add(program=PROGRAM).ready(), cluster.add(program=PROGRAM).ready()
     cluster.complete()

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from mock_http import serve
-from servers import PROGRAM, WAIT, release, until
+from servers import WAIT, until
 
 USERS = {f"u{number}" for number in range(1000)}
 ROW = "trigger: event, features: [user_spend]"
@@ -71,12 +71,11 @@ def test_below_level_three_it_works_and_warns(servers, grid):
     grid.create("out")
     definitions = grid.definitions({"out": ROW + ", kafka: { topic: out }"})
     flags = ["--definitions", definitions, "--brokers", grid.brokers, "--ranges", 4]
-    node = servers.node(*flags, program=release("e8495e68")).ready()
+    node = servers.node(*flags, level=2).ready()
     grid.nodes = [node]
     grid.pay("u1")
     grid.delivered("out")
     assert node.stop() == 0
-    node.program = PROGRAM
     node.start().ready()
     grid.delivered("out")
     assert "featuregrid upgrade" in node.command("sinks", "resend", "out").stderr

@@ -6,7 +6,7 @@ from confluent_kafka.admin import NewPartitions
 
 from clusters import Cluster, balanced
 from kafka_topics import Topic, halted, payment, spend, wait_for_records
-from servers import PROGRAM, WAIT, release, until
+from servers import WAIT, until
 from shop_tables import Shop, profile, read, sync
 
 RECORD = {"value": payment("u1"), "partition": 0}
@@ -87,12 +87,11 @@ def test_successors_of_a_killed_log_reader_halt(servers, kafka, s3):
     until("the values are served", lambda: spend(others[0], "u1", "other") == [100, 7])
 
 
-def test_bucket_of_the_previous_release_is_checked_after_the_upgrade(servers, kafka, s3):
+def test_bucket_of_level_two_is_checked_after_the_upgrade(servers, kafka, s3):
     topic = hundred_records(kafka)
-    node = servers.node(*topic.flags(servers), "--store", s3.url, program=release("e8495e68")).ready()
+    node = servers.node(*topic.flags(servers), "--store", s3.url, level=2).ready()
     digest = node.digest()
     snapshot_and_kill(node)
-    node.program = PROGRAM
     assert node.start().ready().digest() == digest
     assert until("the start is counted", lambda: node.metric(UNVERIFIED)) == 1
     node.command("upgrade", *WAIT)

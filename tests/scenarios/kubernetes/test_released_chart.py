@@ -1,21 +1,21 @@
-"""The chart and the image of e8495e68."""
+"""The chart and the image of the last release."""
 
 import pytest
 
 from kubernetes_release import IMAGE, Release, build_image
 from lifetime_sum import edited, prepare, served
-from servers import ROOT, release, run
+from servers import LAST_RELEASE, ROOT, run
 
 
 @pytest.mark.soak
-def test_last_release_upgrades_to_this_chart_and_then_to_this_image(servers, image):
-    earlier = IMAGE.rsplit(":", 1)[0] + ":e8495e68"
-    build_image(earlier, release("e8495e68"))
-    run("bash", "-c", 'git -C "$0" archive e8495e68 chart | tar -x -C "$1"', ROOT, servers.folder)
+def test_last_release_upgrades_to_this_chart_and_then_to_this_image(servers, image, released):
+    earlier = IMAGE.rsplit(":", 1)[0] + f":{LAST_RELEASE}"
+    build_image(earlier, released)
+    run("bash", "-c", 'git -C "$0" archive "$1" chart | tar -x -C "$2"', ROOT, LAST_RELEASE, servers.folder)
 
     def prepare_earlier(grid):
         prepare(grid)
-        grid.values.append("image.tag=e8495e68")
+        grid.values.append(f"image.tag={LAST_RELEASE}")
         grid.chart = servers.folder / "chart"
 
     grid = Release(servers, prepare_earlier)

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from manual_pages import DOCS, section
-from servers import ROOT, featuregrid, run
+from servers import LAST_RELEASE, ROOT, featuregrid, run
 
 
 def reference(name):
@@ -69,7 +69,7 @@ def test_ordinary_questions_have_a_section():
 
 def test_examples_of_the_last_release_are_kept():
     """The stage `unit` runs them."""
-    released = run("git", "grep", "-h", "", "e8495e68", "--", "*.md", cwd=ROOT).stdout
+    released = run("git", "grep", "-h", "", LAST_RELEASE, "--", "*.md", cwd=ROOT).stdout
     examples = re.findall(r"^```example\n.*?^```", released, re.DOTALL | re.MULTILINE)
     book = "".join(it.read_text() for it in DOCS.glob("reference/*.md"))
     assert len(examples) > 50 and [it for it in examples if it not in book] == []

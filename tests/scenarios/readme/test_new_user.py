@@ -11,7 +11,7 @@ import pytest
 from first_payments import definitions, payments, save
 from manual_pages import section
 from python_package import environment
-from servers import PROGRAM, ROOT, Servers, free_address, json_lines, release, run
+from servers import ROOT, Servers, free_address, json_lines, run
 
 PYTHON_LINES = """
 import sys, pandas as pd, polars as pl, featuregrid as fg
@@ -107,12 +107,7 @@ def test_slow_first_start_logs_no_warning(servers):
 
 
 def test_new_keys_wait_for_the_upgrade(servers):
-    node = servers.node(
-        "--definitions", save(servers, definitions()), "--ranges", 4, program=release("e8495e68")
-    ).ready()
-    node.stop()
-    node.program = PROGRAM
-    node.start().ready()
+    node = servers.node("--definitions", save(servers, definitions()), "--ranges", 4, level=2).ready()
     for content in (definitions(missing="empty"), definitions(source={"nulls": ["NA"]})):
         assert "featuregrid upgrade" in node.command("apply", save(servers, content), check=False).stderr
     node.command("upgrade")

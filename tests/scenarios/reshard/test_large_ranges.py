@@ -4,11 +4,9 @@ import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
-
 from clusters import Cluster, balanced
 from kafka_topics import millis
-from servers import PROGRAM, WAIT, featuregrid, json_lines, release
+from servers import WAIT, featuregrid, json_lines
 from user_backlog import PARTITIONS, UserBacklog
 
 ENTITIES = 300_000
@@ -45,12 +43,11 @@ def test_range_is_restored_from_deltas_of_two_definitions_within_a_small_budget(
     backlog.assert_values(node.feast)
 
 
-@pytest.mark.parametrize("commit", ["this", "e8495e68"])
-def test_shard_answers_reads_while_it_restores_another_range(servers, kafka, s3, package, report, commit):
+def test_shard_answers_reads_while_it_restores_another_range(servers, kafka, s3, package, report):
     backlog = UserBacklog(kafka, 2 * ENTITIES)
     flags = ["--definitions", servers.write("definitions.yaml", backlog.definitions), "--brokers", kafka.address]
     flags += ["--store", s3.url, "--ranges", 2, "--copies", 1, "--shards", 1, "--snapshot-interval", "5s"]
-    cluster = reader, other = Cluster(servers, *flags, size=2, program=PROGRAM if commit == "this" else release(commit))
+    cluster = reader, other = Cluster(servers, *flags, size=2)
     balanced(cluster)
     [own] = cluster.ranges_of(reader)
     for node in cluster:

@@ -14,7 +14,7 @@ from kafka_topics import Topic, payment
 from mock_http import serve
 from past_payments import refused
 from python_package import released_package
-from servers import FRAUD, PROGRAM, WAIT, featuregrid, json_lines, release, result_of, until
+from servers import FRAUD, PROGRAM, WAIT, featuregrid, json_lines, result_of, until
 from shop_tables import profile, read, sync
 from sink_grid import SCORES
 
@@ -177,11 +177,10 @@ def test_bad_numbers_a_backfill_and_a_missing_owner_change_nothing(servers, kafk
 
 
 def test_level_2_needs_an_upgrade_and_its_snapshots_and_tokens_survive_the_split(servers, kafka, s3, package):
-    cluster = [node] = filled_cluster(servers, kafka, "--store", s3.url, size=1, program=release("e8495e68"))
+    cluster = [node] = filled_cluster(servers, kafka, "--store", s3.url, size=1, level=2)
     client = servers.enter_context(package.Client(node.address, timeout=120))
     before = client.get("spend", {"user_id": "u7"})
-    assert "restart all nodes with this release" in node.command("ranges", "split", "--to", 8, check=False).stderr
-    cluster.restart(node, PROGRAM)
+    cluster.restart(node)
     assert "featuregrid upgrade" in refused(node, "ranges", "split", "--to", 8)
     assert len(node.json("ranges")) == 4
     node.command("upgrade", *WAIT)

@@ -9,7 +9,6 @@ import pytest
 
 from forms import sizes
 from operator_workload import BUSY_KEYS, FEATURES, QUIET_KEYS, OperatorWorkload
-from servers import release
 
 THREADS = ("--threads=1", "--threads=8")
 
@@ -26,8 +25,7 @@ def differing(expected, actual):
     return [name for name in expected | actual if expected.get(name) != actual.get(name)]
 
 
-def assert_values_of_earlier_release(workload, known):
-    earlier = release("e8495e68")
+def assert_values_of_earlier_release(earlier, workload, known):
     for feature in FEATURES:
         expected = columns(workload, feature, known, program=earlier)
         for threads in THREADS:
@@ -47,15 +45,15 @@ def delayed_log(events):
 # Rolling windows are full after 7 days, and the tiles of a session begin to expire after 30.
 @sizes("days", 32, soak=300)
 @pytest.mark.parametrize("keys", [BUSY_KEYS, QUIET_KEYS])
-def test_every_value_is_that_of_the_earlier_release_with_any_number_of_threads(servers, keys, days):
-    assert_values_of_earlier_release(OperatorWorkload(servers.path("workload"), keys, days), "as-happened")
+def test_every_value_is_that_of_the_earlier_release_with_any_number_of_threads(servers, keys, days, released):
+    assert_values_of_earlier_release(released, OperatorWorkload(servers.path("workload"), keys, days), "as-happened")
 
 
 @pytest.mark.parametrize("keys", [BUSY_KEYS, QUIET_KEYS])
-def test_values_as_known_are_those_of_the_earlier_release(servers, keys):
+def test_values_as_known_are_those_of_the_earlier_release(servers, keys, released):
     workload = OperatorWorkload(servers.path("workload"), keys, days=10)
     workload.events = servers.write_lines("log.jsonl", delayed_log(workload.events))
-    assert_values_of_earlier_release(workload, "as-known")
+    assert_values_of_earlier_release(released, workload, "as-known")
 
 
 @pytest.mark.quick

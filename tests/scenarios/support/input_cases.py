@@ -1,7 +1,7 @@
 """Records as topics hold them.
 
 Each folder of tests/data/input/cases has events, a spine, the right values, and two definitions: `definitions.yaml` as a user
-first writes it, whose values must stay those of 02b0c23, and `fixed.yaml`, which must compute the right ones.
+first writes it, whose values must stay those of the last release, and `fixed.yaml`, which must compute the right ones.
 """
 
 import json

@@ -19,6 +19,8 @@ ROOT = Path(__file__).resolve().parents[3]
 PROGRAM = os.environ.get("FEATUREGRID_PROGRAM", str(ROOT / "target/debug/featuregrid"))
 # tests/bench lets the nodes of another commit serve the same clients.
 NODE_PROGRAM = os.environ.get("NODE_PROGRAM", PROGRAM)
+# The only earlier release that runs in the tests. What those before it have stored is in tests/data/golden.
+LAST_RELEASE = "51a6da3b"
 FRAUD = ROOT / "docs/examples/fraud.yaml"
 PUSH = ROOT / "tests/data/definitions/push.yaml"
 # Waits end with their condition. These limits only end hangs.
@@ -55,11 +57,6 @@ def run(*command, check=True, env=None, **options):
 def featuregrid(*arguments, program=PROGRAM, **options):
     reads = arguments[0] in ("get", "demo", "load") or arguments[:2] == ("selftest", "tls")
     return run(program, *arguments, *(DEADLINE if reads and program == PROGRAM else []), **options)
-
-
-def release(commit):
-    """The program of a released commit. The first use on a machine builds it."""
-    return run(ROOT / "tests/released", commit).stdout.split()[-1]
 
 
 def json_lines(text):
@@ -127,14 +124,15 @@ class Redis:
 class Node:
     """`featuregrid serve`. Change `flags`, `env` or `program` before it is started again.
 
-    With `machine`, it runs in that network namespace of tests/servers/net.
+    With `machine`, it runs in that network namespace of tests/servers/net. With `level`, a cluster that it founds
+    begins at that format level, as if an earlier release had founded it.
     """
 
-    def __init__(self, folder, flags, env=None, program=NODE_PROGRAM, machine=None):
+    def __init__(self, folder, flags, env=None, program=NODE_PROGRAM, machine=None, level=None):
         self.data = folder
         self.log_file = folder.with_suffix(".log")
         self.flags = list(flags)
-        self.env = env or {}
+        self.env = (env or {}) | ({"FEATUREGRID_FIRST_LEVEL": str(level)} if level else {})
         self.program = program
         self.prefix = [ROOT / "tests/servers/net", "run", machine] if machine else []
         self.address, self.feast, self.monitoring = (free_address(host_of(machine)) for _ in range(3))

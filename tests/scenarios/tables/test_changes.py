@@ -5,7 +5,7 @@ import json
 import pytest
 
 from file_tables import HEAD, VALUE, FileTable, hours, table
-from servers import PROGRAM, WAIT, release, until
+from servers import PROGRAM, WAIT, until
 
 KINDS = pytest.mark.parametrize("settings", [[], ["timestamp: ts"]], ids=["undated", "dated"])
 THEN = hours(-30)
@@ -90,13 +90,12 @@ def test_table_that_is_added_again_has_what_its_source_has(servers, settings):
     t.assert_rows({"u1": 1, "u2": None, "u3": None})
 
 
-def test_table_of_the_previous_release_keeps_its_rows_and_can_be_pruned_after_the_upgrade(servers):
-    earlier = release("51a6da3b")
+def test_table_of_the_previous_release_keeps_its_rows_and_can_be_pruned_after_the_upgrade(servers, released):
     files = {"t/a": csv("k,v", "u1,1"), "t/gone": csv("k,v", "u2,2")}
-    t = FileTable(servers, files, "timestamp: ts", program=earlier)
+    t = FileTable(servers, files, "timestamp: ts", program=released)
     t.sync()
     t.sync(files={"t/gone": None})
-    for value, program in [(3, PROGRAM), (30, earlier), (300, PROGRAM)]:
+    for value, program in [(3, PROGRAM), (30, released), (300, PROGRAM)]:
         t.node.stop()
         t.node.program = program
         t.node.start().ready()

@@ -16,7 +16,7 @@ import pytest
 from clusters import Cluster, balanced
 from kafka_topics import Topic
 from past_payments import iso, write_history
-from servers import PROGRAM, ROOT, WAIT, featuregrid, json_lines, release, result_of, until
+from servers import ROOT, WAIT, featuregrid, json_lines, result_of, until
 
 # Without the setting, views are NOT_FOUND, which joined views must handle, and the previous release reads them.
 EXAMPLE = (ROOT / "docs/examples/joins.yaml").read_text().replace("    missing: empty\n", "")
@@ -230,19 +230,17 @@ def test_apply_adds_changes_and_removes_a_joined_view_at_once(servers):
     assert "no feature view `checkout`" in node.command("get", "checkout", "user_id=u1", check=False).stderr
 
 
-def test_previous_release_reads_other_views_and_needs_an_upgrade(servers):
-    old = release("e8495e68")
-    node = servers.node("--definitions", servers.write("start.yaml", WITHOUT), "--ranges", 4, program=old).ready()
+def test_level_two_needs_an_upgrade_and_the_last_release_reads_other_views(servers, released):
+    node = servers.node("--definitions", servers.write("start.yaml", WITHOUT), "--ranges", 4, level=2).ready()
     node.command("push", "payments", json.dumps(event("u1", "m7")))
     node.stop()
-    node.program = PROGRAM
     node.start().ready()
     file = servers.write("new.yaml", EXAMPLE)
     assert "featuregrid upgrade" in node.command("apply", file, check=False).stderr
     node.command("upgrade")
     node.command("apply", file, *WAIT)
     assert node.json("get", "checkout", "user_id=u1")[0]["features"]["payments"] == 1
-    assert node.json("get", "spend", "user_id=u1", program=old)[0]["features"] == {"n": 1, "shop": "m7"}
+    assert node.json("get", "spend", "user_id=u1", program=released)[0]["features"] == {"n": 1, "shop": "m7"}
 
 
 MANY_JOINS = "".join(f"      j{number}: spend\n" for number in range(14))

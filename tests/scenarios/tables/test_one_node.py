@@ -11,7 +11,7 @@ import pytest
 
 from past_payments import iso, refused
 from python_package import released_package
-from servers import PROGRAM, ROOT, WAIT, featuregrid, json_lines, release, run, until
+from servers import ROOT, WAIT, featuregrid, json_lines, run, until
 from shop_tables import CREATED, DEFINITIONS, EXAMPLE, Exports, column, day, payment, read, state, sync
 
 WITHOUT = EXAMPLE[: EXAMPLE.index("tables:")]
@@ -205,11 +205,10 @@ def test_as_of_reaches_earlier_versions(servers, exports):
     ]
 
 
-def test_previous_release_needs_an_upgrade_and_its_package_reads_other_views(servers):
-    node = start(servers, WITHOUT, program=release("e8495e68"))
+def test_level_two_needs_an_upgrade_and_the_package_of_its_release_reads_other_views(servers):
+    node = start(servers, WITHOUT, level=2)
     node.command("push", "payments", payment("u1", "m7")["value"])
     node.stop()
-    node.program = PROGRAM
     Exports(servers)
     node.start().ready()
     file = servers.write("new.yaml", DEFINITIONS)

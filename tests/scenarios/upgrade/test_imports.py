@@ -3,19 +3,12 @@
 import json
 import time
 
-import pytest
-
 from one_view import definitions, start_node
 from past_payments import DAY, iso, write_history
-from servers import PROGRAM, WAIT, featuregrid, json_lines, release
+from servers import PROGRAM, WAIT, featuregrid, json_lines
 
 SPEND = {"spend": {"sum": "amount", "window": "90d"}, "total": {"sum": "amount", "window": "lifetime"}}
 LARGEST = {"largest": {"max": "amount", "window": "90d"}}
-
-
-@pytest.fixture(scope="module")
-def level_three():
-    return release("51a6da3b")
 
 
 class Shop:
@@ -70,8 +63,8 @@ class Shop:
             assert not any(row.get("flags", {}).values())
 
 
-def test_import_of_the_release_is_one_complete_interval_to_which_level_four_appends(servers, level_three):
-    shop = Shop(servers, level_three)
+def test_import_of_the_release_is_one_complete_interval_to_which_level_four_appends(servers, released):
+    shop = Shop(servers, released)
     # The topic has an event before the oldest row, which would flag a new import without --complete.
     shop.push(1, days=40)
     shop.push(2, days=2)
@@ -89,7 +82,7 @@ def test_import_of_the_release_is_one_complete_interval_to_which_level_four_appe
     shop.assert_sum(30 + 64)
 
     # The backfill and the training set read the file of the history that the new program has written.
-    shop.restart(level_three)
+    shop.restart(released)
     shop.command("apply", servers.write("more.yaml", shop.text(SPEND | LARGEST)), "--rebuild", "v", *WAIT)
     shop.assert_sum(94)
     assert shop.node.json("get", "v", "user=u1")[0]["features"]["largest"] == 64

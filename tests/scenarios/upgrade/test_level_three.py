@@ -1,29 +1,25 @@
-"""Corrections hold from the upgrade on, and until then nodes of e8495e68 and of this tree agree."""
+"""Corrections hold from the upgrade on, and until then the last release and this tree agree."""
 
 import json
-
-import pytest
 
 from clusters import Load, payments_cluster
 from kafka_topics import Topic
 from mock_registry import avro_record, serialize_avro
 from one_view import definitions, start_node
-from servers import PROGRAM, WAIT, release, until
+from servers import PROGRAM, WAIT, until
 
 
-@pytest.fixture(scope="module")
-def level_two():
-    return release("e8495e68")
-
-
-def test_records_before_the_upgrade_keep_their_values_in_every_replay(servers, kafka, s3, level_two):
+def test_records_before_the_upgrade_keep_their_values_in_every_replay(servers, kafka, s3, released):
     schema = avro_record("Order", user="string", total={"type": "long", "aliases": ["amount"]})
     text = definitions(
         {"spend": {"sum": "amount", "window": "lifetime"}}, format={"avro": {"schema": json.dumps(schema)}}
     )
     topic = Topic(kafka, name="s")
     flags = ["--brokers", kafka.address, "--store", s3.url, "--snapshot-interval", "1h"]
-    node = start_node(servers, text, *flags, program=level_two).ready()
+    node = start_node(servers, text, *flags, level=2).ready()
+    node.stop()
+    node.program = released
+    node.start().ready()
 
     def spend_after(amount):
         topic.produce([serialize_avro(schema, {"user": "u1", "total": amount})])
@@ -51,8 +47,10 @@ def test_records_before_the_upgrade_keep_their_values_in_every_replay(servers, k
     assert spend_after(1000) == 1100
 
 
-def test_cluster_of_both_releases_works_and_rises_to_level_three_under_load(servers, kafka, s3, level_two):
-    cluster = first, second, old = payments_cluster(servers, kafka, s3.url, program=level_two)
+def test_cluster_of_both_releases_works_and_leaves_level_two_under_load(servers, kafka, s3, released):
+    cluster = first, second, old = payments_cluster(servers, kafka, s3.url, level=2)
+    for node in cluster:
+        cluster.restart(node, released)
     with Load(cluster, kafka) as load:
         for node in (first, second):
             cluster.restart(node, PROGRAM)

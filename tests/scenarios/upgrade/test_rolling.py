@@ -1,4 +1,4 @@
-"""Nodes of 02b0c23 and of this tree in one cluster, under load."""
+"""Nodes of the last release and of this tree in one cluster, under load."""
 
 import subprocess
 
@@ -36,7 +36,7 @@ def test_nodes_go_forward_back_and_forward_and_the_level_rises_despite_a_kill(
         replace(PROGRAM, second)
         add_feature(third, 20)
         replace(PROGRAM, third)
-        assert format_level(first) == 1
+        assert format_level(first) == 3
         replace(released, *cluster)
         replace(PROGRAM, *cluster)
 
@@ -74,13 +74,9 @@ def test_old_node_joins_an_upgraded_cluster_owns_ranges_and_leaves(servers, kafk
 def test_sinks_are_refused_until_the_upgrade(grid, released):
     grid.create("predictions")
     with grid.load(100):
-        grid.start({}, program=released)
-        first, second, old = grid.nodes
-        old.stop()
-        for node in (first, second):
-            grid.nodes.restart(node, PROGRAM)
-        old.start()
-        grid.nodes.complete()
+        grid.start({}, level=1)
+        first, _, old = grid.nodes
+        grid.nodes.restart(old, released)
         until("the old node owns ranges", lambda: grid.nodes.ranges_of(old))
         balanced(grid.nodes)
         definitions = grid.definitions({"scores": SCORES + ", kafka: { topic: predictions }"})

@@ -7,7 +7,7 @@ import pytest
 
 from forms import sizes
 from input_cases import each_case, evaluate
-from servers import FRAUD, PROGRAM, ROOT, WAIT, featuregrid, json_lines, release, result_of, run
+from servers import FRAUD, PROGRAM, ROOT, WAIT, featuregrid, json_lines, result_of, run
 
 ADDED = "      above_50: { count: true, where: amount > 50, windows: [1h, 7d] }\n"
 REASON = re.compile(
@@ -22,14 +22,13 @@ def state(node):
 
 
 @pytest.mark.parametrize("place", ["folder", "bucket"])
-@pytest.mark.parametrize("commit", ["02b0c23", "e8495e68"])
-def test_stored_state_opens_with_the_same_digest(servers, kafka, commit, place):
+def test_stored_state_opens_with_the_same_digest(servers, kafka, released, place):
     """The old node leaves snapshots, a change of definitions, and events after the last snapshot."""
     store = ["--store", servers.s3().url] if place == "bucket" else []
     produce = ["produce", "payments", "--brokers", kafka.address, "--count", 20_000]
     featuregrid(*produce, "--create", 4)
     flags = ["--definitions", FRAUD, "--brokers", kafka.address, "--ranges", 8, "--snapshot-interval", "1h", *store]
-    node = servers.node(*flags, program=release(commit)).ready()
+    node = servers.node(*flags, program=released).ready()
     node.command("apply", servers.write("second.yaml", FRAUD.read_text() + ADDED), *WAIT)
     featuregrid(*produce, "--seed", 1)
     node.command("snapshot", "wait", *WAIT)

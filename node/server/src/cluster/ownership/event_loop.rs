@@ -21,6 +21,7 @@ use featuregrid_protocol::control::{ActivationPoint, ControlChange};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
+use featuregrid_protocol::mutations;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -80,12 +81,17 @@ fn genesis(settings: &OwnershipSettings, plan: &Plan) -> Result<ControlChange, O
     let v0 = (settings.earliest)(plan)?;
     let newest_deleted = (settings.newest_deleted)(plan, &v0)?;
     let OwnershipSettings { ranges, definitions, .. } = settings.clone();
+    let level = first_level();
     Ok(match newest_deleted.is_empty() {
-        true => ControlChange::genesis(FormatLevel::NEWEST, ranges, v0, definitions),
-        false => {
-            ControlChange::TruncatedGenesis { level: FormatLevel::NEWEST, ranges, v0, definitions, newest_deleted }
-        }
+        true => ControlChange::genesis(level, ranges, v0, definitions),
+        false => ControlChange::TruncatedGenesis { level, ranges, v0, definitions, newest_deleted },
     })
+}
+
+/// A new cluster begins at the newest level. Builds with mutations can begin lower, to test a level without its release.
+fn first_level() -> FormatLevel {
+    let requested = std::env::var("FEATUREGRID_FIRST_LEVEL").ok().filter(|_| mutations::AVAILABLE);
+    requested.and_then(|level| level.parse().ok()).map_or(FormatLevel::NEWEST, FormatLevel)
 }
 
 impl OwnershipEventLoop {

@@ -11,6 +11,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::table_log::TableSegment;
 use featuregrid_tables::log::TableLog;
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 
 pub(super) struct SegmentReader {
     log: Arc<TableLog>,
@@ -42,7 +43,9 @@ impl SegmentReader {
     /// Returns whether it has moved on. The arrival of a segment unparks the thread.
     pub(super) fn poll(&mut self, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<bool, LogError> {
         let partition = PartitionId::of_table(self.log.source);
-        if let Some(fetched) = self.fetching.as_mut().and_then(|fetching| fetching.try_recv().ok()) {
+        let received = self.fetching.as_mut().map(oneshot::Receiver::try_recv);
+        assert!(!matches!(received, Some(Err(TryRecvError::Closed))), "the request for a segment has panicked");
+        if let Some(Ok(fetched)) = received {
             self.fetching = None;
             self.retry_at = fetched.is_err().then(|| Instant::now() + self.backoff.next_delay());
             let lost = || self.log.lost_segment(&self.name, self.next, self.log.segment_after(self.next));
@@ -76,7 +79,7 @@ impl SegmentReader {
         let log = Arc::clone(&self.log);
         let offset = self.next;
         let thread = std::thread::current();
-        #[expect(clippy::disallowed_methods, reason = "one request, which is repeated if it has no result")]
+        #[expect(clippy::disallowed_methods, reason = "one request, whose panic becomes that of the reader")]
         background::handle().spawn(async move {
             let _ = sender.send(log.segment_with(offset).await);
             thread.unpark();

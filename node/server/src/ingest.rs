@@ -3,7 +3,7 @@
 //! `reader` supervises a `worker` thread, which runs one feed per partition and each `replay` that they request.
 //! `barrier` stops the workers for a definitions change, `watch` monitors topics and their `transactions`, and
 //! `dead_letters` stores rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the
-//! object store. Sinks get rows through `sink_gate` and `reread`. The `combined` log has the topics and the
+//! object store. Sinks get rows through `sink_gate`. The `combined` log has the topics and the
 //! `table_logs`, whose records `segments` delivers.
 //!
 //! An error that does not halt its partition is retried (`retrying_consumer`). `waits` holds the reasons for which a

@@ -26,6 +26,7 @@ use crate::backfill::NodeBackfills;
 use crate::routing::{LoaderStatus, TableReply, TableRequest};
 use crate::services::NodeServices;
 
+/// Bounds the time in which a table has no loader after a move or a change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The caller asks again, so that no request outlives a replica that has moved.
 const REACH_TIMEOUT: Duration = Duration::from_secs(1);

@@ -10,6 +10,7 @@ use featuregrid_base::memory;
 
 /// Entity state from which fewer TLB misses are worth those stalls.
 const LARGE_STATE_BYTES: usize = 256 << 20;
+/// State takes many seconds to become large, and a late switch only costs speed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]

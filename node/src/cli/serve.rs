@@ -23,6 +23,7 @@ use super::setting_flags::{HasFlagGroup, SettingFlags};
 use super::store::StoreArguments;
 use super::{enable_mutation, shutdown_signal, warn_if_unoptimized};
 
+/// Far below the period of a readiness probe.
 const LEAVING_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `featuregrid serve`

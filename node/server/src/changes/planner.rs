@@ -102,8 +102,8 @@ impl ChangePlanner {
     /// Refuses tables that are new or changed, if their source is missing.
     async fn check_table_sources(&self, served: &Plan, target: &Plan) -> Result<(), ClassifiedError> {
         for table in new_or_changed_tables(served, target) {
-            let inputs = (Arc::clone(&self.services.table_sources), target.clone(), table.clone());
-            let checked = background::run(move || inputs.0.check(&inputs.1, &inputs.2)).await;
+            let (sources, plan, view) = (Arc::clone(&self.services.table_sources), target.clone(), table.clone());
+            let checked = background::run(move || sources.check(&plan, &view)).await;
             let checked = checked.map_err(ClassifiedError::internal).flatten();
             checked.map_err(|error| error.context(format!("table `{}`", table.name)))?;
         }

@@ -10,6 +10,7 @@ use featuregrid_protocol::position::OffsetVector;
 
 use crate::state::progress::IngestProgress;
 
+/// A transaction counts as open if it spans two checks. Most producers commit sooner.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) fn watch(log: &dyn EventLog, progress: &IngestProgress, cancellation: &Cancellation) {

@@ -15,6 +15,7 @@ use thiserror::Error;
 
 use crate::services::NodeServices;
 
+/// Bounds the time for which reads use a clock that is known to be wrong.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A clock that is not further from the store's is right.
 const OFFSET_TOLERATED: Span = Span::seconds(5);

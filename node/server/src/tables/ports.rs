@@ -32,6 +32,7 @@ use parking_lot::Mutex;
 use super::logged_rows::LoggedRows;
 use crate::services::NodeServices;
 
+/// Bounds the time in which a waiting loader misses the end of its grant.
 const PAUSE: Duration = Duration::from_millis(50);
 /// A wait becomes the state of the table after this time.
 const REPORT_AFTER: Duration = Duration::from_secs(2);

@@ -11,6 +11,7 @@ use featuregrid_protocol::range::RangeSet;
 
 use super::ReplicaContext;
 
+/// A small part of [`STALL_AFTER`], so that a stall is reported on time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Longer than the restore of a range of the largest size usually takes.
 const STALL_AFTER: Duration = Duration::from_secs(30);

@@ -107,6 +107,7 @@ async fn write(
     };
     written.map_err(|error| {
         let why = format!("connection `{}`: {error}", to.connection);
+        // Before Redis 7, the code of a command that fails in a script is only in the text.
         if why.contains("WRONGTYPE") { SinkError::refused(why) } else { unavailable(why) }
     })
 }

@@ -9,6 +9,7 @@ use crate::names::{self, identifier, scalar};
 use crate::roles::{InferredField, InferredSource, InferredTime, SourceKind};
 use crate::sample::SampledColumn;
 
+const SKEW_DEFAULT: Span = Span::seconds(300);
 const MEANS_MAX: usize = 5;
 const WINDOWS: &str = "[24h, 30d]";
 /// Comments of shorter lines begin in one column.
@@ -206,15 +207,19 @@ fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut Commente
             format!("an event is {} behind an earlier one", whole_seconds(time.disorder)),
         );
     }
-    if let Some(limit) = limit_for(time.skew, Span::seconds(300)) {
-        lines.add_commented(
-            format!("    max_skew: {limit}"),
-            format!("an event is {} ahead of its record; check the zone", whole_seconds(time.skew)),
-        );
+    if let Some((limit, why)) = limit_for(time.skew, SKEW_DEFAULT).zip(skew_of(source)) {
+        lines.add_commented(format!("    max_skew: {limit}"), why);
     }
     if time.has_undated {
         lines.add_commented("    undated: accept", "some records have no timestamp");
     }
+}
+
+/// Why the source needs more than the default `max_skew`, if it does.
+pub(crate) fn skew_of(source: &InferredSource) -> Option<String> {
+    let SourceKind::Events(time) = &source.kind else { return None };
+    limit_for(time.skew, SKEW_DEFAULT)?;
+    Some(format!("an event is {} ahead of its record; check the zone", whole_seconds(time.skew)))
 }
 
 /// A round limit with room for twice what was observed; `None` if the default has that room.

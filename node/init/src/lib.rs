@@ -87,9 +87,12 @@ fn infer(
     options: &InferenceOptions,
 ) -> anyhow::Result<InferredDefinitions> {
     let name = names::identifier(name).unwrap_or_else(|| "events".to_owned());
-    let inferred = document::write(&roles::assign(sample, options)?, &name, topic.unwrap_or(&name));
-    definition::compile(&inferred.text, "definitions", None, ControlIndex(0))
-        .map_err(|mistakes| anyhow!("no valid definitions fit the sample, so write them by hand:\n{mistakes}"))?;
+    let source = roles::assign(sample, options)?;
+    let inferred = document::write(&source, &name, topic.unwrap_or(&name));
+    definition::compile(&inferred.text, "definitions", None, ControlIndex(0)).map_err(|mistakes| {
+        let cause = document::skew_of(&source).map(|skew| format!(" ({skew})")).unwrap_or_default();
+        anyhow!("no valid definitions fit the sample{cause}, so write them by hand:\n{mistakes}")
+    })?;
     Ok(inferred)
 }
 

@@ -140,7 +140,7 @@ fn limits_of_a_topic_have_room_for_twice_what_was_seen() {
         ("2026-01-01T11:59:30Z", None, None),
         ("2026-01-01T11:59:29Z", Some("5m"), None),
         ("2026-01-01T11:50:00Z", Some("1h"), None),
-        ("2026-01-01T13:00:00Z", None, Some("6h")),
+        ("2026-01-01T12:30:00Z", None, Some("1h")),
     ] {
         let rows = at_times(&[NOON, second]);
         let inferred = of_topic("u1", &rows, &options).unwrap();
@@ -149,6 +149,8 @@ fn limits_of_a_topic_have_room_for_twice_what_was_seen() {
         // The order of a file says nothing about arrival.
         assert_eq!(setting(&of_rows(&rows, &options).unwrap(), "allowed_lateness"), None);
     }
+    let other_zone = at_times(&[NOON, "2026-01-01T13:00:00Z"]);
+    assert_refused(of_topic("u1", &other_zone, &options), "an event is 1h ahead of its record; check the zone");
 }
 
 #[test]

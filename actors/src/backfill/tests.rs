@@ -224,7 +224,7 @@ fn an_import_rebuilds_only_the_views_that_reach_back_to_it() {
     let day = |days: i64| Timestamp(0) + Span::seconds(86_400 * days);
     let reached = |until| views_before(&plan, SourceId(0), day(100), until).map(|it| &*it.name).collect::<Vec<_>>();
     assert_eq!(reached(day(90)), ["ever"]);
-    assert_eq!(reached(day(99)), ["weekly", "ever"]);
+    assert_eq!(reached(day(99)), ["ever", "weekly"]);
     // A read may be evaluated as far back as the slack.
-    assert_eq!(reached(day(100) - Span::seconds(2 * 3600)), ["hourly", "weekly", "ever"]);
+    assert_eq!(reached(day(100) - Span::seconds(2 * 3600)), ["ever", "hourly", "weekly"]);
 }

@@ -247,7 +247,7 @@ async fn running_node_exports_every_metric() {
             || [names::FEATURE_MISSING.name, names::HEALTH_DROPPED.name, names::CLOCK_OFFSET.name].contains(&name.name)
             || [names::LEASE_ASKED.name, names::LOG_UNVERIFIED.name, names::MERGED_TILES.name, names::RELOADED.name]
                 .contains(&name.name)
-            || [names::HISTORY_LAG.name, names::HISTORY_MISSING.name].contains(&name.name)
+            || [names::HISTORY_LAG.name, names::HISTORY_MISSING.name, names::TASK_FAILURES.name].contains(&name.name)
             || [names::STORE_BILLED.name, names::PARTS_READ.name, names::PARTS_KEPT.name].contains(&name.name)
             || [names::BACKFILL_RUNNING.name, names::BACKFILL_RECORDS.name].contains(&name.name)
             || [names::SNAPSHOT_ALARM.name, names::SCHEMAS.name, names::MEMORY_NEEDED.name].contains(&name.name)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 26] = [
+const LABELS: [&str; 27] = [
     "use",
     "sink",
     "table",
@@ -31,6 +31,7 @@ const LABELS: [&str; 26] = [
     "role",
     "grant",
     "issuer",
+    "task",
 ];
 
 #[test]

@@ -38,6 +38,8 @@ struct KnownSegments {
     failure: Option<String>,
     /// Why the last segment that was fetched does not decode.
     damage: Option<String>,
+    /// Whether the last head that was fetched does not decode. `failure` has the reason.
+    has_damaged_head: bool,
 }
 
 impl TableLog {
@@ -160,6 +162,12 @@ impl TableLog {
         known.damage.clone().or_else(|| known.failure.clone())
     }
 
+    /// Whether the [`Self::obstacle`] is a segment that does not decode.
+    pub fn is_damaged(&self) -> bool {
+        let known = self.known.lock();
+        known.damage.is_some() || known.has_damaged_head
+    }
+
     /// The error for a reader that needs `wanted`, while the next segment begins at `earliest`. `name` is that of the
     /// table or of its log.
     pub fn lost_segment(&self, name: &str, wanted: Offset, earliest: Offset) -> LogError {
@@ -179,7 +187,9 @@ impl TableLog {
         if start.as_ref().is_some_and(|start| SegmentHead::exceeds(&start.bytes)) {
             start = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?;
         }
-        start.map(|start| SegmentHead::decode(&start.bytes).map_err(|error| self.damaged(&key, &error))).transpose()
+        let head = start.map(|start| SegmentHead::decode(&start.bytes)).transpose();
+        self.known.lock().has_damaged_head = head.is_err();
+        head.map_err(|error| self.damaged(&key, &error))
     }
 
     fn outage(&self) -> LogError {

@@ -191,6 +191,20 @@ def test_lost_segment_halts_its_table_until_it_is_restored(servers):
     assert values(node.start().ready(), "profile:score") == [300] * 4
 
 
+def test_damaged_segment_is_no_outage(servers):
+    shop = StoredShop(servers, "--snapshot-interval", "1h", "--history-every", "1h")
+    shop.score(20)
+    segment = shop.store / objects(shop.store, "table/*/*")[-1]
+    shop.score(300)
+    shop.node.kill()
+    segment.write_bytes((whole := segment.read_bytes())[:-1])
+    node, sync = shop.node.start(), ["tables", "sync", "profile", "--detailed-exit-code"]
+    until("the damage is reported", lambda: node.command(*sync, "--wait", "4s", check=False).returncode == 4)
+    segment.write_bytes(whole)
+    node.command(*sync, *WAIT)
+    assert values(node.ready(), "profile:score") == [300] * 4
+
+
 def test_start_that_cannot_read_a_part_names_its_manifest_as_an_obstacle(shop):
     store = shop.clone()
     part = store / chosen(shop, "part")

@@ -88,7 +88,7 @@ impl NodeTables {
     }
 
     /// # Errors
-    /// The table is unknown or halted, or its source is refused. After a timeout, the load continues.
+    /// The table is unknown, halted or damaged, or its source is refused. After a timeout, the load continues.
     pub async fn sync(
         &self,
         name: &str,
@@ -125,7 +125,10 @@ impl NodeTables {
             Err(_) if summary.reason.is_empty() => "being loaded".to_owned(),
             Err(_) => format!("{}: {}", summary.state, summary.reason),
         };
-        Err(ClassifiedError::timed_out(format!("not all nodes serve what the source has yet; the table is {state}")))
+        let why = format!("not all nodes serve what the source has yet; the table is {state}");
+        // Only now, because the table continues as soon as the segment is restored.
+        let is_damaged = self.services.table_logs.of(table).is_damaged();
+        Err(if is_damaged { ClassifiedError::damaged(why) } else { ClassifiedError::timed_out(why) })
     }
 
     /// For the lookups of sinks: the end of the table log after a load that began after this call.

@@ -13,7 +13,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-pub use self::prepare::PreparedImport;
+pub use self::prepare::{PreparedImport, find_source};
 pub use self::record_sort::DiskSort;
 pub use self::rows::{ImportCounts, ImportOptions};
 pub(crate) use self::stored::damaged_imports;

@@ -4,10 +4,11 @@
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use featuregrid_actors::listing::FileTree as _;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::background;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::terminal::thousands;
 use featuregrid_files::input::BucketTree;
 use featuregrid_object_store::UserBucket;
@@ -55,8 +56,9 @@ impl BucketFiles {
     pub(super) fn with<T>(command: impl FnOnce(&Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
         let files = Self::default();
         command(&files).map_err(|error| {
-            let text = format!("{error:#}");
-            Some(files.with_urls(&text)).filter(|with_urls| *with_urls != text).map_or(error, |text| anyhow!(text))
+            let with_paths = ClassifiedError::of(&error);
+            let with_urls = with_paths.clone().map_message(|text| files.with_urls(text));
+            if with_urls == with_paths { error } else { with_urls.into() }
         })
     }
 

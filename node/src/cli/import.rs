@@ -8,7 +8,7 @@ use anyhow::{Context, bail, ensure};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{clock, say};
-use featuregrid_files::import::{ImportCounts, ImportOptions, PreparedImport};
+use featuregrid_files::import::{ImportCounts, ImportOptions, PreparedImport, find_source};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::import::{ImportId, ImportedPast};
@@ -73,7 +73,7 @@ pub(super) struct ImportArguments {
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// Exit with 4 if the cluster refuses the import.
+    /// Exit with 4 if the import is refused.
     #[arg(long)]
     pub(super) detailed_exit_code: bool,
     /// Output format.
@@ -145,36 +145,14 @@ struct PreparedFiles {
 
 /// Reads and sorts the files, after the checks that need none.
 async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
-    let now = clock::wall();
-    let until = match &arguments.until {
-        Some(text) => Timestamp::parse(text).context("--until")?,
-        None if arguments.dry_run => now,
-        None => bail!(
-            "--until is missing: the files count before that time, and the topic from then on; --dry-run prints the safe times"
-        ),
-    };
-    ensure!(
-        until <= now,
-        "--until {until} is in the future, so live events would not count; set it to the end of the files"
-    );
+    let until = end_of_interval(arguments).map_err(ClassifiedError::invalid)?;
     client::admin(&arguments.address, STARTUP_WAIT).await?;
     let (plan, level) = super::definitions::running(&arguments.address).await?;
-    level.require(FormatLevel::THREE, "an import")?;
-    let name = &arguments.source;
-    let source = plan
-        .source_id(name)
-        .with_context(|| format!("there is no source `{name}`; available: {}", plan.source_names()))?;
-    if arguments.append || arguments.from.is_some() {
-        level.require(FormatLevel::FOUR, "an import with --append or --from")?;
-    }
+    let source = find_source(&plan, level, &arguments.source)?;
     let declared = &plan.sources[usize::from(source.0)];
     let allowed_lateness = declared.allowed_lateness;
-    let from = match (&arguments.from, &declared.past.import) {
-        (Some(text), _) => Timestamp::parse(text).context("--from")?,
-        (None, Some(earlier)) if arguments.append => start_of_append(earlier, until)?,
-        (None, _) => Timestamp::MIN,
-    };
-    ensure!(from < until, "--from {from} is not before --until {until}");
+    let from =
+        start_of_interval(arguments, level, declared.past.import.as_ref(), until).map_err(ClassifiedError::refused)?;
     let options = ImportOptions {
         from,
         until,
@@ -193,6 +171,40 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     };
     let prepared = tokio::task::block_in_place(|| BucketFiles::with(read))?;
     Ok(PreparedFiles { prepared, from, allowed_lateness })
+}
+
+fn end_of_interval(arguments: &ImportArguments) -> anyhow::Result<Timestamp> {
+    let now = clock::wall();
+    let until = match &arguments.until {
+        Some(text) => Timestamp::parse(text).context("--until")?,
+        None if arguments.dry_run => now,
+        None => bail!(
+            "--until is missing: the files count before that time, and the topic from then on; --dry-run prints the safe times"
+        ),
+    };
+    ensure!(
+        until <= now,
+        "--until {until} is in the future, so live events would not count; set it to the end of the files"
+    );
+    Ok(until)
+}
+
+fn start_of_interval(
+    arguments: &ImportArguments,
+    level: FormatLevel,
+    earlier: Option<&ImportedPast>,
+    until: Timestamp,
+) -> anyhow::Result<Timestamp> {
+    if arguments.append || arguments.from.is_some() {
+        level.require(FormatLevel::FOUR, "an import with --append or --from")?;
+    }
+    let from = match (&arguments.from, earlier) {
+        (Some(text), _) => Timestamp::parse(text).context("--from")?,
+        (None, Some(earlier)) if arguments.append => start_of_append(earlier, until)?,
+        (None, _) => Timestamp::MIN,
+    };
+    ensure!(from < until, "--from {from} is not before --until {until}");
+    Ok(from)
 }
 
 /// A scheduler may repeat an append that has succeeded. That one begins where it did, so that the node recognizes it.

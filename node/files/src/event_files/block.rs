@@ -8,6 +8,7 @@ use anyhow::bail;
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::training::EventOrder;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::schema::{ParsedSchema, SchemaId};
 use parking_lot::Mutex;
 
@@ -62,12 +63,12 @@ impl SharedSchemas {
 
     pub fn offline(mut schemas: OfflineSchemas) -> Self {
         // Without these, each block in flight would wait for the same timeout before the error is reported.
-        let mut failures: BTreeMap<SchemaId, String> = BTreeMap::new();
+        let mut failures: BTreeMap<SchemaId, ClassifiedError> = BTreeMap::new();
         Self::new(move |needed| {
             if let Some(failure) = failures.get(&needed.id) {
-                bail!("{failure}");
+                bail!(failure.clone());
             }
-            schemas.get(needed).inspect_err(|error| _ = failures.insert(needed.id, format!("{error:#}")))
+            schemas.get(needed).inspect_err(|error| _ = failures.insert(needed.id, ClassifiedError::of(error)))
         })
     }
 

@@ -6,6 +6,7 @@ use anyhow::anyhow;
 use arrow_array::Array;
 use arrow_array::cast::AsArray as _;
 use featuregrid_actors::decode::{DecodedField, follow_json};
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::TableValue;
@@ -119,7 +120,8 @@ impl<'p> FieldColumn<'p> {
     ) -> anyhow::Result<Vec<Self>> {
         let missing = |column: String| {
             let columns = names::listed(columns.iter());
-            anyhow!("column `{column}` is missing, which source `{}` declares; the columns are {columns}", source.name)
+            let why = format!("column `{column}` is missing, which source `{}` declares", source.name);
+            anyhow!(ClassifiedError::invalid(format!("{why}; the columns are {columns}")))
         };
         Self::each(plan, id, source, columns).into_iter().map(|found| found.map_err(missing)).collect()
     }

@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::training::{EventOrder, TrainingMode};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::{ImportFile, ImportIndex};
 use featuregrid_protocol::limits::IMPORT_FILE_BYTES;
@@ -81,7 +83,7 @@ impl PreparedImport {
         warnings.extend(checker.take_rounding());
         if let Some(failure) = checker.report().failure().or_else(|| nothing_to_import(&checker.counts, options)) {
             warnings.push(failure);
-            bail!(warnings.join("\n"));
+            bail!(ClassifiedError::invalid(warnings.join("\n")));
         }
         let index = ImportIndex { until: options.until, files: Vec::new(), tables: checker.tables };
         let content = tempfile::tempfile().context(NO_SPACE)?;
@@ -125,6 +127,19 @@ impl PreparedImport {
         let mut file = vec![0; (self.bounds[number + 1] - self.bounds[number]) as usize];
         self.content.read_exact_at(&mut file, self.bounds[number]).map(|()| file)
     }
+}
+
+/// The source with this name, if a cluster at `level` can import into it.
+pub fn find_source(plan: &Plan, level: FormatLevel, name: &str) -> Result<SourceId, ClassifiedError> {
+    level.require(FormatLevel::THREE, "an import")?;
+    if plan.source_id(name).is_some_and(|source| plan.is_table(source)) {
+        return Err(ClassifiedError::invalid(format!(
+            "`{name}` is a table, which gets its rows from its topic or its files"
+        )));
+    }
+    plan.source_id(name).ok_or_else(|| {
+        ClassifiedError::not_found(format!("there is no source `{name}`; available: {}", plan.source_names()))
+    })
 }
 
 fn nothing_to_import(counts: &ImportCounts, options: &ImportOptions) -> Option<String> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::decode::{DecodedField, InputReport, RawRecord, RecordDecoder, RecordOutcome};
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::import::ImportTable;
 use featuregrid_protocol::limits::RECORD_BYTES_MAX;
@@ -133,7 +134,7 @@ impl<'p> RowChecker<'p> {
             || (encoded.len() > RECORD_BYTES_MAX).then(|| format!("it has more than {RECORD_BYTES_MAX} bytes"));
         let problem = trial.problem.take().or_else(too_large);
         if let Some(problem) = problem.as_ref().filter(|_| !*skip_invalid) {
-            bail!("{problem}; correct the row, or add --skip-invalid");
+            bail!(ClassifiedError::invalid(format!("{problem}; correct the row, or add --skip-invalid")));
         }
         // A tombstone or an empty list is no mistake, but has no event.
         if problem.is_some() || trial.times.is_empty() {
@@ -168,9 +169,9 @@ impl<'p> RowChecker<'p> {
             self.recent_ids.clear();
         }
         if !self.recent_ids.insert(xxh3_64(id.as_bytes())) {
-            bail!(
+            bail!(ClassifiedError::invalid(format!(
                 "an earlier row has the event id `{id}` too, so this one would be a duplicate; export one row for each record, with the list of `explode` in a column, or make the ids unique"
-            );
+            )));
         }
         Ok(())
     }
@@ -187,7 +188,7 @@ struct BlockChecker<'a, 'p, 'b> {
 impl RecordVisitor for BlockChecker<'_, '_, '_> {
     fn record(&mut self, source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
         if record.source(self.checker.plan, source)? != source {
-            bail!("the row is of another source; import the files of each source separately");
+            bail!(ClassifiedError::invalid("the row is of another source; import the files of each source separately"));
         }
         self.checker.add(&ImportedRow::of(record), row)
     }

@@ -7,10 +7,9 @@ use featuregrid_actors::backfill::ImportProposal;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_files::import::{put_file, stored_rows};
+use featuregrid_files::import::{find_source, put_file, stored_rows};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::{ImportId, ImportIndex, ImportInterval, ImportedPast};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
@@ -21,28 +20,16 @@ use super::service::event_micros;
 use crate::changes::{ChangePlanner, PlannedImport};
 use crate::node::Node;
 
-fn find_source(node: &Node, plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
-    node.plans.format_level().require(FormatLevel::THREE, "an import")?;
-    if plan.source_id(name).is_some_and(|source| plan.is_table(source)) {
-        return Err(ClassifiedError::invalid(format!(
-            "`{name}` is a table, which gets its rows from its topic or its files"
-        )));
-    }
-    plan.source_id(name).ok_or_else(|| {
-        ClassifiedError::not_found(format!("there is no source `{name}`; available: {}", plan.source_names()))
-    })
-}
-
 pub(super) async fn put(node: &Node, request: v1::PutImportFileRequest) -> Result<(), ClassifiedError> {
     let v1::PutImportFileRequest { source, import, first_row, content } = request;
-    find_source(node, &node.plans.latest(), &source)?;
+    find_source(&node.plans.latest(), node.plans.format_level(), &source)?;
     let key = ObjectKey::Import(source, ImportId(import), Some(first_row));
     Ok(put_file(&*node.objects, key, content).await?)
 }
 
 pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1::ImportResponse, ClassifiedError> {
     let served = node.plans.latest();
-    let source = find_source(node, &served, &request.source)?;
+    let source = find_source(&served, node.plans.format_level(), &request.source)?;
     let index: ImportIndex = codec::decode(&request.index).map_err(ClassifiedError::invalid)?;
     let proposal = proposal(node, &request, &index)?;
     let id = proposal.id;

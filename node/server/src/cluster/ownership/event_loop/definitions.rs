@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::ProposalOutcome;
+use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_base::clock;
 use featuregrid_protocol::backfill::BackfillRequest;
 use featuregrid_protocol::control::ControlDecision;
@@ -149,6 +150,8 @@ impl OwnershipEventLoop {
             RequestedChange::Entry { after, .. } if after != latest.index => {
                 return pending.end(Err(ApplyError::Superseded));
             }
+            // The engine is free once it has decided, but the earlier caller still waits for the activation.
+            _ if self.pending_apply.is_some() => Err(ProposeError::Busy),
             RequestedChange::Entry { change, .. } => {
                 self.controller.try_drive(now, |engine, now| engine.propose(now, change, false))
             }

@@ -196,7 +196,8 @@ mod tests {
                 |obstacle: &&LoadError| SurveyedFile { obstacle: Some((*obstacle).clone()), ..Default::default() };
             outcome(&obstacles.iter().map(file).collect::<Vec<_>>())
         };
-        let (waiting, refused) = (LoadError::Waiting("a grows".into()), LoadError::Refused("b is cut".into()));
+        let waiting = LoadError::Waiting("a grows".into());
+        let refused = LoadError::Refused("b is cut".into());
         assert_eq!(outcome_of(&[&waiting]), Err(waiting.clone()));
         assert_eq!(outcome_of(&[&waiting, &refused]), Err(refused.clone()));
         assert_eq!(outcome_of(&[&refused, &refused]), Err(LoadError::Refused("b is cut; 2 files are refused".into())));

@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
-use crate::tasks::{self, Cancellation, TaskKind, ThreadHandle};
+use crate::tasks::{self, TaskKind, ThreadCancellation, ThreadHandle};
 use crate::text_file;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ static CHECKS: Mutex<Vec<FileCheck>> = Mutex::new(Vec::new());
 static THREAD: LazyLock<std::io::Result<ThreadHandle>> =
     LazyLock::new(|| tasks::spawn_thread_once(TaskKind::Reload, run));
 
-fn run(cancellation: &Cancellation) {
+fn run(cancellation: &ThreadCancellation) {
     while cancellation.pause(INTERVAL) {
         // Not under the lock: a file may name further files.
         let mut checks = std::mem::take(&mut *CHECKS.lock());

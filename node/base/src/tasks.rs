@@ -29,7 +29,7 @@ use self::failures::TaskFailures;
 pub use self::failures::{failure_count, fatal_failure};
 pub use self::kind::{FailurePolicy, TaskKind, TaskPriority};
 pub use self::plant::panic_if_requested;
-pub use self::thread::{Cancellation, ThreadHandle, spawn_thread, spawn_thread_once};
+pub use self::thread::{ThreadCancellation, ThreadHandle, spawn_thread, spawn_thread_once};
 use crate::background;
 
 /// What work may return.

@@ -27,7 +27,7 @@ use featuregrid_protocol::plan::Plan;
 
 pub(crate) use self::groups::{FileGroup, list};
 pub use self::records::{AppendableRecord, read_records};
-pub(crate) use self::sink::{EventFindings, EventSink};
+pub(crate) use self::sink::{EventFindings, EventSink, EventTotals};
 use crate::{TrainingOptions, parallel};
 
 #[derive(Debug)]

@@ -41,11 +41,11 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::request::TypedRequestColumns;
 use parking_lot::Mutex;
 
-use self::events::{EventInput, EventSink};
+use self::events::{EventInput, EventSink, EventTotals};
 use self::joins::SpineJoins;
 use self::progress::TrainingProgress;
 use self::queries::QueryRound;
-use self::report::{EventTotals, TrainingReport, TrainingTotals};
+use self::report::{TrainingReport, TrainingTotals};
 use self::results::TrainingResults;
 use self::spill::TemporaryFile;
 use self::spine::{Spine, SpineTooLarge};

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::bail;
-use featuregrid_actors::training::{HistoryFacts, ReplayCounts, TrainingMode};
+use featuregrid_actors::training::{ReplayCounts, TrainingMode};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use serde::{Deserialize, Serialize};
 
-use crate::events::{EventFindings, EventInput};
+use crate::events::{EventFindings, EventInput, EventTotals};
 use crate::summary::{SummaryBuilder, TrainingSummary};
 use crate::warnings;
 
@@ -26,24 +26,6 @@ pub struct TrainingReport {
     /// Why records did not count, and what else suggests a mistake in the input.
     pub warnings: Vec<String>,
     pub summary: TrainingSummary,
-}
-
-/// One reading of the events.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct EventTotals {
-    pub(crate) facts: HistoryFacts,
-    pub(crate) findings: EventFindings,
-}
-
-impl EventTotals {
-    /// Adds those of the files that follow.
-    pub(crate) fn append(&mut self, later: Self) {
-        self.facts.append(later.facts);
-        self.findings.records.append(later.findings.records);
-        for (warning, file) in later.findings.files {
-            self.findings.files.entry(warning).or_insert(file);
-        }
-    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -51,7 +51,8 @@ impl TaskFailures {
     pub(super) fn record(&mut self, why: &str) -> Option<Duration> {
         COUNTS[self.kind as usize].fetch_add(1, Ordering::Relaxed);
         let delay = self.series.add(self.kind.policy(), clock::monotonic());
-        let (task, failures) = (&self.name, self.series.failures);
+        let task = &self.name;
+        let failures = self.series.failures;
         let times = if failures > 1 { format!(" {failures} times") } else { String::new() };
         if delay.is_none() {
             tracing::error!(task, failures, error = why, "a task has failed; the node stops");

@@ -73,14 +73,14 @@ task_kinds! {
     /// Restores and drops replicas. The lease thread waits for the results.
     Replicas = "replicas", Normal, EndNode;
     Snapshots = "snapshots", Normal, Restart;
-    /// Copies parts of snapshots to the local disk.
+    /// Writes parts of snapshots to the local disk.
     SnapshotCache = "snapshot_cache", Normal, Restart;
     /// Detects nodes that are down. It owns the socket and the list of members.
     Gossip = "gossip", Normal, EndNode;
     /// Resolves the names of the seeds.
     Seeds = "seeds", Normal, Restart;
     /// Reports other users of the store that this node cannot reach, and stores its name.
-    Joining = "joining", Normal, Restart;
+    ClusterJoin = "joining", Normal, Restart;
     Heartbeats = "heartbeats", Normal, Restart;
     /// Sends messages to one other node.
     PeerLink = "peer_link", Normal, Restart;

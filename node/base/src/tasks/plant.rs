@@ -17,7 +17,7 @@ fn folder() -> Option<&'static PathBuf> {
     if mutations::AVAILABLE { FOLDER.as_ref() } else { None }
 }
 
-/// For the loop of an actor or a thread that never asks its [`super::Cancellation`].
+/// For the loop of an actor or a thread that never asks its [`super::ThreadCancellation`].
 pub fn panic_if_requested(kind: TaskKind) {
     let is_requested = folder().is_some_and(|folder| std::fs::remove_file(folder.join(kind.name())).is_ok());
     assert!(!is_requested, "as requested");

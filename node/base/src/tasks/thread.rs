@@ -13,12 +13,12 @@ use crate::background;
 
 /// Tells a thread that its handle was dropped.
 #[derive(Debug)]
-pub struct Cancellation {
+pub struct ThreadCancellation {
     kind: TaskKind,
     is_cancelled: AtomicBool,
 }
 
-impl Cancellation {
+impl ThreadCancellation {
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         panic_if_requested(self.kind);
@@ -40,13 +40,13 @@ impl Cancellation {
 #[derive(Debug)]
 #[must_use = "the thread is cancelled with its handle"]
 pub struct ThreadHandle {
-    cancellation: Arc<Cancellation>,
+    cancellation: Arc<ThreadCancellation>,
     /// `None` after the join.
     thread: Option<JoinHandle<()>>,
 }
 
 impl ThreadHandle {
-    /// Ends a [`Cancellation::pause`].
+    /// Ends a [`ThreadCancellation::pause`].
     pub fn wake(&self) {
         self.thread.iter().for_each(|thread| thread.thread().unpark());
     }
@@ -82,9 +82,9 @@ impl Drop for ThreadHandle {
 /// The system has no thread left.
 pub fn spawn_thread<T: TaskOutcome>(
     kind: TaskKind,
-    mut work: impl FnMut(&Cancellation) -> T + Send + 'static,
+    mut work: impl FnMut(&ThreadCancellation) -> T + Send + 'static,
 ) -> io::Result<ThreadHandle> {
-    let cancellation = Arc::new(Cancellation { kind, is_cancelled: AtomicBool::new(false) });
+    let cancellation = Arc::new(ThreadCancellation { kind, is_cancelled: AtomicBool::new(false) });
     let own = Arc::clone(&cancellation);
     #[expect(clippy::disallowed_methods, reason = "this is the supervisor")]
     let thread = std::thread::Builder::new()
@@ -99,14 +99,17 @@ pub fn spawn_thread<T: TaskOutcome>(
 /// The system has no thread left.
 pub fn spawn_thread_once(
     kind: TaskKind,
-    work: impl FnOnce(&Cancellation) + Send + 'static,
+    work: impl FnOnce(&ThreadCancellation) + Send + 'static,
 ) -> io::Result<ThreadHandle> {
     assert_eq!(kind.policy(), FailurePolicy::EndNode, "work that runs once cannot be restarted");
     let mut work = Some(work);
     spawn_thread(kind, move |cancellation| work.take().map_or((), |work| work(cancellation)))
 }
 
-fn supervise(Cancellation { kind, is_cancelled }: &Cancellation, work: &mut dyn FnMut() -> Result<(), String>) {
+fn supervise(
+    ThreadCancellation { kind, is_cancelled }: &ThreadCancellation,
+    work: &mut dyn FnMut() -> Result<(), String>,
+) {
     let runtime = (kind.priority() == TaskPriority::Low).then(background::adopt_thread);
     let _context = runtime.as_ref().map(tokio::runtime::Handle::enter);
     let is_cancelled = || is_cancelled.load(Ordering::Relaxed);
@@ -143,7 +146,7 @@ mod tests {
     fn a_thread_begins_again_at_its_priority_and_a_cancellation_ends_its_pause() {
         let (sender, priorities) = sync_channel(2);
         let mut has_failed = false;
-        let work = move |cancellation: &Cancellation| {
+        let work = move |cancellation: &ThreadCancellation| {
             sender.send(nice(0).unwrap()).unwrap();
             assert!(std::mem::replace(&mut has_failed, true), "on purpose");
             while cancellation.pause(Duration::from_secs(3600)) {}

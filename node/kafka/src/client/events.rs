@@ -11,7 +11,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use std::{io, ptr};
 
-use featuregrid_base::tasks::{self, Cancellation, TaskKind, ThreadHandle};
+use featuregrid_base::tasks::{self, TaskKind, ThreadCancellation, ThreadHandle};
 use parking_lot::Mutex;
 use rdkafka::error::KafkaError;
 use rdkafka::{ClientContext, bindings as sys};
@@ -57,7 +57,7 @@ impl Drop for ClientRegistration {
     }
 }
 
-fn run(cancellation: &Cancellation) {
+fn run(cancellation: &ThreadCancellation) {
     while cancellation.pause(VISIT_INTERVAL) {
         CLIENTS.lock().values_mut().for_each(LiveClient::visit);
     }

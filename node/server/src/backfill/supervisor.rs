@@ -65,7 +65,9 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
     let stop = CancelOnDrop::default();
     let state = Arc::new(ReaderState { rate: backfills.rate, stop: stop.flag(), ..ReaderState::default() });
     let read = {
-        let (services, history, state) = (Arc::clone(services), Arc::clone(history), Arc::clone(&state));
+        let services = Arc::clone(services);
+        let history = Arc::clone(history);
+        let state = Arc::clone(&state);
         move || reader::run(&services, &history, &state)
     };
     let fail = async {

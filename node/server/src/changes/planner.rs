@@ -102,7 +102,9 @@ impl ChangePlanner {
     /// Refuses tables that are new or changed, if their source is missing.
     async fn check_table_sources(&self, served: &Plan, target: &Plan) -> Result<(), ClassifiedError> {
         for table in new_or_changed_tables(served, target) {
-            let (sources, plan, view) = (Arc::clone(&self.services.table_sources), target.clone(), table.clone());
+            let sources = Arc::clone(&self.services.table_sources);
+            let plan = target.clone();
+            let view = table.clone();
             let checked = background::run(move || sources.check(&plan, &view)).await;
             let checked = checked.map_err(ClassifiedError::internal).flatten();
             checked.map_err(|error| error.context(format!("table `{}`", table.name)))?;

@@ -66,7 +66,7 @@ pub async fn prepare(
 ) -> Result<TaskHandle, StoreTimeoutError> {
     refuse_second_cluster(members, &**store).await?;
     let watched = Arc::clone(store);
-    let task = tasks::spawn(TaskKind::Joining, Arc::clone(members), move |members| {
+    let task = tasks::spawn(TaskKind::ClusterJoin, Arc::clone(members), move |members| {
         report_unreachable(members, Arc::clone(&watched))
     });
     loop {
@@ -89,7 +89,7 @@ pub async fn prepare(
 pub fn store_name(members: &ClusterMembers, store: Arc<dyn ObjectStore>, plans: Arc<PlanRegistry>) -> TaskHandle {
     let key = ObjectKey::NodeName(members.node());
     let name = NodeName(members.name().to_owned());
-    tasks::spawn(TaskKind::Joining, (store, plans, key, name), |(store, plans, key, name)| async move {
+    tasks::spawn(TaskKind::ClusterJoin, (store, plans, key, name), |(store, plans, key, name)| async move {
         while plans.format_level() < FormatLevel::THREE || get_or_create(&*store, key.clone(), &name).await.is_err() {
             tokio::time::sleep(LISTING_INTERVAL).await;
         }

@@ -14,7 +14,7 @@ use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, LogEvent, PartitionBounds};
 use featuregrid_base::memory;
-use featuregrid_base::tasks::{self, Cancellation, TaskHandle, TaskKind, ThreadHandle};
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind, ThreadCancellation, ThreadHandle};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::write::try_delete;
@@ -121,7 +121,8 @@ impl HistoryWriter {
         let sampler = tasks::spawn(TaskKind::History, Arc::clone(&context), move |context| {
             sample_visibility(context, Arc::clone(&sampled))
         });
-        let (own_context, own_counters) = (Arc::clone(&context), Arc::clone(&counters));
+        let own_context = Arc::clone(&context);
+        let own_counters = Arc::clone(&counters);
         let runtime = Handle::current();
         let thread = tasks::spawn_thread(TaskKind::History, move |cancellation| {
             let writer = WriterThread {
@@ -202,7 +203,7 @@ struct WriterThread<'a> {
     context: Arc<HistoryContext>,
     settings: HistorySettings,
     visibility: VisibilityByPartition,
-    cancellation: &'a Cancellation,
+    cancellation: &'a ThreadCancellation,
     counters: Arc<WriteCounters>,
     runtime: Handle,
     chains: BTreeMap<PartitionId, HistoryChain>,

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use featuregrid_base::log::EventLog;
-use featuregrid_base::tasks::Cancellation;
+use featuregrid_base::tasks::ThreadCancellation;
 use featuregrid_protocol::position::OffsetVector;
 
 use crate::state::progress::IngestProgress;
@@ -13,7 +13,7 @@ use crate::state::progress::IngestProgress;
 /// A transaction counts as open if it spans two checks. Most producers commit sooner.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) fn watch(log: &dyn EventLog, progress: &IngestProgress, cancellation: &Cancellation) {
+pub(super) fn watch(log: &dyn EventLog, progress: &IngestProgress, cancellation: &ThreadCancellation) {
     let mut uncommitted_ends = OffsetVector::default();
     while cancellation.pause(CHECK_INTERVAL) {
         uncommitted_ends = check(log, progress, &uncommitted_ends);

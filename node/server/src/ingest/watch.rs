@@ -12,7 +12,7 @@ use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, LogError, TopicIdentity};
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::retry::RetryPolicy;
-use featuregrid_base::tasks::{self, Cancellation, TaskKind, ThreadHandle};
+use featuregrid_base::tasks::{self, TaskKind, ThreadCancellation, ThreadHandle};
 use featuregrid_object_store::record::RecordError;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{LOG_POLL_INTERVAL_MAX, LOG_POLL_INTERVAL_MIN, LOG_POLL_INTERVAL_PER_PARTITION};
@@ -142,7 +142,7 @@ impl TopicWatcher {
         Ok(())
     }
 
-    fn run(&mut self, runtime: &tokio::runtime::Handle, cancellation: &Cancellation) {
+    fn run(&mut self, runtime: &tokio::runtime::Handle, cancellation: &ThreadCancellation) {
         let obstacle = ObstacleReporter::new(ObstacleCause::Log);
         let mut backoff = RetryPolicy::OUTAGE.backoff();
         // The last sample is from the beginning of the start, and bounds the staleness of the first replies.

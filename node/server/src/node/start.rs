@@ -77,7 +77,8 @@ impl Node {
         let table_sources = table_sources(&settings);
         let table_logs = TableLogs::new(Arc::clone(&objects));
         settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&table_logs));
-        let (mut first_tasks, mut tasks) = (Vec::new(), Vec::new());
+        let mut first_tasks = Vec::new();
+        let mut tasks = Vec::new();
         if let Some(members) = &settings.cluster_members {
             tasks.push(joining::prepare(members, &objects).await?);
         }

@@ -40,7 +40,8 @@ pub(super) async fn evaluate(
     evaluator: &Arc<SinkEvaluator>,
     mut tasks: Vec<RangeTask>,
 ) -> Vec<RangeEvaluation> {
-    let (router, loading) = (&context.services.router, &context.loading);
+    let router = &context.services.router;
+    let loading = &context.loading;
     let shards = router.by_shard(&tasks.iter().map(|task| task.grant.range).collect());
     let requests = shards.into_iter().map(|(shard, ranges)| {
         let mut own: Vec<_> = tasks.extract_if(.., |task| ranges.contains(&task.grant.range)).collect();

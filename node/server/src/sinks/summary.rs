@@ -17,7 +17,8 @@ impl NodeSinks {
     pub async fn summarize(&self, query: &SinkQuery) -> v1::ListSinksResponse {
         let plan = self.context.services.router.plan();
         let own = self.answer(query);
-        let (mut statuses, mut unreachable) = (Vec::new(), Vec::new());
+        let mut statuses = Vec::new();
+        let mut unreachable = Vec::new();
         if !plan.sinks.is_empty() {
             let deadline = Instant::now() + REPLY_TIMEOUT;
             for MemberReply { name, reply } in

@@ -74,8 +74,11 @@ impl RunningLoader {
             state: Mutex::new(LoaderState { requests: Vec::new(), outcome: None, at_end: Instant::now() }),
             woken: Condvar::new(),
         });
-        let (own, services, log) = (Arc::clone(&shared), Arc::clone(services), log());
-        let (plan, table) = (Arc::new(plan.clone()), table.clone());
+        let own = Arc::clone(&shared);
+        let services = Arc::clone(services);
+        let log = log();
+        let plan = Arc::new(plan.clone());
+        let table = table.clone();
         let thread = tasks::spawn_thread(TaskKind::TableLoader, move |_| {
             own.run(&NodePorts::new(&services, &own.grant, &log, &plan, table.source, rows), &table);
         });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::{DecodedField, InputReport};
-use featuregrid_actors::training::{ClockAdvance, DraftBatch, RowBuckets, TrainingHistory};
+use featuregrid_actors::training::{ClockAdvance, DraftBatch, HistoryFacts, RowBuckets, TrainingHistory};
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -12,13 +12,30 @@ use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::progress::TrainingProgress;
-use crate::report::EventTotals;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EventFindings {
     pub(crate) records: InputReport,
     /// Warnings about whole files, each with the first file to which it applies.
     pub(crate) files: BTreeMap<String, String>,
+}
+
+/// One reading of the events.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct EventTotals {
+    pub(crate) facts: HistoryFacts,
+    pub(crate) findings: EventFindings,
+}
+
+impl EventTotals {
+    /// Adds those of the files that follow.
+    pub(crate) fn append(&mut self, later: Self) {
+        self.facts.append(later.facts);
+        self.findings.records.append(later.findings.records);
+        for (warning, file) in later.findings.files {
+            self.findings.files.entry(warning).or_insert(file);
+        }
+    }
 }
 
 type TakeAdvances<'a> = dyn FnMut(PartitionId, Vec<ClockAdvance>) -> anyhow::Result<()> + 'a;

@@ -14,7 +14,8 @@ use super::StepTask;
 use super::clocks::ProgressIndex;
 use super::messages::{GroupTask, StepInbox, StepMessage, StepOutbox, misrouted};
 use crate::checks::HistoryFindings;
-use crate::report::{EventTotals, TrainingReport, TrainingTotals};
+use crate::events::EventTotals;
+use crate::report::{TrainingReport, TrainingTotals};
 use crate::{StoredPast, events};
 
 /// The path of events that the engine has as a frame.

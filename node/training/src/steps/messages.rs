@@ -27,8 +27,8 @@ use serde::{Deserialize, Serialize};
 use super::clocks::ProgressIndex;
 use crate::StoredPast;
 use crate::checks::HistoryFindings;
-use crate::events::FileGroup;
-use crate::report::{EventTotals, TrainingTotals};
+use crate::events::{EventTotals, FileGroup};
+use crate::report::TrainingTotals;
 
 const MESSAGE: &str = "message between the steps of a training set";
 /// A batch of the stream ends at about this size.

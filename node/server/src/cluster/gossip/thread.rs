@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::placement::MemberLiveness;
 use featuregrid_base::entropy;
-use featuregrid_base::tasks::Cancellation;
+use featuregrid_base::tasks::ThreadCancellation;
 use featuregrid_protocol::ids::Incarnation;
 use foca::{AccumulatingRuntime, Config, Foca, NoCustomBroadcast, PeriodicParams, PostcardCodec, State, Timer};
 use rand::SeedableRng as _;
@@ -71,7 +71,7 @@ impl GossipLoop {
         Self { settings, seeds, foca, runtime, timers, count: 0, announce: Instant::now(), last_members: Vec::new() }
     }
 
-    pub(super) fn run(mut self, cancellation: &Cancellation) {
+    pub(super) fn run(mut self, cancellation: &ThreadCancellation) {
         let mut buffer = [0; DATAGRAM_BYTES];
         let watched = WatchedLoop::of_this_thread(&[]);
         while !cancellation.is_cancelled() {

@@ -96,8 +96,8 @@ fn partitions_share_the_limit_and_keep_their_newest_records() {
         };
         let partitions = vec![log(1000), vec![stored(0), stored(100)], log(10)];
         let mut report = ScanReport::default();
-        let kept = within_limit(partitions, &ScanBounds { records_max, ..bounds(hours) }, &mut report);
-        (shown(&kept), report.gap.is_some())
+        let remaining = within_limit(partitions, &ScanBounds { records_max, ..bounds(hours) }, &mut report);
+        (shown(&remaining), report.gap.is_some())
     };
     assert_eq!(limited(0..999, 1210), ("log 0..10, file 0..100, file 100..200, log 0..1000".into(), false));
     // A file is read whole or not at all, and the next partition gets what that leaves.

@@ -67,7 +67,7 @@ def test_seed_of_the_last_release_also_prevents_a_second_cluster(servers, kafka,
         "--seeds",
         cluster.seeds[0],
     ]
-    waiting(servers.node(*flags, env=cluster.keys), "serves one from another store")
+    waiting(servers.node(*flags, env=cluster.keys), f"serves one from file://{servers.folder}/first")
 
 
 @pytest.mark.parametrize("name", ["other", "node-0"])

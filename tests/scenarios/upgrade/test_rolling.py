@@ -49,7 +49,7 @@ def test_nodes_go_forward_back_and_forward_and_the_level_rises_despite_a_kill(
 
         third.program = released
         logged = len(third.log())
-        assert third.start().process.wait() == 1 and "newer" in third.log()[logged:]
+        assert third.start().process.wait() == 1 and "format level 4, which this release cannot" in third.log()[logged:]
         # The refused process has left an active lease, which must not block changes.
         add_feature(second, 30)
         third.program = PROGRAM

@@ -73,11 +73,10 @@ def test_no_golden_file_has_changed():
 def test_old_definitions_give_the_old_values_and_each_refused_record_a_reason(released, case):
     old, old_rows = evaluate(case, "definitions.yaml", released)
     new, new_rows = evaluate(case, "definitions.yaml")
-    # Where the release found no entity, exit code 1 may replace its empty table.
-    was_empty = all(status == "NOT_FOUND" for row in old_rows for status in row["status"].values())
-    is_refused = was_empty and new.returncode == 1 and not new_rows and "events.jsonl:" in new.stderr
-    assert old.returncode == 0 and (new_rows == old_rows or is_refused)
-    not_taken = sum(int(re.search(rf"\b{counter} (\d+)", old.stderr)[1]) for counter in ("late", "dead_lettered"))
+    assert (new.returncode, new_rows) == (old.returncode, old_rows)
+    assert new.returncode == 0 or "events.jsonl:" in new.stderr
+    assert REASON.findall(new.stderr) == REASON.findall(old.stderr)
+    not_taken = sum(map(int, re.findall(r"\b(?:late|dead_lettered) (\d+)", old.stderr)))
     assert sum(map(int, REASON.findall(new.stderr))) >= not_taken
 
 

@@ -167,6 +167,7 @@ fn code_of_log(error: &LogError) -> Code {
         LogError::Refused { .. } => Code::FailedPrecondition,
         LogError::Retention { .. }
         | LogError::LostSegment { .. }
+        | LogError::DamagedSegment { .. }
         | LogError::Truncated { .. }
         | LogError::Recreated { .. }
         | LogError::Replaced { .. } => Code::DataLoss,
@@ -254,6 +255,10 @@ mod tests {
             (outage(), Code::Unavailable),
             (outage().unconfirmed(), Code::DeadlineExceeded),
             (LogError::Refused { topic: topic(), refusal: RecordRefusal::Size }, Code::FailedPrecondition),
+            (
+                LogError::DamagedSegment { object: "table/1/0".to_owned(), why: "it is cut off".to_owned() },
+                Code::DataLoss,
+            ),
             (LogError::Replaced { topic: topic(), partition: PartitionId(0), offset: 1 }, Code::DataLoss),
         ] {
             assert_eq!(ClassifiedError::from(error).code(), code);

@@ -15,7 +15,7 @@ pub struct RetryPolicy {
 impl RetryPolicy {
     /// Something has failed, and may stay so for hours. Its return is noticed within five seconds.
     pub const OUTAGE: Self = Self { first: Duration::from_millis(100), max: Duration::from_secs(5) };
-    /// Something is under way that usually takes moments, such as a range that moves. Somebody waits for it.
+    /// Something is under way that usually takes moments, such as a range that moves. A caller waits for it.
     pub const TRANSITION: Self = Self { first: Duration::from_millis(2), max: Duration::from_millis(100) };
 
     #[must_use]

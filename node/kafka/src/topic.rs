@@ -14,7 +14,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use super::client::{ConsumerClient, not_created};
 use super::{KafkaCluster, REQUEST_TIMEOUT};
 
-/// It does not grow: whoever creates the missing topic is waiting for the node.
+/// It does not grow: the operator who creates the missing topic is waiting for the node.
 const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,7 +1,7 @@
 //! Object store writes and deletes outside the state machines of `actors`, as a single attempt or with retries.
 //!
 //! The retries are those of [`ConditionalWrite`]: a write lands at most once, and learns that it has by finding its own
-//! bytes. So a body must have a nonce, or mean the same whoever wrote it. After a timeout, the write may still land.
+//! bytes. So a body must have a nonce, or mean the same from any writer. After a timeout, the write may still land.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -59,7 +59,7 @@ pub enum ReadError {
     )]
     Stale,
     /// The node is still in its initial replay, or a shard is restarting.
-    #[error("the node is still rebuilding its state from the log; try again")]
+    #[error("the node is still rebuilding its state from the log; try again, and see `featuregrid status` if it lasts")]
     Rebuilding,
     /// No reachable node holds the key.
     #[error("no node that holds the key answers; try again")]
@@ -69,7 +69,7 @@ pub enum ReadError {
     Redefined,
     /// The first load of a table has not ended, or the replica lacks it.
     #[error(
-        "table `{table}` is being loaded, with about {records} records so far; see `featuregrid tables`, which tells if its source is missing or refused"
+        "table `{table}` is being loaded, with about {records} records so far; see `featuregrid tables`, which tells if its source is missing or refused, or its log is damaged"
     )]
     Loading { table: String, records: u64 },
     /// Only the node that a client calls returns it.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{LogError, PartitionBounds};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{try_get, try_list};
@@ -35,11 +36,9 @@ struct KnownSegments {
     last: SegmentHead,
     /// `None` before the first listing.
     listed_at: Option<Instant>,
-    failure: Option<String>,
+    failure: Option<ClassifiedError>,
     /// Why the last segment that was fetched does not decode.
-    damage: Option<String>,
-    /// Whether the last head that was fetched does not decode. `failure` has the reason.
-    has_damaged_head: bool,
+    damage: Option<ClassifiedError>,
 }
 
 impl TableLog {
@@ -57,7 +56,7 @@ impl TableLog {
     /// Looks for new segments. A failure becomes the [`Self::obstacle`].
     pub async fn poll(&self) {
         let failure = self.catch_up().await.err();
-        self.known.lock().failure = failure.map(|error| error.to_string());
+        self.known.lock().failure = failure.map(ClassifiedError::from);
     }
 
     /// Returns the head of the segment that is the last one now, or the default if there is none.
@@ -135,7 +134,9 @@ impl TableLog {
     pub fn bounds(&self) -> Result<PartitionBounds, LogError> {
         let mut known = self.known.lock();
         self.listed.wait_while_for(&mut known, |known| known.listed_at.is_none(), FIRST_LISTING_TIMEOUT);
-        known.bounds().ok_or_else(|| self.unavailable(known.failure.clone().unwrap_or_else(|| "no answer".to_owned())))
+        known.bounds().ok_or_else(|| {
+            self.unavailable(known.failure.as_ref().map_or_else(|| "no answer".to_owned(), ToString::to_string))
+        })
     }
 
     /// The segment with an offset below the known end; `None` if it has been deleted.
@@ -146,7 +147,7 @@ impl TableLog {
             return self.list().await.map(|_| None);
         };
         let segment = TableSegment::decode(&object.bytes).map_err(|error| self.damaged(&key, &error));
-        self.known.lock().damage = segment.as_ref().err().map(ToString::to_string);
+        self.known.lock().damage = segment.as_ref().err().map(ClassifiedError::damaged);
         Ok(Some(segment?).filter(|segment| offset < segment.head.end))
     }
 
@@ -157,15 +158,9 @@ impl TableLog {
     }
 
     /// What keeps this node from reading the log: a damaged segment, or an outage of the store.
-    pub fn obstacle(&self) -> Option<String> {
+    pub fn obstacle(&self) -> Option<ClassifiedError> {
         let known = self.known.lock();
         known.damage.clone().or_else(|| known.failure.clone())
-    }
-
-    /// Whether the [`Self::obstacle`] is a segment that does not decode.
-    pub fn is_damaged(&self) -> bool {
-        let known = self.known.lock();
-        known.damage.is_some() || known.has_damaged_head
     }
 
     /// The error for a reader that needs `wanted`, while the next segment begins at `earliest`. `name` is that of the
@@ -187,9 +182,7 @@ impl TableLog {
         if start.as_ref().is_some_and(|start| SegmentHead::exceeds(&start.bytes)) {
             start = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?;
         }
-        let head = start.map(|start| SegmentHead::decode(&start.bytes)).transpose();
-        self.known.lock().has_damaged_head = head.is_err();
-        head.map_err(|error| self.damaged(&key, &error))
+        start.map(|start| SegmentHead::decode(&start.bytes)).transpose().map_err(|error| self.damaged(&key, &error))
     }
 
     fn outage(&self) -> LogError {
@@ -202,8 +195,7 @@ impl TableLog {
     }
 
     pub fn damaged(&self, key: &ObjectKey, error: &CodecError) -> LogError {
-        let help = "restore it from a copy of the object store";
-        LogError::Unavailable { what: format!("{}/{key}", self.store.location()), why: error.to_string(), help }
+        LogError::DamagedSegment { object: format!("{}/{key}", self.store.location()), why: error.to_string() }
     }
 }
 

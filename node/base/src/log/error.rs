@@ -7,6 +7,8 @@ use thiserror::Error;
 
 use crate::obstacles::ObstacleReporter;
 
+const RESTORE_HELP: &str = "restore it from a copy of the object store";
+
 #[derive(Debug, Error)]
 pub enum LogError {
     /// Retention deleted the next record. The partition halts; its state is intact up to there.
@@ -34,6 +36,9 @@ pub enum LogError {
         /// Where the next segment begins.
         earliest: Offset,
     },
+    /// A segment of a table log does not decode. It is read again, because it may be restored.
+    #[error("{object}: {why}; {RESTORE_HELP}")]
+    DamagedSegment { object: String, why: String },
     /// The log ends before the position: it lost records, or is another topic of the same name. The partition halts.
     #[error(
         "{partition} of `{topic}` was truncated: offset {wanted} was already read, but the log was cut at {end}; the topic has lost records, so start a new cluster with another --store (without one, another --data)"
@@ -106,7 +111,9 @@ impl LogError {
             | Self::Truncated { partition, .. }
             | Self::Replaced { partition, .. }
             | Self::Recreated { partition, .. } => Some(*partition),
-            Self::Refused { .. } | Self::Unavailable { .. } | Self::Unconfirmed(_) => None,
+            Self::DamagedSegment { .. } | Self::Refused { .. } | Self::Unavailable { .. } | Self::Unconfirmed(_) => {
+                None
+            }
         }
     }
 
@@ -123,6 +130,7 @@ impl LogError {
     pub fn report(&self, obstacle: &ObstacleReporter) {
         match self {
             Self::Unavailable { what, why, help } => obstacle.report(format!("{what}: {why}"), *help),
+            Self::DamagedSegment { object, why } => obstacle.report(format!("{object}: {why}"), RESTORE_HELP),
             Self::Unconfirmed(cause) => cause.report(obstacle),
             other => obstacle.report("a change of the topic", other.to_string()),
         }

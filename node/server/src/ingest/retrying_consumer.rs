@@ -109,7 +109,7 @@ impl Drop for RetryingConsumer {
     fn drop(&mut self) {
         let consumer = self.consumer.take();
         // If no thread can be spawned, the consumer is dropped here.
-        #[expect(clippy::disallowed_methods, reason = "one request, for which nobody waits")]
+        #[expect(clippy::disallowed_methods, reason = "one request, whose result is not needed")]
         drop(std::thread::Builder::new().name("log-end".to_owned()).spawn(move || drop(consumer)));
     }
 }

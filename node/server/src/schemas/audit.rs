@@ -18,7 +18,7 @@ use featuregrid_protocol::schema::SchemaId;
 use super::SchemaCatalog;
 
 const INTERVAL: Duration = Duration::from_secs(3600);
-/// Nobody waits for the result, and each attempt may ask the registry for hundreds of schemas.
+/// No caller waits for the result, and each attempt may ask the registry for hundreds of schemas.
 const RETRIES: RetryPolicy = RetryPolicy { first: Duration::from_secs(1), max: INTERVAL };
 
 /// The stored ids that this node has used or audited, at most [`SCHEMAS_CACHED_MAX`].

@@ -86,8 +86,7 @@ impl MemberLevels {
             match reply {
                 Ok(level) if level.newest >= FormatLevel::NEWEST => levels.confirmed.extend([level.incarnation]),
                 Ok(_) => levels.too_old.push(name),
-                Err(Some(error)) => levels.unreachable.push(format!("{name} ({error})")),
-                Err(None) => levels.unreachable.push(name),
+                Err(error) => levels.unreachable.push(format!("{name} ({error})")),
             }
         }
         levels

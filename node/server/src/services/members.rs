@@ -18,8 +18,7 @@ pub(crate) struct LiveMember {
 
 pub(crate) struct MemberReply<T> {
     pub(crate) name: String,
-    /// The error is `None` if there was no reply by the deadline.
-    pub(crate) reply: Result<T, Option<anyhow::Error>>,
+    pub(crate) reply: anyhow::Result<T>,
 }
 
 impl NodeServices {
@@ -46,7 +45,9 @@ impl NodeServices {
             let asked = peer.map(&ask).ok_or_else(|| own.clone());
             async move {
                 let reply = match asked {
-                    Ok(asked) => tokio::time::timeout_at(deadline.into(), asked).await.map_or(Err(None), |it| Ok(it?)),
+                    Ok(asked) => tokio::time::timeout_at(deadline.into(), asked)
+                        .await
+                        .unwrap_or_else(|_| Err(anyhow::anyhow!("no reply in time"))),
                     Err(own) => Ok(own),
                 };
                 MemberReply { name, reply }

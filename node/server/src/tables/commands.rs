@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode};
-use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
@@ -63,7 +63,7 @@ impl NodeTables {
             let last = log.last();
             let loader = statuses.clone().find(|(_, status)| status.table == table.name);
             let halted = self.halted(table.source);
-            let obstacle = log.obstacle();
+            let obstacle = log.obstacle().map(|it| it.to_string());
             let (state, reason) = match (&halted, &obstacle, loader) {
                 (Some(why), ..) => ("halted", why.as_str()),
                 (None, Some(why), _) => ("waiting", why.as_str()),
@@ -122,12 +122,15 @@ impl NodeTables {
         let summary = summaries.into_iter().find(|summary| summary.name == name).unwrap_or_default();
         let state = match synced {
             Ok(synced) => return synced.map(|()| summary),
-            Err(_) if summary.reason.is_empty() => "being loaded".to_owned(),
+            Err(_) if summary.reason.is_empty() => {
+                "being loaded, or waits for an obstacle that `featuregrid status` names".to_owned()
+            }
             Err(_) => format!("{}: {}", summary.state, summary.reason),
         };
         let why = format!("not all nodes serve what the source has yet; the table is {state}");
         // Only now, because the table continues as soon as the segment is restored.
-        let is_damaged = self.services.table_logs.of(table).is_damaged();
+        let is_damaged =
+            self.services.table_logs.of(table).obstacle().is_some_and(|it| it.kind() == ErrorKind::Damaged);
         Err(if is_damaged { ClassifiedError::damaged(why) } else { ClassifiedError::timed_out(why) })
     }
 

@@ -13,10 +13,10 @@ use tonic::Extensions;
 use webpki::EndEntityCert;
 
 use crate::api_token::{self, Sha256Digest, sha256};
-use crate::jwt::{IssuerKeys, KeySet, KeyStore, PresentedJwt};
+use crate::jwt::{IssuerKeys, KeySet, KeyStore, PresentedJwt, caller_of};
 use crate::limits::GrantLimits;
 use crate::roles::RoleSet;
-use crate::rules::{AccessRules, GrantSubject, has_claim};
+use crate::rules::{AccessRules, GrantSubject, TrustedIssuer, has_claim};
 
 const CACHE_ENTRIES_MAX: usize = 10_000;
 const NEVER: Timestamp = Timestamp(i64::MAX);
@@ -64,11 +64,13 @@ pub(crate) struct BadCredential {
     pub(crate) reason: String,
     /// The issuer whose newer keys could accept the credential.
     keys: Option<Arc<IssuerKeys>>,
+    /// Whether it may be good, and this node lacks the keys to tell.
+    pub(crate) is_undecided: bool,
 }
 
 impl<T: Into<String>> From<T> for BadCredential {
     fn from(reason: T) -> Self {
-        Self { reason: reason.into(), keys: None }
+        Self { reason: reason.into(), keys: None, is_undecided: false }
     }
 }
 
@@ -192,25 +194,40 @@ impl CallerAuthenticator {
             }
             let Some(set) = keys.usable(now) else {
                 let reason = format!("the issuer `{}` has not supplied its keys", trusted.name);
-                rejection.get_or_insert(BadCredential { reason, keys: Some(keys) });
+                rejection.get_or_insert(BadCredential { reason, keys: Some(keys), is_undecided: true });
                 continue;
             };
-            match jwt.verify(&set, &trusted.audience) {
+            match jwt.verify(&set, trusted) {
                 Ok((claims, end)) => {
-                    let name = format!("{}:sub={}", trusted.name, claims["sub"].as_str().unwrap_or_default());
-                    let identity = CallerIdentity::new(&name, rules, |subject| {
+                    let identity = CallerIdentity::new(&identity_name(trusted, &claims), rules, |subject| {
                         matches!(subject, GrantSubject::Claim { issuer, claim, value }
                             if *issuer == trusted.name && has_claim(&claims, claim, value))
                     });
                     return Ok(CachedIdentity { identity, rules: Arc::clone(rules), keys: Some((keys, set)), end });
                 }
                 Err(why) => {
-                    rejection = Some(BadCredential { reason: why.reason, keys: why.blames_keys.then_some(keys) })
+                    rejection = Some(BadCredential {
+                        reason: why.reason,
+                        keys: why.blames_keys.then_some(keys),
+                        is_undecided: why.blames_keys && jwt.may_be_newer_than(&set, now),
+                    })
                 }
             }
         }
         Err(rejection.unwrap_or_else(|| format!("the JWT has the unknown issuer `{:.200}`", jwt.issuer).into()))
     }
+}
+
+fn identity_name(trusted: &TrustedIssuer, claims: &serde_json::Value) -> String {
+    let caller = caller_of(claims).unwrap_or_else(|| {
+        trusted.nameless_warning.call_once(|| {
+            let advice =
+                "they share their limits and their name in the audit log; let the issuer add one of these claims";
+            tracing::warn!(issuer = trusted.name, advice, "JWTs without `sub`, `client_id` or `azp` are one identity");
+        });
+        "sub=".to_owned()
+    });
+    format!("{}:{caller}", trusted.name)
 }
 
 fn cache_key(credential: &CallerCredential) -> Option<(bool, Sha256Digest)> {

@@ -89,7 +89,7 @@ pub(crate) fn entry_of(api: ClientApi, path: &str) -> Option<CallEntry> {
 
 fn grpc_entry(path: &str) -> Option<CallEntry> {
     match path.strip_prefix("/featuregrid.v1.").unwrap_or(path) {
-        "FeatureGrid/GetFeatures" | "Admin/WaitDurable" | "Admin/GetFeatureHealth" => plain(READ),
+        "FeatureGrid/GetFeatures" | "Admin/WaitDurable" => plain(READ),
         "FeatureGrid/Push" => inspected(CallAudience::Roles(&[Push]), |message| {
             let PushSelection { views, service } = Message::decode(message)?;
             Ok(CallDetails {
@@ -107,14 +107,13 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
             let v1::GetRangesRequest { busy, .. } = Message::decode(message)?;
             Ok(CallDetails { audience: busy.then_some(OPERATE), object: marked("", &[("busy", busy)]) })
         }),
-        "Admin/GetStatus" | "Admin/GetBackfill" | "Tables/ListTables" => plain(STATUS),
+        "Admin/GetStatus" | "Admin/GetDefinitions" | "Admin/GetBackfill" | "Tables/ListTables" => plain(STATUS),
         "Tables/SyncTable" => inspected(STATUS, |message| {
             let v1::SyncTableRequest { table, compare, accept, prune } = Message::decode(message)?;
             let object = marked(&table, &[("compare", compare), ("accept", accept), ("prune", prune)]);
             Ok(CallDetails { audience: (compare || accept || prune).then_some(DEFINE), object })
         }),
-        "Sinks/ListSinks" => plain(CallAudience::Roles(&[Read, Operate])),
-        "Admin/GetDefinitions" => plain(CallAudience::Roles(&[Read, Define])),
+        "Sinks/ListSinks" | "Admin/GetFeatureHealth" => plain(CallAudience::Roles(&[Read, Operate])),
         "Admin/Apply" => inspected(DEFINE, |message| {
             let v1::ApplyRequest { file, definitions, dry_run, cancel, .. } = Message::decode(message)?;
             let hash = format!("sha256 {}", hex::encode(sha256(definitions.as_bytes())));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use featuregrid_base::clock;
 use featuregrid_base::reload::{ReloadMessages, ReloadedValue};
 use featuregrid_base::tasks::{self, TaskKind};
 
@@ -18,6 +19,8 @@ use crate::limits::UsageTable;
 use crate::rules::AccessRules;
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// After this time, the other credentials matter more than the JWTs of an issuer that is away.
+const KEYS_WAIT: Duration = Duration::from_secs(60);
 const MESSAGES: ReloadMessages = ReloadMessages {
     reloaded: "the access file was reloaded",
     refused: "cannot load the changed access file; the previous rules stay in force",
@@ -85,6 +88,7 @@ pub struct AccessControl {
     pub(crate) audit: AuditLog,
     pub(crate) counts: AccessCounts,
     tls_ports: Vec<ClientApi>,
+    started: Instant,
 }
 
 impl AccessControl {
@@ -102,6 +106,7 @@ impl AccessControl {
             audit: AuditLog::start(settings.audit.clone())?,
             counts: AccessCounts::default(),
             tls_ports,
+            started: Instant::now(),
         });
         let upkeep = tasks::spawn(TaskKind::Access, Arc::downgrade(&control), async |weak| {
             while weak.upgrade().inspect(|control| control.maintain()).is_some() {
@@ -118,6 +123,14 @@ impl AccessControl {
         self.authenticator.sweep(&rules);
         self.usage.sweep(Instant::now());
         self.audit.next_second();
+    }
+
+    /// Whether a node that has just started should not be ready yet, because an issuer has not supplied its keys.
+    #[must_use]
+    pub fn awaits_keys(&self) -> bool {
+        let rules = self.rules.get();
+        let mut keys = rules.issuers.iter().map(|issuer| self.authenticator.keys.of(&issuer.source));
+        self.started.elapsed() < KEYS_WAIT && keys.any(|keys| keys.usable(clock::wall()).is_none())
     }
 
     #[must_use]

@@ -17,9 +17,11 @@ pub(crate) enum AccessOutcome {
     Limited,
     /// The audit log could not be written.
     Unaudited,
+    /// The keys of the issuer are missing, or older than the JWT.
+    Undecided,
 }
 
-const OUTCOMES: [&str; 5] = ["allowed", "unauthenticated", "denied", "limited", "unaudited"];
+const OUTCOMES: [&str; 6] = ["allowed", "unauthenticated", "denied", "limited", "unaudited", "undecided"];
 /// The last one is for calls that need no role.
 const ROLES: usize = AccessRole::ALL.len() + 1;
 

@@ -10,6 +10,7 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, Validation};
 use serde_json::Value;
 
 pub(crate) use self::keys::{IssuerKeys, KeySet, KeyStore};
+use crate::rules::{TrustedIssuer, has_claim};
 
 const BYTES_MAX: usize = 12 << 10;
 /// For clocks that differ.
@@ -20,6 +21,7 @@ pub(crate) struct PresentedJwt<'t> {
     text: &'t str,
     algorithm: Algorithm,
     key_id: Option<String>,
+    issued: Option<Timestamp>,
     pub(crate) issuer: String,
 }
 
@@ -48,15 +50,27 @@ impl<'t> PresentedJwt<'t> {
             algorithm: algorithm
                 .ok_or_else(|| format!("the JWT has the algorithm {name:.20}, which is never accepted"))?,
             key_id: header["kid"].as_str().map(str::to_owned),
+            issued: time_of(&claims["iat"]),
             issuer: claims["iss"].as_str().ok_or("the JWT names no issuer")?.to_owned(),
         })
     }
 
+    /// Whether its key may have been published after `keys` were fetched.
+    pub(crate) fn may_be_newer_than(&self, keys: &KeySet, now: Timestamp) -> bool {
+        self.key_id.as_ref().is_some_and(|id| !keys.has(id)) && keys.precedes(self.issued, now)
+    }
+
     /// Returns the claims, and the time from which the JWT is refused.
-    pub(crate) fn verify(&self, keys: &KeySet, audience: &str) -> Result<(Value, Timestamp), JwtRejection> {
+    pub(crate) fn verify(&self, keys: &KeySet, trusted: &TrustedIssuer) -> Result<(Value, Timestamp), JwtRejection> {
         signatures::install();
+        let TrustedIssuer { audience, audience_claim, .. } = trusted;
         let mut validation = Validation::new(self.algorithm);
-        validation.set_required_spec_claims(&["iss", "aud", "exp"]);
+        validation.validate_aud = audience_claim.is_none();
+        validation.set_required_spec_claims(if validation.validate_aud {
+            &["iss", "aud", "exp"]
+        } else {
+            &["iss", "exp"]
+        });
         validation.set_issuer(&[&keys.issuer]);
         validation.set_audience(&[audience]);
         validation.validate_nbf = true;
@@ -67,8 +81,13 @@ impl<'t> PresentedJwt<'t> {
         for key in keys.matching(id, self.algorithm) {
             match jsonwebtoken::decode::<Value>(self.text, key, &validation) {
                 Ok(verified) => {
-                    let seconds = verified.claims["exp"].as_f64().unwrap_or_default().min(1e12) as i64;
-                    return Ok((verified.claims, Timestamp(0) + Span::seconds(seconds + LEEWAY_SECONDS as i64)));
+                    if let Some(claim) = audience_claim.as_ref().filter(|it| !has_claim(&verified.claims, it, audience))
+                    {
+                        let reason = format!("the claim `{claim}` of the JWT is not the audience `{audience}`");
+                        return Err(JwtRejection { reason, blames_keys: false });
+                    }
+                    let end = time_of(&verified.claims["exp"]).unwrap_or(Timestamp(0));
+                    return Ok((verified.claims, end + Span::seconds(LEEWAY_SECONDS as i64)));
                 }
                 Err(error) if *error.kind() == ErrorKind::InvalidSignature => reason = explain(error.kind(), audience),
                 Err(error) => return Err(JwtRejection { reason: explain(error.kind(), audience), blames_keys: false }),
@@ -78,13 +97,28 @@ impl<'t> PresentedJwt<'t> {
     }
 }
 
+fn time_of(seconds: &Value) -> Option<Timestamp> {
+    Some(Timestamp(0) + Span::seconds(seconds.as_f64()?.clamp(0.0, 1e12) as i64))
+}
+
+/// `CLAIM=VALUE` of the first claim that names the caller. Tokens of machines often have no subject.
+pub(crate) fn caller_of(claims: &Value) -> Option<String> {
+    ["sub", "client_id", "azp"].into_iter().find_map(|claim| match &claims[claim] {
+        Value::String(text) if !text.is_empty() => Some(format!("{claim}={text}")),
+        Value::Number(number) => Some(format!("{claim}={number}")),
+        _ => None,
+    })
+}
+
 fn explain(error: &ErrorKind, audience: &str) -> String {
     match error {
         ErrorKind::InvalidSignature => "the JWT has a wrong signature".to_owned(),
         ErrorKind::ExpiredSignature => "the JWT has expired".to_owned(),
         ErrorKind::ImmatureSignature => "the JWT is not valid yet; compare the clocks".to_owned(),
         ErrorKind::InvalidAudience => format!("the JWT is not for the audience `{audience}`"),
-        ErrorKind::MissingRequiredClaim(claim) if claim == "aud" => "the JWT names no audience".to_owned(),
+        ErrorKind::MissingRequiredClaim(claim) if claim == "aud" => {
+            "the JWT names no audience; if another claim stands for it, set `audience_claim`".to_owned()
+        }
         ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
             format!("the JWT has no valid claim `{claim}`")
         }

@@ -121,8 +121,12 @@ impl GuardedCall {
         identified: Result<Arc<CallerIdentity>, BadCredential>,
     ) -> Result<Arc<CallerIdentity>, CallRefusal> {
         let identity = identified.map_err(|bad| {
-            self.record_refusal(AccessOutcome::Unauthenticated, Some(bad.reason));
-            CallRefusal::unauthenticated()
+            let (outcome, refusal) = match bad.is_undecided {
+                true => (AccessOutcome::Undecided, CallRefusal::undecided()),
+                false => (AccessOutcome::Unauthenticated, CallRefusal::unauthenticated()),
+            };
+            self.record_refusal(outcome, Some(bad.reason));
+            refusal
         })?;
         self.identity = Some(Arc::clone(&identity));
         self.check_role()?;

@@ -31,6 +31,11 @@ impl CallRefusal {
         )
     }
 
+    pub(crate) fn undecided() -> Self {
+        let why = "this node cannot check the JWT, because it lacks the current keys of its issuer; try again, or call another node";
+        Self::new(Code::Unavailable, why)
+    }
+
     pub(crate) fn denied(identity: &str, call: &str, roles: &[AccessRole]) -> Self {
         let why = match roles.iter().map(|role| role.name()).collect::<Vec<_>>().join(" or ") {
             roles if roles.is_empty() => "this node has no such call".to_owned(),

@@ -6,6 +6,7 @@ mod tests;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use featuregrid_base::http_client::HttpProxy;
 use featuregrid_base::text_file;
@@ -32,7 +33,11 @@ pub struct AccessRules {
 pub(crate) struct TrustedIssuer {
     pub(crate) name: String,
     pub(crate) audience: String,
+    /// The claim that stands for `aud`.
+    pub(crate) audience_claim: Option<String>,
     pub(crate) source: KeySource,
+    /// The warning about JWTs that name no caller.
+    pub(crate) nameless_warning: Once,
 }
 
 /// Where the keys of an issuer come from. `issuer` is the claim `iss`.
@@ -107,7 +112,8 @@ impl AccessRules {
     }
 }
 
-/// Whether the claim at a dotted path is `wanted`, or is a list with it. The names of claims may have dots themselves.
+/// Whether the claim at a dotted path is `wanted`, or has it as an item or a key. The names of claims may have dots
+/// themselves.
 pub(crate) fn has_claim(claims: &Value, path: &str, wanted: &str) -> bool {
     let is_wanted = |value: &Value| match value {
         // RFC 8693 separates scopes by spaces.
@@ -115,7 +121,8 @@ pub(crate) fn has_claim(claims: &Value, path: &str, wanted: &str) -> bool {
         Value::String(text) => text == wanted,
         Value::Bool(flag) => wanted.parse() == Ok(*flag),
         Value::Number(number) => wanted.parse().is_ok_and(|wanted: serde_json::Number| wanted == *number),
-        _ => false,
+        Value::Object(members) => members.get(wanted).is_some_and(|it| !matches!(it, Value::Null | Value::Bool(false))),
+        Value::Null | Value::Array(_) => false,
     };
     match claims.get(path) {
         Some(Value::Array(values)) => values.iter().any(is_wanted),

@@ -87,9 +87,9 @@ impl NodeCalls {
         Ok(Self { backend, authorization, node, identity })
     }
 
-    /// Both the console and the caller must have the role.
+    /// Both the console and the caller must have the role. `operate` opens the pages of `read` too.
     pub(crate) fn require(&self, role: &str) -> Result<(), PageError> {
-        let is_in = |roles: &[String]| roles.iter().any(|it| it == role);
+        let is_in = |roles: &[String]| roles.iter().any(|it| it == role || it == "operate");
         let lacking = match &self.identity {
             _ if !is_in(&self.backend.settings.roles) => "console.roles",
             Some(caller) if !is_in(&caller.roles) => &caller.identity,

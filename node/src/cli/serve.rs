@@ -112,7 +112,7 @@ async fn serve(
     let server = GrpcServer::start_secured(Arc::clone(node), &config.listen, security).await?;
     let mut servers = ClientServers { server, feast: None, console: None };
     let served = match servers.start_optional(config, node, security).await {
-        Ok(()) => serve_until_stopped(node, &servers, monitoring).await,
+        Ok(()) => serve_until_stopped(node, &servers, security, monitoring).await,
         Err(error) => Err(error.into()),
     };
     servers.stop().await;
@@ -161,6 +161,7 @@ impl ClientServers {
 async fn serve_until_stopped(
     node: &Arc<Node>,
     ClientServers { server, feast, .. }: &ClientServers,
+    security: &PortSecurity,
     monitoring: Option<&MonitoringServer>,
 ) -> anyhow::Result<ExitCode> {
     let set_leaving = async |is_leaving| {
@@ -173,7 +174,7 @@ async fn serve_until_stopped(
         // A halted partition is in the log and in GetStatus, and does not block the others.
         let follow_outage = async {
             while node.progress.outage().is_some() {
-                let is_ready = node.is_ready_in_outage().await;
+                let is_ready = node.is_ready_in_outage().await && !security.awaits_keys();
                 set_leaving(!is_ready).await;
                 monitoring.inspect(|monitoring| monitoring.set_serving(is_ready));
                 tokio::time::sleep(LEAVING_CHECK_INTERVAL).await;
@@ -187,6 +188,9 @@ async fn serve_until_stopped(
         node.progress.rebuild.end(clock::monotonic());
         tracing::info!("the state is rebuilt; the node answers reads");
         node.freshness.reset();
+        while security.awaits_keys() {
+            tokio::time::sleep(LEAVING_CHECK_INTERVAL).await;
+        }
         server.set_serving().await;
         if let Some(cluster_members) = &node.cluster_members {
             cluster_members.set_serving(server.address());

@@ -186,14 +186,50 @@ def test_jwts_of_a_replaced_issuer_fail_after_the_next_fetch(access):
     assert node.caller(access.jwt("read", key=access.issuer.keys[0])).read() == "allowed"
 
 
-@pytest.mark.parametrize("path", ["/moved", "/huge", "/missing"])
-def test_node_serves_without_keys_that_it_cannot_fetch(access, path):
-    token = access.jwt("read")
-    access.trust("company", issuer=access.issuer.url, keys=access.issuer.url + path)
+def test_node_serves_without_keys_that_it_cannot_fetch(servers, access):
+    issuers = {name: Issuer(servers) for name in ("moved", "huge", "missing")}
+    for name, issuer in issuers.items():
+        access.trust(name, issuer=issuer.url, keys=f"{issuer.url}/{name}")
+    began, node = time.monotonic(), access.node()
+    assert time.monotonic() - began >= 60 and node.admin.read() == "allowed"
+    for name, issuer in issuers.items():
+        caller = node.caller(issuer.jwt())
+        assert (caller.read(), caller.http("/get-online-features").status_code) == ("UNAVAILABLE", 503)
+        assert node.series(KEYS_AGE, issuer=name) == math.inf and issuer.requests and issuer.fetches() == 0
+    assert node.series("featuregrid_access_total", outcome="undecided") == 6
+
+
+def test_unknown_key_is_no_bad_credential_if_the_keys_cannot_be_refreshed(access):
+    old, key = access.jwt("read"), new_key("second")
+    foreign = access.jwt("read", key=key)
     node = access.node()
-    until("the keys are asked for", lambda: access.issuer.requests)
-    assert (node.caller(token).read(), node.admin.read()) == ("unauthenticated", "allowed")
-    assert node.series(KEYS_AGE, issuer="company") == math.inf and access.issuer.fetches() == 0
+    assert node.caller(old).read() == "allowed"
+    access.issuer.stop()
+    rotated = access.jwt("read", key=key, iat=int(time.time()) + 5)
+    assert [node.caller(it).read() for it in (old, foreign, rotated)] == ["allowed", "unauthenticated", "UNAVAILABLE"]
+
+
+@pytest.mark.quick
+def test_tokens_of_machines_have_their_own_identities_audiences_and_roles(servers, access):
+    pool, roles = Issuer(servers), "urn:zitadel:iam:org:project:roles"
+    access.trust("pool", issuer=pool.url, audience_claim="client_id", audience="scorer")
+    access.grant("pool:scope=featuregrid/read", "read")
+    access.grant(f"company:{roles}=fraud", "read", calls="1/h")
+    claims = {"sub": None, roles: {"fraud": {"17": "shop.example"}}}
+    tokens = {
+        "company:sub=7": access.jwt(**claims | {"sub": 7, "client_id": "batch"}),
+        "company:client_id=batch": access.jwt(**claims, client_id="batch", azp="web"),
+        "company:azp=web": access.jwt(**claims, azp="web"),
+        "company:sub=": access.jwt(**claims),
+        "pool:sub=ann": pool.jwt(aud=None, client_id="scorer", scope="featuregrid/read"),
+    }
+    node = access.node()
+    for name, token in tokens.items():
+        assert (node.caller(token).identity(), node.caller(token).read()) == ((name, {"read"}), "allowed")
+    assert node.caller(access.jwt(**claims, jti="next")).read() == "limited"
+    assert len(logged(node, "JWTs without `sub`, `client_id` or `azp` are one identity")) == 1
+    for client in ("other", None):
+        assert node.caller(pool.jwt(aud="scorer", client_id=client)).read() == "unauthenticated"
 
 
 def test_service_accounts_are_checked_with_the_keys_of_the_api_server(servers, access):

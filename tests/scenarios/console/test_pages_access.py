@@ -158,6 +158,15 @@ def test_more_than_60_boxes_are_listed_until_one_is_selected(servers, start):
     assert re.findall('data-to="(.*?)"', page) == ["sales", "service_59"]
 
 
+def test_operate_alone_opens_every_page(servers, definitions):
+    access = Access(servers)
+    token = access.token("ops", "operate")
+    console = console_of(with_records(access.node(*ANY_PORT, "--console-roles", "operate", definitions=definitions)))
+    for path in [*READ_PAGES.values(), *OPERATE_PAGES.values()]:
+        reply = fetch(console + path, Authorization=f"Bearer {token}")
+        assert reply.status_code == 200 and "needs the role" not in reply.text, path
+
+
 def test_token_of_the_request_decides(servers, definitions):
     access = Access(servers)
     token = access.token("viewer", "read")

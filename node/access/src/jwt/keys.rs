@@ -56,6 +56,15 @@ impl KeySet {
         Self { issuer: fetched.issuer, fetched: Timestamp(fetched.fetched_micros), keys: keys.collect() }
     }
 
+    pub(super) fn has(&self, id: &str) -> bool {
+        self.keys.iter().any(|(jwk, _)| jwk["kid"] == id)
+    }
+
+    /// Whether it was fetched before a JWT was issued. Without that time: whether a fetch is overdue.
+    pub(super) fn precedes(&self, issued: Option<Timestamp>, now: Timestamp) -> bool {
+        self.fetched < issued.unwrap_or(now - Span::seconds(FETCH_INTERVAL_MIN.as_secs() as i64))
+    }
+
     pub(super) fn matching(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &DecodingKey> {
         let fits = move |(jwk, key): &&(Value, DecodingKey)| {
             key.family() == algorithm.family()

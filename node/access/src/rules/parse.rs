@@ -1,6 +1,7 @@
 //! Reads the YAML of the access file. A mistake never quotes its line, where a token may have been pasted.
 
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 use std::time::Duration;
 
 use featuregrid_base::http_client::HttpProxy;
@@ -63,8 +64,8 @@ fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedI
     if KINDS.contains(&&*name.value) {
         return Err(mistake(name.at, format!("`{}` has another meaning in grants; rename the issuer", name.value)));
     }
-    let [issuer, audience, location, ca, proxy, kubernetes] =
-        keys(node, ["issuer", "audience", "keys", "ca", "proxy", "kubernetes"])?;
+    let [issuer, audience, audience_claim, location, ca, proxy, kubernetes] =
+        keys(node, ["issuer", "audience", "audience_claim", "keys", "ca", "proxy", "kubernetes"])?;
     let text = |text: &str| Ok(text.to_owned());
     let file = |path: &str| -> Result<PathBuf, String> {
         let path = folder.join(path);
@@ -97,7 +98,9 @@ fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedI
     Ok(TrustedIssuer {
         name: name.value.clone(),
         audience: scalar(required(audience, node, "audience")?, text)?,
+        audience_claim: optional(audience_claim, text)?.filter(|claim| claim != "aud"),
         source,
+        nameless_warning: Once::new(),
     })
 }
 

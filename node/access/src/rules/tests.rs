@@ -70,16 +70,22 @@ fn claims_are_found_in_lists_paths_and_scopes() {
     let claims = json!({
         "groups": ["fraud", 7], "name": "a b", "scope": "a b", "verified": true,
         "realm_access": {"roles": ["ops"]}, "kubernetes.io": {"namespace": "shop"},
+        "urn:roles": {"ops": {"17": "shop.example"}, "admin": false},
     });
     let has = |grant: &str| grant.split_once('=').is_some_and(|(path, value)| has_claim(&claims, path, value));
     let held = [
         "groups=fraud",
         "groups=7",
+        "urn:roles=ops",
         "scope=b",
         "verified=true",
         "realm_access.roles=ops",
         "kubernetes.io.namespace=shop",
     ];
     assert!(held.into_iter().all(has));
-    assert!(!["groups=fra", "name=b", "roles=ops", "missing=null", "kubernetes.io=shop"].into_iter().any(has));
+    assert!(
+        !["groups=fra", "name=b", "roles=ops", "missing=null", "kubernetes.io=shop", "urn:roles=admin"]
+            .into_iter()
+            .any(has)
+    );
 }

@@ -112,6 +112,9 @@ async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
     let (code, summary) = match state.node.get() {
         None => unready("the node is starting"),
         Some(node) if !state.is_serving.load(Ordering::Relaxed) => match node.progress.rebuild.has_begun() {
+            _ if state.access.as_ref().is_some_and(|access| access.awaits_keys()) => {
+                unready("the node waits up to a minute for the keys of an issuer; its log says why they are missing")
+            }
             true => unready("the node reads the records since its last snapshot"),
             false => unready("the node has started without its brokers"),
         },

@@ -68,6 +68,12 @@ impl PortSecurity {
         port.serve_with(name, router, self.tls(api), certificates)
     }
 
+    /// See [`AccessControl::awaits_keys`].
+    #[must_use]
+    pub fn awaits_keys(&self) -> bool {
+        self.access.as_ref().is_some_and(|access| access.awaits_keys())
+    }
+
     /// Waits until the audit log has all lines.
     pub async fn flush(&self) {
         if let Some(access) = &self.access {

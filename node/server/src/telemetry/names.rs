@@ -519,7 +519,7 @@ pub const HEALTH_DROPPED: MetricDescriptor = counter(
 pub const ACCESS: MetricDescriptor = counter(
     "featuregrid_access_total",
     &["api", "role", "outcome"],
-    "With access.file: calls by port (grpc, feast, metrics), the role that they need (or none), and outcome: allowed, unauthenticated, denied, limited, or unaudited if the audit log cannot be written",
+    "With access.file: calls by port (grpc, feast, metrics), the role that they need (or none), and outcome: allowed, unauthenticated, denied, limited, undecided if an issuer's keys are missing, or unaudited if the audit log cannot be written",
 );
 pub const ACCESS_LIMITED: MetricDescriptor =
     counter("featuregrid_access_limited_total", &["grant"], "Calls beyond the limits of a grant, by its `to`");

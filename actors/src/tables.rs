@@ -23,6 +23,7 @@ mod writer;
 
 use std::sync::Arc;
 
+use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, SourcePlan, TablePlan, ViewPlan};
@@ -70,7 +71,7 @@ pub struct TableLoader {
     /// Whether this loader has been at the end of the source.
     is_running: bool,
     /// A hash of the state of the source when it was refused, and the reason.
-    refusal: Option<(u64, String)>,
+    refusal: Option<(u64, QuotingMessage)>,
 }
 
 impl TableLoader {
@@ -144,7 +145,7 @@ impl TableLoader {
             "{} lacks {missing} of the {rows} rows of the table, and `max_missing` is {allowed}; correct it, raise that share, or delete them with `featuregrid tables sync {} --accept`",
             source.origin(),
             source.name
-        )))
+        ).into()))
     }
 
     /// Runs `load`, unless it has refused the source in the same `state`.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::diagnostics::quotation::QuotingMessage;
 use crate::ids::{Offset, PartitionId, SourceId};
 use crate::import::{ImportChange, SourceImport};
 use crate::position::{LogCursor, OffsetVector};
@@ -66,5 +67,5 @@ pub enum BackfillEnd {
     Switched,
     Cancelled,
     /// Records cannot be read, for this reason.
-    Failed(String),
+    Failed(QuotingMessage),
 }

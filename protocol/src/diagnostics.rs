@@ -1,7 +1,8 @@
 //! Errors in definitions and expressions: their text ([`errors`]), their line and column ([`location`]), and
-//! suggestions for misspelt names ([`suggest`]).
+//! suggestions for misspelt names ([`suggest`]). [`quotation`] has the messages that quote input.
 
 pub mod errors;
 pub mod location;
 mod lookalikes;
+pub mod quotation;
 pub mod suggest;

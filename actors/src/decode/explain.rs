@@ -8,6 +8,7 @@ mod report;
 mod search;
 mod value;
 
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
 use featuregrid_protocol::plan::{FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, TimeUnit};
 use featuregrid_protocol::time::{Timestamp, epoch};
@@ -29,7 +30,11 @@ const FAULTS_MAX: usize = 3;
 impl RecordDecoder {
     /// Why the record was refused, or which of its values were left out. `None` if nothing is wrong with it.
     #[must_use]
-    pub fn explain(&self, record: &RawRecord<'_>, outcome: RecordOutcome) -> Option<String> {
+    pub fn explain(&self, record: &RawRecord<'_>, outcome: RecordOutcome) -> Option<InputQuotation> {
+        self.explain_outcome(record, outcome).map(InputQuotation::from)
+    }
+
+    fn explain_outcome(&self, record: &RawRecord<'_>, outcome: RecordOutcome) -> Option<String> {
         let source = self.source_plan();
         let payload = record.payload.unwrap_or_default();
         let time = self.last_event_time();
@@ -94,8 +99,7 @@ impl RecordDecoder {
         })
     }
 
-    #[must_use]
-    pub fn explain_fault(&self, record: &RawRecord<'_>, fault: &FieldFault) -> String {
+    fn explain_fault(&self, record: &RawRecord<'_>, fault: &FieldFault) -> String {
         let Some(field) = self.source_plan().slots().nth(fault.slot) else { return String::new() };
         match fault.value {
             DecodedField::Missing => {
@@ -122,9 +126,9 @@ impl RecordDecoder {
 
     /// Describes one of [`Self::unseen_slots`].
     #[must_use]
-    pub fn explain_unseen(&self, record: &RawRecord<'_>, slot: FieldSlot) -> String {
-        let Some(field) = self.source_plan().slots().nth(slot) else { return String::new() };
-        format!("{}: no event has {}{}", field.name, field.location(), self.path_advice(field, record))
+    pub fn explain_unseen(&self, record: &RawRecord<'_>, slot: FieldSlot) -> InputQuotation {
+        let Some(field) = self.source_plan().slots().nth(slot) else { return InputQuotation::default() };
+        format!("{}: no event has {}{}", field.name, field.location(), self.path_advice(field, record)).into()
     }
 
     /// `None` unless the event time is before 1980 or far in the future.

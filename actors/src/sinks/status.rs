@@ -1,5 +1,6 @@
 //! What a node reports about a sink. Counts begin with its process.
 
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,7 @@ pub struct SinkStatus {
     /// Whether frames wait for it.
     pub holds_ingest: bool,
     /// Why it makes no progress.
-    pub obstacle: Option<String>,
+    pub obstacle: Option<InputQuotation>,
     /// The latest obstacle or reason for a dead letter.
-    pub last_error: Option<String>,
+    pub last_error: Option<InputQuotation>,
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::table_log::TableRecord;
@@ -51,7 +52,11 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
     pub fn finish(self, sort: impl Fn() -> Result<S, LoadError>) -> Result<CheckedSource<S>, LoadError> {
         let Self { source, survey: FileSurvey { mut files, rows, .. } } = self;
         FileJudge { source, origin: "", acceptance: FileAcceptance::Impossible }.judge(&mut files);
-        verdict::outcome(&files)?;
+        verdict::outcome(&files).map_err(|error| match error {
+            // The files are those of the caller.
+            LoadError::Refused(why) => LoadError::Refused(why.text_for(QuotationPolicy::Show).into()),
+            other => other,
+        })?;
         let rows = if table_of(source).dated.is_some() { sort_by_key(rows, sort()?)? } else { rows };
         let mut search = WinnerSearch { ties: TieBreaker::new(source), earlier_winners: sort()? };
         search.visit(rows)?;

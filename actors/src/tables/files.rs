@@ -64,9 +64,9 @@ impl TableLoader {
         let listing = ports.files()?;
         let count = listing.files.len();
         if count > TABLE_FILES_MAX {
-            return Err(LoadError::Refused(format!(
-                "{origin} has {count} files; the limit is {TABLE_FILES_MAX}: remove old ones"
-            )));
+            return Err(LoadError::Refused(
+                format!("{origin} has {count} files; the limit is {TABLE_FILES_MAX}: remove old ones").into(),
+            ));
         }
         match listing.incompleteness().filter(|_| table_of(source).dated.is_none()) {
             Some(why) => Err(LoadError::Waiting(format!("{origin} is not complete; {why}"))),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use featuregrid_protocol::diagnostics::quotation::{InputQuotation, QuotingMessage};
 use featuregrid_protocol::ids::{Offset, TopicId};
 use featuregrid_protocol::position::RecordFingerprint;
 use featuregrid_protocol::range::RangeId;
@@ -30,7 +31,7 @@ pub enum LoadError {
     Waiting(String),
     /// The source is there, but must not be loaded as it is.
     #[error("{0}")]
-    Refused(String),
+    Refused(QuotingMessage),
     /// The topic no longer has the records after these offsets, or has others.
     #[error("the topic has lost records")]
     RecordsLost,
@@ -56,8 +57,8 @@ pub struct FileShape {
     pub lacking: Vec<u16>,
     /// The rows that lack any declared column.
     pub incomplete_rows: u64,
-    /// Its columns, for a message.
-    pub found: String,
+    /// Its columns, for a message. Without a header, they are the cells of its first row.
+    pub found: InputQuotation,
     /// Whether it lists its columns, unlike JSON.
     pub has_schema: bool,
     /// Whether its last line has an end; `None` if it has no lines.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::table_log::{FileFacts, LoadedFile, PathHash, TableRecord, TimeRange};
@@ -32,7 +33,7 @@ pub(super) struct SurveyedFile {
     /// Set if it was read to its end.
     pub(super) shape: Option<FileShape>,
     /// Why its first rejected row is rejected.
-    pub(super) first_problem: Option<String>,
+    pub(super) first_problem: Option<InputQuotation>,
     /// If the timestamp of its first row looks like a number in another unit, the field that would read it.
     pub(super) plausible_time_field: Option<String>,
     /// Why it is not loaded.

@@ -4,6 +4,7 @@ mod rig;
 
 use std::collections::BTreeMap;
 
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use featuregrid_protocol::table_log::LoadReport;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -21,7 +22,7 @@ fn row(key: &str, at: i64, value: impl Into<Json>) -> Json {
 
 fn refusal(rig: &TableRig, mode: LoadMode) -> String {
     let Err(LoadError::Refused(why)) = rig.load(mode) else { panic!("the source is not refused") };
-    why
+    why.text_for(QuotationPolicy::Show)
 }
 
 #[derive(Clone, Debug)]

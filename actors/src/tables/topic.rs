@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::table_log::{LoadReport, SourcePosition};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -173,12 +174,13 @@ impl TableLoader {
         // Only `apply` checks `max_rejected` for a topic. Rejected records stay in it, and would block every comparison.
         let is_change = self.is_awaited() && self.staging.is_some_and(|staging| staging.is_served);
         if is_change && !allowed.allows(rejected, loaded + rejected) {
-            return Err(LoadError::Refused(format!(
-                "{}: {rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share; the first: {}",
+            let why = format!(
+                "{}: {rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share",
                 self.source_plan().origin(),
                 loaded + rejected,
-                decoder.first_problem.unwrap_or_default()
-            )));
+            );
+            let first = decoder.first_problem.unwrap_or_default().after("; the first: ");
+            return Err(LoadError::Refused(QuotingMessage::new(&why, &first)));
         }
         let deletes_all = mode == LoadMode::Accept || self.starts_over() || enabled(Mutation::T17RetentionDeletes);
         let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
@@ -20,7 +21,7 @@ pub(super) struct VersionDecoder {
     /// The time of the load.
     now: Timestamp,
     /// Why the first dead letter since this was taken is one.
-    pub(super) first_problem: Option<String>,
+    pub(super) first_problem: Option<InputQuotation>,
 }
 
 /// The record without the headers that only a loader may set.

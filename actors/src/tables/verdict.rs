@@ -1,5 +1,6 @@
 //! Refuses the files of a table that look cut off or wrong. Loads and training sets share these rules.
 
+use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::table_log::{FileFacts, TimeRange};
 use featuregrid_protocol::time::epoch;
@@ -56,8 +57,11 @@ impl FileJudge<'_> {
             };
             for file in &mut files[first.unwrap_or(0)..] {
                 if lacks(file) && !is_blank(file) && (first.is_none() || file.facts.has_schema) {
-                    let found = file.shape.as_ref().map(|shape| format!("; found: {}", shape.found));
-                    self.refuse(file, &format!("column `{column}` is missing, {why}{}", found.unwrap_or_default()));
+                    let why = format!("column `{column}` is missing, {why}");
+                    match file.shape.as_ref().map(|shape| shape.found.after("; found: ")) {
+                        Some(found) => self.refuse(file, QuotingMessage::new(&why, &found)),
+                        None => self.refuse(file, why),
+                    }
                 }
             }
         }
@@ -75,7 +79,7 @@ impl FileJudge<'_> {
             let advice = self.advice("write it again with a line end");
             self.refuse(
                 file,
-                &format!("the last line has no line end, unlike {unlike}, so the file may be cut off; {advice}"),
+                format!("the last line has no line end, unlike {unlike}, so the file may be cut off; {advice}"),
             );
         }
     }
@@ -86,7 +90,7 @@ impl FileJudge<'_> {
         let when = epoch::implausibility(oldest).filter(|when| epoch::implausibility(newest) == Some(*when));
         if let Some((when, field)) = when.zip(file.plausible_time_field.as_ref()).filter(|_| self.doubts(file)) {
             let advice = self.advice(&format!("write, for example, timestamp: {field}"));
-            self.refuse(file, &format!("all its times are {when}, and look like numbers in another unit; {advice}"));
+            self.refuse(file, format!("all its times are {when}, and look like numbers in another unit; {advice}"));
         }
     }
 
@@ -105,8 +109,8 @@ impl FileJudge<'_> {
             return;
         };
         if let Some(file) = files.iter_mut().find(|file| file.facts.rejected > 0) {
-            let why = format!("{why}; the first: {}", file.first_problem.as_deref().unwrap_or_default());
-            self.refuse(file, &why);
+            let first = file.first_problem.clone().unwrap_or_default().after("; the first: ");
+            self.refuse(file, QuotingMessage::new(&why, &first));
         }
     }
 
@@ -124,8 +128,8 @@ impl FileJudge<'_> {
         }
     }
 
-    fn refuse(&self, file: &mut SurveyedFile, why: &str) {
-        file.obstacle.get_or_insert(LoadError::Refused(format!("{}: {why}", path_below(self.origin, &file.name))));
+    fn refuse(&self, file: &mut SurveyedFile, why: impl Into<QuotingMessage>) {
+        file.obstacle.get_or_insert(LoadError::Refused(why.into().context(path_below(self.origin, &file.name))));
     }
 }
 
@@ -150,7 +154,9 @@ pub(super) fn outcome(files: &[SurveyedFile]) -> Result<(), LoadError> {
     let mut obstacles = files.iter().filter_map(|file| file.obstacle.as_ref());
     let mut refusals = obstacles.clone().filter(|obstacle| matches!(obstacle, LoadError::Refused(_)));
     match (refusals.next(), refusals.count()) {
-        (Some(first), more @ 1..) => Err(LoadError::Refused(format!("{first}; {} files are refused", more + 1))),
+        (Some(LoadError::Refused(first)), more @ 1..) => {
+            Err(LoadError::Refused(first.followed_by(&format!("; {} files are refused", more + 1))))
+        }
         (first, _) => first.or(obstacles.next()).cloned().map_or(Ok(()), Err),
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_protocol::diagnostics::quotation::{QuotationPolicy, QuotingMessage};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use parking_lot::{Mutex, MutexGuard};
@@ -76,16 +77,10 @@ pub struct ActiveObstacle {
     pub cause: ObstacleCause,
     pub since: Timestamp,
     /// The awaited thing and the latest error. It completes "waiting for ...".
-    pub waiting_for: String,
+    pub waiting_for: QuotingMessage,
     /// What an operator can do.
     pub help: String,
     expires: Option<MonotonicTime>,
-}
-
-impl From<ActiveObstacle> for v1::Obstacle {
-    fn from(ActiveObstacle { cause, since, waiting_for, help, .. }: ActiveObstacle) -> Self {
-        Self { cause: cause.name().to_owned(), since_micros: since.0, waiting_for, help }
-    }
 }
 
 /// The line of `status` and `/readyz`.
@@ -103,14 +98,16 @@ pub fn active() -> Vec<ActiveObstacle> {
     all
 }
 
-/// Like [`active`]. Unless the caller may see records, that of a sink lacks the error, which can quote one.
+/// [`active`], for a reply.
 #[must_use]
-pub fn visible(may_see_records: bool) -> Vec<v1::Obstacle> {
-    let mut all = active();
-    for obstacle in all.iter_mut().filter(|obstacle| obstacle.cause == ObstacleCause::Sink && !may_see_records) {
-        obstacle.waiting_for.truncate(obstacle.waiting_for.find(": ").unwrap_or(usize::MAX));
-    }
-    all.into_iter().map(Into::into).collect()
+pub fn visible(policy: QuotationPolicy) -> Vec<v1::Obstacle> {
+    let convert = |ActiveObstacle { cause, since, waiting_for, help, .. }| v1::Obstacle {
+        cause: cause.name().to_owned(),
+        since_micros: since.0,
+        waiting_for: waiting_for.text_for(policy),
+        help,
+    };
+    active().into_iter().map(convert).collect()
 }
 
 /// One entry of the list, owned by the code that retries. Dropping it removes the entry.
@@ -128,7 +125,7 @@ impl ObstacleReporter {
     }
 
     /// Lists the obstacle or replaces its texts. Only the first report of an outage is logged, and sets its start.
-    pub fn report(&self, waiting_for: impl Into<String>, help: impl Into<String>) {
+    pub fn report(&self, waiting_for: impl Into<QuotingMessage>, help: impl Into<String>) {
         let waiting_for = waiting_for.into();
         let help = help.into();
         let earlier = listed().get(&self.id).map(|obstacle| obstacle.since);
@@ -170,7 +167,7 @@ mod tests {
         reporter.report("first", "a test");
         let first = listed().unwrap();
         reporter.report("second", "a test");
-        assert_eq!(listed(), Some(ActiveObstacle { waiting_for: "second".to_owned(), ..first }));
+        assert_eq!(listed(), Some(ActiveObstacle { waiting_for: "second".into(), ..first }));
         reporter.clear();
         assert_eq!(listed(), None);
         reporter.report("third", "a test");

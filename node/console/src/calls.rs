@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::request::Parts;
-use axum::http::{self, HeaderValue, StatusCode, header::AUTHORIZATION};
+use axum::http::{self, HeaderMap, HeaderValue, StatusCode, header::AUTHORIZATION};
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use featuregrid_protocol::wire::v1::{
     self, admin_client::AdminClient, feature_grid_client::FeatureGridClient, sinks_client::SinksClient,
     tables_client::TablesClient,
@@ -69,7 +70,7 @@ impl ConsoleBackend {
 
 pub(crate) struct NodeCalls {
     backend: Arc<ConsoleBackend>,
-    authorization: Option<HeaderValue>,
+    headers: HeaderMap,
     node: ConsoleChannel,
     /// `None` from a release without access control.
     identity: Option<v1::GetIdentityResponse>,
@@ -77,14 +78,19 @@ pub(crate) struct NodeCalls {
 
 impl NodeCalls {
     pub(crate) async fn for_request(backend: Arc<ConsoleBackend>, request: &Parts) -> Result<Self, PageError> {
-        let authorization = request.headers.get(AUTHORIZATION).cloned();
-        let node = authorized(backend.settings.node.clone(), authorization.clone(), request.extensions.get().cloned());
+        let mut headers =
+            HeaderMap::from_iter(request.headers.get(AUTHORIZATION).map(|it| (AUTHORIZATION, it.clone())));
+        // The node knows the roles of the caller, but not those of the console.
+        if !backend.settings.roles.iter().any(|role| role == "operate") {
+            headers.insert(QuotationPolicy::HIDE_HEADER, HeaderValue::from_static("true"));
+        }
+        let node = authorized(backend.settings.node.clone(), headers.clone(), request.extensions.get().cloned());
         let mut client = FeatureGridClient::new(node.clone());
         let identity = match within(CALL_TIMEOUT, client.get_identity(v1::GetIdentityRequest {})).await {
             Err(status) if status.code() == Code::Unimplemented => None,
             reply => Some(reply?),
         };
-        Ok(Self { backend, authorization, node, identity })
+        Ok(Self { backend, headers, node, identity })
     }
 
     /// Both the console and the caller must have the role. `operate` opens the pages of `read` too.
@@ -137,7 +143,7 @@ impl NodeCalls {
         if member.state == "down" || member.address.is_empty() {
             return None;
         }
-        let channel = authorized(self.backend.channel(&member.address).ok()?, self.authorization.clone(), None);
+        let channel = authorized(self.backend.channel(&member.address).ok()?, self.headers.clone(), None);
         within(MEMBER_TIMEOUT, AdminClient::new(channel).get_status(v1::GetStatusRequest {})).await.ok()
     }
 
@@ -194,14 +200,10 @@ pub(crate) struct ClusterStatuses {
     pub(crate) others: Vec<(v1::Member, Option<v1::GetStatusResponse>)>,
 }
 
-/// Adds the browser's credential to each call, and its address for the audit log.
-fn authorized(
-    channel: ConsoleChannel,
-    credential: Option<HeaderValue>,
-    peer: Option<TcpConnectInfo>,
-) -> ConsoleChannel {
+/// Adds the headers to each call, and the browser's address for the audit log.
+fn authorized(channel: ConsoleChannel, headers: HeaderMap, peer: Option<TcpConnectInfo>) -> ConsoleChannel {
     ConsoleChannel::new(channel.map_request(move |mut call: http::Request<Body>| {
-        call.headers_mut().extend(credential.clone().map(|credential| (AUTHORIZATION, credential)));
+        call.headers_mut().extend(headers.clone());
         if let Some(peer) = &peer {
             call.extensions_mut().insert(peer.clone());
         }

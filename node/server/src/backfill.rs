@@ -14,6 +14,7 @@ use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::BackfillPlan;
 use parking_lot::Mutex;
@@ -62,7 +63,7 @@ impl NodeBackfills {
     }
 
     /// Tries one time to end the backfill without a switch.
-    pub(crate) async fn fail(&self, backfill: &BackfillPlan, why: String) {
+    pub(crate) async fn fail(&self, backfill: &BackfillPlan, why: QuotingMessage) {
         self.propose_end(backfill, BackfillEnd::Failed(why)).await;
     }
 

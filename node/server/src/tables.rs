@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use featuregrid_actors::tables::{LoadError, TableStaging};
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
@@ -83,7 +84,7 @@ impl NodeTables {
     }
 
     /// Starts the loaders that this node should run. Returns why the source of a staged table is refused.
-    fn run_loaders(&self, served: &Plan) -> Option<String> {
+    fn run_loaders(&self, served: &Plan) -> Option<QuotingMessage> {
         let mut loaders = self.loaders.lock();
         loaders.retain(|_, loader| loader.continues(&self.services));
         let mut refusal = None;
@@ -99,7 +100,7 @@ impl NodeTables {
             }
             let outcome = staging.and(loaders.get(&table.source)).and_then(|loader| loader.status().outcome);
             if let Some(Err(LoadError::Refused(why))) = outcome {
-                refusal = Some(format!("table `{}`: {why}", table.name));
+                refusal = Some(why.context(format_args!("table `{}`", table.name)));
             }
         }
         refusal

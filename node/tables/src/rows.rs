@@ -151,7 +151,7 @@ impl<'a> RowConverter<'a> {
     }
 
     fn shape(&self, names: &[String]) -> FileShape {
-        let found = names::listed(names.iter().chain(self.constants.keys()));
+        let found = names::listed(names.iter().chain(self.constants.keys())).into();
         FileShape { lacking: self.lacking(names).collect(), found, ..FileShape::default() }
     }
 

@@ -116,7 +116,7 @@ impl SimWorld<'_, '_> {
         let machine = &self.machines[id.0 as usize];
         let node = machine.node.as_ref()?;
         if node.backfill.failed == Some(backfill.index) {
-            let end = BackfillEnd::Failed("the log has deleted records".to_owned());
+            let end = BackfillEnd::Failed("the log has deleted records".into());
             return Some(ControlChange::EndBackfill { definitions: self.text_of(served)?, end });
         }
         if !is_coordinator(node.controller.view(), machine.clock.monotonic(self.heap.now())) {

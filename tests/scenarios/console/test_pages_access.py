@@ -137,7 +137,7 @@ def test_error_of_a_model_is_hidden_from_the_role_read(servers, start, monkeypat
     node.command("push", "payments", payment(USER, 5, 2))
     until("the node quotes the error", lambda: USER in str(node.status()["obstacles"]))
     page = fetch(console_of(node)).text
-    assert "for sink <code>scores</code>" in page and USER not in page
+    assert "for sink <code>scores</code>" in page and USER not in page + node.log() + node.http("/readyz")[1]
 
 
 def test_pages_that_may_scan_do_not_refresh_and_change_nothing(start):

@@ -16,7 +16,7 @@ use super::SchemaComparison;
 use crate::decode::fault::{FaultKind, FieldFault};
 use crate::decode::record_decoder::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 
-/// Its size depends on the definitions, not on the number of records.
+/// For a command that reads the files of its user, so it quotes them. Its size depends on the definitions, not on the number of records.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct InputReport {
     /// In order of first occurrence.
@@ -71,11 +71,11 @@ impl InputReport {
         }
         if let Some(effect) = refusal.filter(|_| decoder.faults().is_empty()) {
             self.count(ProblemKind { source, effect: effect.into(), fault: None }, &place, || {
-                decoder.explain(record, outcome)
+                decoder.explain_outcome(record, outcome)
             });
         }
         if decoder.finds_no_rows(outcome) {
-            let explain = || format!("{}: {}", place(), decoder.explain(record, outcome).unwrap_or_default());
+            let explain = || format!("{}: {}", place(), decoder.explain_outcome(record, outcome).unwrap_or_default());
             self.without_rows.entry(source).or_insert_with(explain);
         }
         self.unmatched += u64::from(outcome == RecordOutcome::Unmatched);
@@ -95,7 +95,8 @@ impl InputReport {
         self.schemas.add(decoder);
         if outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN {
             let slots = decoder.unseen_slots();
-            let explain_all = || slots.iter().map(|slot| (*slot, decoder.explain_unseen(record, *slot))).collect();
+            let explain_all =
+                || slots.iter().map(|slot| (*slot, decoder.explain_unseen(record, *slot).reveal())).collect();
             self.unseen.entry(source).or_insert_with(explain_all).retain(|(slot, _)| slots.contains(slot));
         }
     }

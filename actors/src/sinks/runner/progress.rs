@@ -127,8 +127,8 @@ impl SinkRunner {
             lag: Span(0),
             offsets: OffsetVector(self.lowest(&delivered, feed).into_iter().map(|(id, at)| (id, at.next)).collect()),
             holds_ingest: self.holds_ingest,
-            obstacle,
-            last_error: self.outbox.dead_letters.last_error.clone(),
+            obstacle: obstacle.map(Into::into),
+            last_error: self.outbox.dead_letters.last_error.clone().map(Into::into),
         }
     }
 }

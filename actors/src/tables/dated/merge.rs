@@ -123,7 +123,7 @@ impl<S: RecordSort> KeyVisitor for VersionMerge<'_, S> {
             path_below(&self.source.origin(), &self.files[file as usize].name),
             timeline.ahead,
             self.ahead_max
-        )))
+        ).into()))
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use featuregrid_actors::decode::{DecodedField, InputReport, RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_base::error::ClassifiedError;
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::import::ImportTable;
 use featuregrid_protocol::limits::RECORD_BYTES_MAX;
@@ -213,7 +214,7 @@ impl TrialDecoder<'_> {
         self.report.record(&self.decoder, record, outcome, || row.at.to_string());
         self.problem = match outcome {
             RecordOutcome::Dead(_) if !outcome.is_accepted() => {
-                self.decoder.explain(record, outcome).or(Some("it is invalid".to_owned()))
+                self.decoder.explain(record, outcome).map(InputQuotation::reveal).or(Some("it is invalid".to_owned()))
             }
             _ => self.times.iter().find_map(|time| {
                 let when = epoch::implausibility(*time)?;

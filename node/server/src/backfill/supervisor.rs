@@ -76,7 +76,7 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
             read.unwrap_or_else(|panic| Err(panic.into())).err().map(|error| format!("{error:#}")).unwrap_or_default();
         tracing::error!(index = %backfill.index, error = why, "the backfill has failed; the definitions stay as they are");
         loop {
-            backfills.fail(backfill, why.clone()).await;
+            backfills.fail(backfill, why.as_str().into()).await;
         }
     };
     let switch = async {
@@ -89,7 +89,7 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
                     match ChangePlanner::new(services).check_addition(&history.latest().plan, backfill).await {
                         Ok(()) => backfills.propose_end(backfill, BackfillEnd::Switched).await,
                         Err(error) if error.kind() != ErrorKind::Unavailable => {
-                            backfills.fail(backfill, error.to_string()).await
+                            backfills.fail(backfill, error.to_string().into()).await
                         }
                         Err(error) => {
                             tracing::warn!(%error, "cannot compare the import with the topic; trying again");

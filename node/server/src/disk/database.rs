@@ -138,7 +138,7 @@ mod tests {
         let path = folder.path().join("file.redb");
         let file = DatabaseFile::open(&path, 1 << 20).unwrap();
         let obstacle = || {
-            let all = obstacles::active().into_iter().map(|it| it.waiting_for);
+            let all = obstacles::active().into_iter().map(|it| it.waiting_for.to_string());
             all.filter(|it| it.contains(&*path.to_string_lossy())).collect::<String>()
         };
         let fail = || file.write(|_| Err::<(), _>(io::Error::from(ErrorKind::StorageFull).into())).unwrap_err();

@@ -26,6 +26,7 @@ use featuregrid_base::memory;
 use featuregrid_base::obstacles::ObstacleCause;
 use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_protocol::control::ActivationPoint;
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
 use featuregrid_protocol::position::RangePositions;
@@ -379,7 +380,12 @@ impl IngestWorker {
                 if is_new {
                     state.tally.add(outcome, late);
                 }
-                let explanation = self.context.metrics.input_problems.observe(decoder, &record, outcome, is_new);
+                let explanation = self
+                    .context
+                    .metrics
+                    .input_problems
+                    .observe(decoder, &record, outcome, is_new)
+                    .map(InputQuotation::reveal);
                 if keep {
                     dead_letters.extend(dead_letter(partition, &record, outcome, late, explanation));
                 }

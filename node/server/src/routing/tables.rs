@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::shard::{StoredKey, TableSection};
 use featuregrid_actors::tables::{LoadError, LoadMode};
+use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
@@ -59,12 +60,12 @@ impl LoaderStatus {
 
     /// One of [`Self::STATES`], and the reason.
     #[must_use]
-    pub fn state(&self) -> (&'static str, &str) {
+    pub fn state(&self) -> (&'static str, QuotingMessage) {
         match &self.outcome {
-            Some(Ok(())) => ("ready", ""),
-            Some(Err(LoadError::Waiting(why))) => ("waiting", why),
-            Some(Err(LoadError::Refused(why))) => ("refused", why),
-            None | Some(Err(LoadError::RecordsLost | LoadError::Interrupted)) => ("loading", ""),
+            Some(Ok(())) => ("ready", QuotingMessage::default()),
+            Some(Err(LoadError::Waiting(why))) => ("waiting", why.into()),
+            Some(Err(LoadError::Refused(why))) => ("refused", why.clone()),
+            None | Some(Err(LoadError::RecordsLost | LoadError::Interrupted)) => ("loading", QuotingMessage::default()),
         }
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_base::convert::encode;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::outage::OutagePolicy;
@@ -24,6 +23,7 @@ use tonic::{Request, Response, Status};
 
 use super::reexamine::DeadLetterExaminer;
 use super::replay::replay;
+use super::security::quotation_policy;
 use super::service::{deadline, event_micros, read_status};
 use super::{actor, apply, explain, health, members, split, upgrade};
 use super::{backfill, import};
@@ -141,7 +141,7 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::GetStatusResponse>, Status> {
-        let may_see_records = CallerIdentity::of(request.extensions()).roles.contains(AccessRole::Operate);
+        let policy = quotation_policy(&request);
         let state = status(&self.node).await;
         let plan = self.node.router.plan();
         let name = |partition: PartitionId| {
@@ -171,13 +171,14 @@ impl Admin for AdminService {
             let crate::node::status::ViewStatus { name, rows, applied, duplicate, rejected } = view;
             v1::ViewStatus { name, rows, applied, duplicate, rejected }
         });
+        let input_problems = self.node.metrics.input_problems.lines(state.index);
         Ok(Response::new(v1::GetStatusResponse {
             project: state.project,
             control_index: state.index.0,
             format_level: self.node.plans.format_level().0,
             newest_format_level: FormatLevel::NEWEST.0,
             partial_features: apply::partial_features(&plan),
-            backfill: backfill::notable(&self.node).await,
+            backfill: backfill::notable(&self.node, policy).await,
             truncated_sources: plan.truncated_sources(clock::wall()).map(|source| source.name.clone()).collect(),
             imports: import::intervals(&plan),
             partitions: partitions.collect(),
@@ -191,13 +192,9 @@ impl Admin for AdminService {
             memory_budget_bytes: state.memory_budget,
             memory: Some(memory(state.memory)),
             paused: state.paused,
-            input_problems: if may_see_records {
-                self.node.metrics.input_problems.lines(state.index)
-            } else {
-                Vec::new()
-            },
+            input_problems: input_problems.into_iter().filter_map(|it| it.text_for(policy)).collect(),
             schema_conflicts: self.node.schemas.census().conflicts.iter().map(ToString::to_string).collect(),
-            obstacles: obstacles::visible(may_see_records),
+            obstacles: obstacles::visible(policy),
             accounting_holds: state.accounting_holds,
             freshness_micros_p50: micros(50),
             freshness_micros_p99: micros(99),
@@ -384,7 +381,9 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::GetBackfillRequest>,
     ) -> Result<Response<v1::BackfillStatus>, Status> {
-        let status = backfill::status(&self.node, request.into_inner().control_index.map(ControlIndex)).await;
+        let status =
+            backfill::status(&self.node, request.get_ref().control_index.map(ControlIndex), quotation_policy(&request))
+                .await;
         status.map(Response::new).ok_or_else(|| Status::not_found("this node knows of no such backfill"))
     }
 

@@ -3,6 +3,7 @@
 use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::wire::v1;
 
@@ -10,17 +11,21 @@ use super::apply::offsets;
 use crate::node::Node;
 
 /// The backfill that entry `index` began, or else the latest one.
-pub(super) async fn status(node: &Node, index: Option<ControlIndex>) -> Option<v1::BackfillStatus> {
+pub(super) async fn status(
+    node: &Node,
+    index: Option<ControlIndex>,
+    policy: QuotationPolicy,
+) -> Option<v1::BackfillStatus> {
     let history = node.plans.history();
     let began =
         history.iter().rfind(|it| it.plan.backfill().is_some() && index.is_none_or(|index| index == it.index))?;
     let ended = history.iter().find(|it| it.index > began.index);
     let entry = ended.and_then(|ended| node.plans.entry(ended.index));
     let (state, failure) = match entry.as_ref().map(|it| &it.entry.change) {
-        None => ("running", ""),
-        Some(ControlChange::EndBackfill { end: BackfillEnd::Switched, .. }) => ("switched", ""),
-        Some(ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. }) => ("failed", why.as_str()),
-        Some(_) => ("cancelled", ""),
+        None => ("running", None),
+        Some(ControlChange::EndBackfill { end: BackfillEnd::Switched, .. }) => ("switched", None),
+        Some(ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. }) => ("failed", Some(why)),
+        Some(_) => ("cancelled", None),
     };
     let of_node = |(name, progress): (String, BackfillProgress)| match progress.index == began.index {
         true => Some(v1::NodeBackfill {
@@ -40,7 +45,7 @@ pub(super) async fn status(node: &Node, index: Option<ControlIndex>) -> Option<v
     Some(v1::BackfillStatus {
         control_index: began.index.0,
         state: state.to_owned(),
-        failure: failure.to_owned(),
+        failure: failure.map(|why| why.text_for(policy)).unwrap_or_default(),
         imported_source: began.plan.running_import().map(|source| source.name.clone()).unwrap_or_default(),
         end_index: ended.map_or(0, |ended| ended.index.0),
         at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),
@@ -49,11 +54,11 @@ pub(super) async fn status(node: &Node, index: Option<ControlIndex>) -> Option<v
 }
 
 /// The backfill that is running, or whose failure was the last change.
-pub(super) async fn notable(node: &Node) -> Option<v1::BackfillStatus> {
+pub(super) async fn notable(node: &Node, policy: QuotationPolicy) -> Option<v1::BackfillStatus> {
     match node.plans.entry(node.plans.latest().index)?.entry.change {
         ControlChange::Backfill { .. }
         | ControlChange::Import { .. }
-        | ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => status(node, None).await,
+        | ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => status(node, None, policy).await,
         _ => None,
     }
 }

@@ -17,6 +17,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use featuregrid_access::{AccessControl, CallRefusal, ClientApi};
 use featuregrid_base::obstacles;
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use thiserror::Error;
 use tokio::sync::Mutex;
 
@@ -123,7 +124,7 @@ async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
         Some(_) => (StatusCode::OK, "ready"),
     };
     let lines: String =
-        obstacles::visible(state.access.is_none()).iter().map(|it| obstacles::describe(it) + "\n").collect();
+        obstacles::visible(QuotationPolicy::Hide).iter().map(|it| obstacles::describe(it) + "\n").collect();
     (code, format!("{summary}\n{lines}")).into_response()
 }
 

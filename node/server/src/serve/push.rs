@@ -20,6 +20,7 @@ use featuregrid_base::convert::encode;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::NewRecord;
 use featuregrid_kafka::ADMIT_HEADER;
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
@@ -188,7 +189,7 @@ fn decode_event(mut reader: RecordDecoder, new: &NewRecord) -> Result<DecodedEve
         };
         fields.get_or_insert_with(|| declared.iter().zip(event.fields).filter_map(key).collect());
     });
-    let warning = outcome.and_then(|outcome| reader.explain(&record, outcome));
+    let warning = outcome.and_then(|outcome| reader.explain(&record, outcome)).map(InputQuotation::reveal);
     if let Some(RecordOutcome::Dead(reason)) = outcome {
         return Err(dead_letter_status(reason, &warning.unwrap_or_default()));
     }

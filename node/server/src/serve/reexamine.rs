@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
 use featuregrid_files::schemas::OfflineSchemas;
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
@@ -89,7 +90,7 @@ impl DeadLetterExaminer {
                     "event_timestamp: {time} was more than `allowed_lateness` ({allowed}) behind its partition"
                 ))
             }
-            _ if outcome.refusal().is_some() => decoder.explain(&record, outcome),
+            _ if outcome.refusal().is_some() => decoder.explain(&record, outcome).map(InputQuotation::reveal),
             "undated" | "before_import" => None,
             _ if is_table => Some("the definitions in force accept the record".to_owned()),
             _ => Some("the definitions in force accept the record; `featuregrid dlq replay` applies it".to_owned()),

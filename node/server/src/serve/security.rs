@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::response::Response;
-use featuregrid_access::{AccessControl, AccessSettings, CallRefusal, ClientApi};
+use featuregrid_access::{AccessControl, AccessRole, AccessSettings, CallRefusal, CallerIdentity, ClientApi};
 use featuregrid_protocol::client::ClientCredential;
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use tonic::transport::Server;
 
 use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
@@ -79,5 +80,14 @@ impl PortSecurity {
         if let Some(access) = &self.access {
             access.flush().await;
         }
+    }
+}
+
+/// Whether the reply to this call may quote input that others have sent.
+pub(super) fn quotation_policy<T>(request: &tonic::Request<T>) -> QuotationPolicy {
+    let may_see = CallerIdentity::of(request.extensions()).roles.contains(AccessRole::Operate);
+    match may_see && !request.metadata().contains_key(QuotationPolicy::HIDE_HEADER) {
+        true => QuotationPolicy::Show,
+        false => QuotationPolicy::Hide,
     }
 }

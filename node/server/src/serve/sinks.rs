@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 
-use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::sinks::SinkEvaluator;
 use featuregrid_actors::sinks::encode::json;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::sinks::SinkFailure;
 use featuregrid_protocol::value::Value;
@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::security::quotation_policy;
 use super::service::read_status;
 use crate::cluster::peers::SinkQuery;
 use crate::node::Node;
@@ -30,13 +31,12 @@ type Reply<T> = Result<Response<T>, Status>;
 impl Sinks for SinkService {
     async fn list_sinks(&self, request: Request<v1::ListSinksRequest>) -> Reply<v1::ListSinksResponse> {
         let query = SinkQuery::default();
-        let (mut reply, left) = tokio::join!(self.0.sinks.summarize(&query), self.0.sinks.ranges_left_to_resend());
+        let (mut reply, left) = tokio::join!(
+            self.0.sinks.summarize(&query, quotation_policy(&request)),
+            self.0.sinks.ranges_left_to_resend()
+        );
         for sink in &mut reply.sinks {
             sink.resending_ranges = sink.resending_ranges.max(left.get(&sink.name).map_or(0, |left| *left as u32));
-        }
-        // An error may quote a record.
-        if !CallerIdentity::of(request.extensions()).roles.contains(AccessRole::Operate) {
-            reply.sinks.iter_mut().for_each(|sink| sink.last_error.clear());
         }
         Ok(Response::new(reply))
     }
@@ -66,10 +66,11 @@ impl Sinks for SinkService {
         if self.0.sinks.stores_resends() {
             self.0.sinks.store_resend(&sink).await.map_err(|error| error.context("the request may not be stored"))?;
             // Any query makes the other nodes read the request.
-            self.0.sinks.summarize(&SinkQuery::default()).await;
+            self.0.sinks.summarize(&SinkQuery::default(), QuotationPolicy::Hide).await;
             return Ok(Response::new(v1::ResendSinkResponse {}));
         }
-        let sinks = self.0.sinks.summarize(&SinkQuery { resend: Some(name.clone()) }).await.sinks;
+        let sinks =
+            self.0.sinks.summarize(&SinkQuery { resend: Some(name.clone()) }, QuotationPolicy::Hide).await.sinks;
         if sinks.iter().any(|sink| sink.name == name && sink.offsets.is_empty()) {
             return Err(Status::unavailable(
                 "some ranges are changing their owner and were left out; run the command again",

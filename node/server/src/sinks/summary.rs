@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use featuregrid_actors::sinks::{SinkCounts, SinkStatus};
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::wire::v1;
@@ -14,7 +15,7 @@ use crate::services::{MemberReply, REPLY_TIMEOUT};
 
 impl NodeSinks {
     /// Passes the query to every node that is up, and sums their answers.
-    pub async fn summarize(&self, query: &SinkQuery) -> v1::ListSinksResponse {
+    pub async fn summarize(&self, query: &SinkQuery, policy: QuotationPolicy) -> v1::ListSinksResponse {
         let plan = self.context.services.router.plan();
         let own = self.answer(query);
         let mut statuses = Vec::new();
@@ -30,15 +31,18 @@ impl NodeSinks {
                 }
             }
         }
-        let sinks =
-            plan.sinks.iter().map(|sink| summary(sink, &statuses, self.context.services.router.ranges())).collect();
+        let sinks = plan
+            .sinks
+            .iter()
+            .map(|sink| summary(sink, &statuses, self.context.services.router.ranges(), policy))
+            .collect();
         v1::ListSinksResponse { sinks, unreachable }
     }
 
     /// Lowers `durable` to what all sinks have delivered, and omits the partitions for which that is unknown.
     pub async fn limit_to_delivered(&self, durable: &mut OffsetVector) {
         let plan = self.context.services.router.plan();
-        for summary in self.summarize(&SinkQuery::default()).await.sinks {
+        for summary in self.summarize(&SinkQuery::default(), QuotationPolicy::Hide).await.sinks {
             let Some(sink) = plan.sink(&summary.name).filter(|sink| sink.follows_log()) else { continue };
             durable.0.retain(|partition, next| {
                 partition.source() != sink.source
@@ -48,7 +52,7 @@ impl NodeSinks {
     }
 }
 
-fn summary(sink: &SinkPlan, statuses: &[SinkStatus], ranges: u32) -> v1::SinkSummary {
+fn summary(sink: &SinkPlan, statuses: &[SinkStatus], ranges: u32, policy: QuotationPolicy) -> v1::SinkSummary {
     let nodes = || statuses.iter().filter(|status| status.name == sink.name);
     let sum = |count: fn(SinkCounts) -> u64| nodes().map(|status| count(status.counts)).sum();
     let is_complete = !sink.follows_log() || nodes().map(|status| status.ranges).sum::<u32>() == ranges;
@@ -75,7 +79,10 @@ fn summary(sink: &SinkPlan, statuses: &[SinkStatus], ranges: u32) -> v1::SinkSum
         skipped: sum(|counts| counts.skipped),
         waiting: sum(|counts| counts.waiting),
         resending_ranges: nodes().map(|status| status.resending_ranges).sum(),
-        last_error: obstacle.or_else(|| nodes().find_map(|status| status.last_error.clone())).unwrap_or_default(),
+        last_error: obstacle
+            .or_else(|| nodes().find_map(|status| status.last_error.clone()))
+            .and_then(|it| it.text_for(policy))
+            .unwrap_or_default(),
         offsets,
     }
 }

@@ -9,6 +9,7 @@ use featuregrid_base::clock;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::retry::wait_until;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::time::Timestamp;
@@ -134,9 +135,10 @@ impl Driver {
                 );
             }
             match status.obstacle {
-                Some(why) => clients
-                    .obstacle
-                    .report(format!("sink `{}`: {why}", status.name), "`featuregrid sinks` shows its lag"),
+                Some(why) => clients.obstacle.report(
+                    QuotingMessage::new(&format!("sink `{}`", status.name), &why.after(": ")),
+                    "`featuregrid sinks` shows its lag and its last error",
+                ),
                 None => clients.obstacle.clear(),
             }
         }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode};
 use featuregrid_base::error::{ClassifiedError, ErrorKind};
+use featuregrid_protocol::diagnostics::quotation::{QuotationPolicy, QuotingMessage};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
@@ -47,7 +48,7 @@ impl NodeTables {
     }
 
     /// The tables in force, and those that a backfill is adding.
-    pub async fn summarize(&self) -> Vec<v1::TableSummary> {
+    pub async fn summarize(&self, policy: QuotationPolicy) -> Vec<v1::TableSummary> {
         let plan = self.services.plans.latest();
         if plan.loaded_tables().next().is_none() {
             return Vec::new();
@@ -65,15 +66,15 @@ impl NodeTables {
             let halted = self.halted(table.source);
             let obstacle = log.obstacle().map(|it| it.to_string());
             let (state, reason) = match (&halted, &obstacle, loader) {
-                (Some(why), ..) => ("halted", why.as_str()),
-                (None, Some(why), _) => ("waiting", why.as_str()),
+                (Some(why), ..) => ("halted", why.into()),
+                (None, Some(why), _) => ("waiting", why.into()),
                 (None, None, Some((_, status))) => status.state(),
-                (None, None, None) => ("waiting", "no node runs its loader now"),
+                (None, None, None) => ("waiting", "no node runs its loader now".into()),
             };
             v1::TableSummary {
                 name: table.name.clone(),
                 state: state.to_owned(),
-                reason: reason.to_owned(),
+                reason: reason.text_for(policy),
                 source: source.origin(),
                 loader: loader.map(|(node, _)| node.clone()).unwrap_or_default(),
                 lag_micros: loader.map_or(0, |(_, status)| status.lag.0),
@@ -93,6 +94,7 @@ impl NodeTables {
         &self,
         name: &str,
         mode: LoadMode,
+        policy: QuotationPolicy,
         deadline: Instant,
     ) -> Result<v1::TableSummary, ClassifiedError> {
         let table = find(&self.services.plans.latest(), name)?;
@@ -113,12 +115,15 @@ impl NodeTables {
                 }
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
-            loaded.map(drop)
+            loaded.map(drop).map_err(|why| {
+                ClassifiedError::refused(why.text_for(policy))
+                    .context("the source is refused, and the last good rows stay")
+            })
         };
         // Leaves time to ask for the state.
         let margin = REPLY_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 4);
         let synced = tokio::time::timeout_at((deadline - margin).into(), synced).await;
-        let summaries = tokio::time::timeout_at(deadline.into(), self.summarize()).await.unwrap_or_default();
+        let summaries = tokio::time::timeout_at(deadline.into(), self.summarize(policy)).await.unwrap_or_default();
         let summary = summaries.into_iter().find(|summary| summary.name == name).unwrap_or_default();
         let state = match synced {
             Ok(synced) => return synced.map(|()| summary),
@@ -164,7 +169,11 @@ impl NodeTables {
             }
         }
         let name = self.services.plans.latest().source(table).map(|source| source.name.clone());
-        let summary = self.summarize().await.into_iter().find(|summary| Some(&summary.name) == name.as_ref());
+        let summary = self
+            .summarize(QuotationPolicy::Hide)
+            .await
+            .into_iter()
+            .find(|summary| Some(&summary.name) == name.as_ref());
         let summary = summary.filter(|summary| !summary.reason.is_empty());
         Err(summary.map_or_else(|| "still being loaded".to_owned(), |it| format!("{}: {}", it.state, it.reason)))
     }
@@ -173,17 +182,14 @@ impl NodeTables {
         self.services.progress.halted(PartitionId::of_table(table))
     }
 
-    /// Returns the end of the table log after a load that began after this call.
-    async fn load(&self, table: SourceId, mode: LoadMode, deadline: Instant) -> Result<Offset, ClassifiedError> {
+    /// Returns the end of the table log after a load that began after this call, or why the source is refused.
+    async fn load(&self, table: SourceId, mode: LoadMode, deadline: Instant) -> Result<Offset, QuotingMessage> {
         loop {
             let mut replies = pin!(self.ask_all(TableRequest::Load(table, mode), deadline));
             while let Some((_, reply)) = replies.next().await {
                 match reply {
                     TableReply::Loaded(Ok(end)) => return Ok(end),
-                    TableReply::Loaded(Err(LoadError::Refused(why))) => {
-                        let why = format!("the source is refused, and the last good rows stay: {why}");
-                        return Err(ClassifiedError::refused(why));
-                    }
+                    TableReply::Loaded(Err(LoadError::Refused(why))) => return Err(why),
                     _ => {}
                 }
             }

@@ -204,7 +204,7 @@ fn log_change(table: &str, outcome: &Result<(), LoadError>) {
     match outcome {
         Ok(()) => tracing::info!(table, "the table has the rows of its source"),
         Err(LoadError::Refused(reason)) => {
-            tracing::error!(table, reason, "the source is refused; the table stays as it is")
+            tracing::error!(table, %reason, "the source is refused; the table stays as it is")
         }
         Err(LoadError::Waiting(reason)) => tracing::warn!(table, reason, "the table waits for its source"),
         Err(reason) => tracing::info!(table, %reason, "the load begins again"),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use featuregrid_actors::decode::RoundingTally;
 use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome, SchemaComparison};
 use featuregrid_base::clock;
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::plan::FieldSlot;
 use featuregrid_protocol::time::Timestamp;
@@ -42,9 +43,9 @@ struct SourceProblems {
     index: ControlIndex,
     counters: BTreeMap<FieldSlot, IntCounter>,
     /// By reason and field: the second in which it was written, and its text.
-    examples: BTreeMap<(&'static str, Option<FieldSlot>), (i64, String)>,
+    examples: BTreeMap<(&'static str, Option<FieldSlot>), (i64, InputQuotation)>,
     /// `None` before the first event.
-    unseen: Option<Vec<(FieldSlot, String)>>,
+    unseen: Option<Vec<(FieldSlot, InputQuotation)>>,
     schemas: SchemaComparison,
     has_tombstone: bool,
     rounding: RoundingTally,
@@ -91,7 +92,7 @@ impl InputProblems {
         record: &RawRecord<'_>,
         outcome: RecordOutcome,
         is_new: bool,
-    ) -> Option<String> {
+    ) -> Option<InputQuotation> {
         let now = clock::wall().0 / 1_000_000;
         let source = decoder.source_plan();
         let mut state = self.state.lock();
@@ -133,9 +134,10 @@ impl InputProblems {
             return None;
         }
         *explained += 1;
-        let text = decoder.explain(record, outcome).or_else(|| decoder.explain_implausible_time())?;
+        let text = decoder.explain(record, outcome).or_else(|| decoder.explain_implausible_time().map(Into::into))?;
         let partition = decoder.partition().number();
-        let example = format!("{} partition {partition} offset {} ({reason}): {text}", source.name, record.offset);
+        let example =
+            text.after(&format!("{} partition {partition} offset {} ({reason}): ", source.name, record.offset));
         problems.examples.insert((reason, slot), (now, example));
         Some(text)
     }
@@ -155,13 +157,12 @@ impl InputProblems {
 
     /// One line for each problem that was found under control entry `index`.
     #[must_use]
-    pub fn lines(&self, index: ControlIndex) -> Vec<String> {
+    pub fn lines(&self, index: ControlIndex) -> Vec<InputQuotation> {
         let mut lines = Vec::new();
         for problems in self.state.lock().sources.values().filter(|problems| problems.index >= index) {
             lines.extend(problems.examples.values().map(|(_, text)| text.clone()));
             lines.extend(problems.unseen.iter().flatten().map(|(_, text)| text.clone()));
-            lines.extend(problems.schemas.lines().cloned());
-            lines.extend_from_slice(&problems.rounding_lines);
+            lines.extend(problems.schemas.lines().chain(&problems.rounding_lines).cloned().map(InputQuotation::from));
         }
         lines
     }
@@ -181,7 +182,7 @@ impl SourceProblems {
     fn update_unseen(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
         let slots = decoder.unseen_slots();
         let source = &decoder.source_plan().name;
-        let explain = |slot: &FieldSlot| (*slot, format!("{source}: {}", decoder.explain_unseen(record, *slot)));
+        let explain = |slot: &FieldSlot| (*slot, decoder.explain_unseen(record, *slot).after(&format!("{source}: ")));
         self.unseen.get_or_insert_with(|| slots.iter().map(explain).collect()).retain(|(slot, _)| slots.contains(slot));
     }
 }

@@ -9,6 +9,7 @@ use featuregrid_actors::tables::{FileShape, LoadError};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_files::input::{BucketTree, DiskTree, InputFile, TableNotation};
 use featuregrid_object_store::settings::StoreLocation;
+use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::{SourcePlan, TableFiles};
 use featuregrid_protocol::table_log::TableRecord;
@@ -80,7 +81,7 @@ impl FileSource {
         match self.try_list() {
             // Like an empty folder on a disk, so that the rows of its files can be pruned.
             Err(ListingError::Absent(_)) if is_dated => Ok(FolderListing::default()),
-            Err(ListingError::Refused(why)) => Err(LoadError::Refused(format!("{}: {why}", source.origin()))),
+            Err(ListingError::Refused(why)) => Err(LoadError::Refused(format!("{}: {why}", source.origin()).into())),
             listed => listed.map_err(waiting),
         }
     }
@@ -115,7 +116,12 @@ impl FileSource {
             let why = format!("{error:#}").replace(&*input.path.to_string_lossy(), &shown);
             let mut of_io = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
             // An error of the operating system says nothing about the content.
-            if of_io.any(|it| it.raw_os_error().is_some()) { LoadError::Waiting(why) } else { LoadError::Refused(why) }
+            if of_io.any(|it| it.raw_os_error().is_some()) {
+                return LoadError::Waiting(why);
+            }
+            // Any message of a reader may quote a cell, also one of a library.
+            let rest = why.strip_prefix(&shown).map_or_else(|| format!(": {why}"), str::to_owned);
+            LoadError::Refused(QuotingMessage::new(&shown, &rest.into()))
         };
         read.map_err(|error| error.downcast().unwrap_or_else(classify))
     }

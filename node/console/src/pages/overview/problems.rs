@@ -38,7 +38,7 @@ impl ProblemList {
     fn add_node(&mut self, name: &str, status: &GetStatusResponse, may_quote_records: bool) {
         for it in &status.obstacles {
             let time = format::duration(format::now_micros().saturating_sub(it.since_micros));
-            // After the name of a sink comes the error of its model or destination, which may quote a record.
+            // A node of 0.2.0 does not hide the error that follows the name of a sink, which may quote a record.
             let sink = it.waiting_for.split(": ").next().filter(|_| it.cause == "sink" && !may_quote_records);
             self.add(Bad, format!("{name} has waited {time} for {}; {}", sink.unwrap_or(&it.waiting_for), it.help));
         }

@@ -56,6 +56,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
+use featuregrid_base::remark;
 use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::time::Span;
 use featuregrid_server::config::ADDRESS;
@@ -277,7 +278,7 @@ pub fn main() -> ExitCode {
     match run(arguments.command) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("{}", featuregrid_base::terminal::escaped(&format!("{error:#}")));
+            remark!("{error:#}");
             errors::exit_code(&error, is_detailed)
         }
     }

@@ -1,7 +1,7 @@
-//! Standard output: lines, colours and number formatting. Colours are disabled for pipes, `NO_COLOR` and dumb
-//! terminals.
+//! The output of commands: lines, colours and number formatting. Control characters in a line never reach a terminal.
+//! Colours are disabled for pipes, `NO_COLOR` and dumb terminals.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::{IsTerminal, Write};
 use std::process::{Command, Stdio};
 
 /// Prints a line to stdout. Exits silently if the pipe is closed, as with `| head`.
@@ -10,8 +10,44 @@ macro_rules! say {
     ($($text:tt)*) => { $crate::terminal::print_line(format_args!($($text)*)) };
 }
 
-/// The function behind [`say!`](crate::say).
+/// Prints a line to stderr.
+#[macro_export]
+macro_rules! remark {
+    ($($text:tt)*) => { $crate::terminal::print_remark(format_args!($($text)*)) };
+}
+
+/// The function behind [`remark!`](crate::remark).
+pub fn print_remark(text: std::fmt::Arguments<'_>) {
+    eprintln!("{}", escaped(&text.to_string()));
+}
+
+/// Replaces the last line of stderr, which must be a terminal.
+pub fn redraw_line(text: &str) {
+    eprint!("\r{}\x1b[K", escaped_line(text));
+}
+
+/// The function behind [`say!`](crate::say). A file or a pipe gets the text as it is.
 pub fn print_line(text: std::fmt::Arguments<'_>) {
+    let text = text.to_string();
+    print_styled(&if std::io::stdout().is_terminal() { escaped(&text) } else { text });
+}
+
+/// Lets `write` write text to `out`, which gets it [`escaped`] if it is a terminal.
+pub fn write_text(
+    mut out: impl Write,
+    is_terminal: bool,
+    write: impl FnOnce(&mut dyn Write) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    if !is_terminal {
+        return write(&mut out);
+    }
+    let mut text = Vec::new();
+    write(&mut text)?;
+    Ok(out.write_all(escaped(&String::from_utf8_lossy(&text)).as_bytes())?)
+}
+
+/// Like [`say!`](crate::say), for a text with colours. The caller has escaped its parts.
+pub fn print_styled(text: &str) {
     match writeln!(std::io::stdout(), "{text}") {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         Err(error) => {
@@ -71,10 +107,27 @@ impl TerminalStyle {
     }
 }
 
-/// Escapes the control characters with which a text from a file or a user could command a terminal.
+/// Escapes the control characters with which a text from a file or a user could command a terminal. JSON keeps
+/// its meaning.
 pub fn escaped(text: &str) -> String {
-    let is_command = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
-    text.chars().map(|c| if is_command(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
+    escape_all_but(&text.replace("\r\n", "\n"), &['\n', '\t'])
+}
+
+/// Like [`escaped`], for a text that must not begin another line or column.
+pub fn escaped_line(text: &str) -> String {
+    escape_all_but(text, &[])
+}
+
+fn escape_all_but(text: &str, allowed: &[char]) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            _ if !character.is_control() || allowed.contains(&character) => shown.push(character),
+            '\n' | '\r' | '\t' => shown.extend(character.escape_default()),
+            _ => shown += &format!("\\u{:04x}", u32::from(character)),
+        }
+    }
+    shown
 }
 
 /// `1234567` as `1,234,567`.
@@ -98,6 +151,15 @@ mod tests {
     fn thousands_are_grouped() {
         let shown: Vec<String> = [0, 999, 1000, 20_000, 1_234_567].into_iter().map(thousands).collect();
         assert_eq!(shown, ["0", "999", "1,000", "20,000", "1,234,567"]);
+    }
+
+    #[test]
+    fn escaped_json_has_the_same_value() {
+        let text = "a\x1b[2J\u{9b}\x7f\r\nü";
+        assert_eq!(escaped_line(text), r"a\u001b[2J\u009b\u007f\r\nü");
+        let json = escaped(&serde_json::to_string(text).unwrap());
+        assert!(!json.contains(char::is_control));
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
     }
 
     #[test]

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use featuregrid_access::{AccessRules, api_token};
-use featuregrid_base::say;
 use featuregrid_base::terminal::escaped;
+use featuregrid_base::{remark, say};
 use featuregrid_protocol::wire::v1::{GetIdentityRequest, GetIdentityResponse};
 use featuregrid_server::client;
 use serde_json::json;
@@ -48,8 +48,8 @@ pub(super) async fn run(command: AccessCommand) -> anyhow::Result<ExitCode> {
         AccessCommand::Token { name } => {
             let (token, hash) = api_token::generate(&name)?;
             say!("{token}");
-            eprintln!("add this below `tokens:` in the access file, and a grant to 'token:{name}':");
-            eprintln!("  {name}: {{ sha256: ['{hash}'] }}");
+            remark!("add this below `tokens:` in the access file, and a grant to 'token:{name}':");
+            remark!("  {name}: {{ sha256: ['{hash}'] }}");
         }
         AccessCommand::Check { file } => {
             let rows: Vec<_> = AccessRules::read(&file)?.describe().into_iter().map(Vec::from).collect();

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use featuregrid_base::say;
-use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_base::terminal::{escaped, redraw_line, thousands};
+use featuregrid_base::{remark, say};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
@@ -178,7 +178,7 @@ impl ProgressLine {
         if self.shown.elapsed() >= if redraws { POLL_INTERVAL } else { LINE_INTERVAL } {
             self.shown = Instant::now();
             self.is_drawn = redraws;
-            if redraws { eprint!("\r{}\x1b[K", escaped(&text())) } else { eprintln!("{}", escaped(&text())) }
+            if redraws { redraw_line(&text()) } else { remark!("{}", text()) }
         }
     }
 }
@@ -186,7 +186,7 @@ impl ProgressLine {
 impl Drop for ProgressLine {
     fn drop(&mut self) {
         if self.is_drawn {
-            eprint!("\r\x1b[K");
+            redraw_line("");
         }
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::ValueEnum as _;
-use featuregrid_base::say;
 use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_base::{remark, say};
 use featuregrid_files::definition_file;
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_kafka::KafkaCluster;
@@ -131,7 +131,7 @@ pub(super) async fn run(arguments: ChaosArguments) -> anyhow::Result<ExitCode> {
         match tokio::task::block_in_place(|| arguments.check(work.path())) {
             Ok(input) => input,
             Err(error) => {
-                eprintln!("{}", escaped(&format!("{error:#}")));
+                remark!("{error:#}");
                 return Ok(BAD_INPUT.into());
             }
         };
@@ -151,7 +151,7 @@ pub(super) async fn run(arguments: ChaosArguments) -> anyhow::Result<ExitCode> {
         OutputFormat::Json => say!("{}", serde_json::to_string(&result)?),
         OutputFormat::Table => print_result(&result),
     }
-    eprintln!("the report is {}", report.display());
+    remark!("the report is {}", report.display());
     Ok(match result.verdict {
         RunVerdict::Passed => ExitCode::SUCCESS,
         RunVerdict::Failed => ExitCode::FAILURE,

@@ -21,8 +21,7 @@ impl ConfirmArguments {
         if !self.would_ask() {
             return Ok(());
         }
-        eprint!("Continue? [y/N] ");
-        std::io::stderr().flush()?;
+        write!(std::io::stderr(), "Continue? [y/N] ")?;
         let mut answer = String::new();
         std::io::stdin().read_line(&mut answer)?;
         ensure!(matches!(&*answer.trim().to_lowercase(), "y" | "yes"), "cancelled; nothing has changed");

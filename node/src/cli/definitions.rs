@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_base::say;
+use featuregrid_base::{remark, say};
 use featuregrid_files::definition_file;
 use featuregrid_protocol::backfill::BackfillRequest;
 use featuregrid_protocol::definition::{self, ChangeRefusal};
@@ -74,7 +74,7 @@ pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode
             OutputFormat::Table => {
                 show(&plan);
                 for warning in definition::warnings(&plan) {
-                    eprintln!("{}: warning: {warning}", arguments.definitions.display());
+                    remark!("{}: warning: {warning}", arguments.definitions.display());
                 }
             }
         },
@@ -188,7 +188,7 @@ pub(super) async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)
 
 fn print_errors(mistakes: &DefinitionErrors, result_key: &str, output: OutputFormat) -> ExitCode {
     match output {
-        OutputFormat::Table => eprintln!("{mistakes}"),
+        OutputFormat::Table => remark!("{mistakes}"),
         OutputFormat::Json => {
             let list = mistakes
                 .list

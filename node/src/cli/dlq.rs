@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
-use featuregrid_base::say;
-use featuregrid_base::terminal::escaped;
+use featuregrid_base::terminal::escaped_line;
+use featuregrid_base::{remark, say};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::SinkDeadLetterFilter;
 use featuregrid_protocol::wire::v1::{DeadLetter, DeadLetterFilter, ListDeadLettersRequest, ReplayDeadLettersRequest};
@@ -115,7 +115,7 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
         }
         let DeadLetter { source, partition, offset, explanation, .. } = &dead_letter;
         if causes.len() < CAUSES_SHOWN && !explanation.is_empty() {
-            causes.push(format!("{source} {partition}, offset {offset}: {}", escaped(explanation)));
+            causes.push(format!("{source} {partition}, offset {offset}: {explanation}"));
         }
         rows.push(vec![
             format!("{} {}", dead_letter.source, dead_letter.partition),
@@ -132,9 +132,9 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
         if rows.len() as u64 == limit {
             note_limit();
         }
-        causes.iter().for_each(|cause| eprintln!("{cause}"));
+        causes.iter().for_each(|cause| remark!("{cause}"));
         if rows.len() > causes.len() {
-            eprintln!("`featuregrid dlq show --partition N --offset N` explains any of them");
+            remark!("`featuregrid dlq show --partition N --offset N` explains any of them");
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -163,9 +163,10 @@ async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
                 say!("{} partition {} offset {}", dead_letter.source, dead_letter.partition, dead_letter.offset);
                 say!("{} ({stage}): {why}", dead_letter.reason);
                 say!("appended {}", appended_at(&dead_letter).as_deref().unwrap_or("-"));
-                say!("key {}", dead_letter.key.as_deref().map_or("-".into(), String::from_utf8_lossy));
+                let line = |bytes: &[u8]| escaped_line(&String::from_utf8_lossy(bytes));
+                say!("key {}", dead_letter.key.as_deref().map_or("-".to_owned(), line));
                 for header in &dead_letter.headers {
-                    say!("header {}={}", header.name, String::from_utf8_lossy(header.value()));
+                    say!("header {}={}", escaped_line(&header.name), line(header.value()));
                 }
                 say!(
                     "{}",

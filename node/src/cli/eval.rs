@@ -1,11 +1,14 @@
 //! `featuregrid eval`: evaluates definitions on files and prints the rows. The values are those of a training set with
 //! `--known as-happened`.
 
+use std::io::{IsTerminal as _, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use featuregrid_actors::training::TrainingMode;
+use featuregrid_base::remark;
+use featuregrid_base::terminal::write_text;
 use featuregrid_files::definition_file;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_training::spine::Spine;
@@ -44,16 +47,16 @@ pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
         files.restore_urls(&mut set.report.warnings);
         Ok(set)
     })?;
-    output::print(&plan, &set, std::io::stdout().lock())?;
+    write_text(stdout().lock(), stdout().is_terminal(), |out| output::print(&plan, &set, out))?;
     print_warnings(&set.report.warnings);
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, views } = set.report.counters;
-    eprintln!(
+    remark!(
         "records {records} = late {late} + dead_lettered {dead_lettered} + tombstones {tombstones} + unmatched \
          {unmatched} + routed {routed}"
     );
     let rows: u64 = views.values().map(|view| view.rows).sum();
     let rejected: u64 = views.values().map(|view| view.rejected).sum();
     let applied = rows - set.report.duplicate - rejected;
-    eprintln!("rows {rows} = applied {applied} + duplicate {} + rejected {rejected}", set.report.duplicate);
+    remark!("rows {rows} = applied {applied} + duplicate {} + rejected {rejected}", set.report.duplicate);
     Ok(ExitCode::SUCCESS)
 }

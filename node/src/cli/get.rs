@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use featuregrid_base::say;
+use featuregrid_base::{remark, say};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
@@ -146,7 +146,7 @@ fn key_parts(pairs: &[(&str, &str)], view: Option<(&String, &Vec<String>)>) -> V
         if let Some(parts) = join_keys.iter().map(value).collect() {
             return parts;
         }
-        eprintln!("warning: `{name}` has the join keys {}; the values are taken in this order", join_keys.join(", "));
+        remark!("warning: `{name}` has the join keys {}; the values are taken in this order", join_keys.join(", "));
     }
     pairs.iter().map(|(_, value)| (*value).to_owned()).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use featuregrid_base::say;
+use featuregrid_base::{remark, say};
 use featuregrid_lab::operators::{WINDOW_TYPES, combinations, markdown, verify};
 use featuregrid_protocol::plan::Operator;
 use serde_json::Value as Json;
@@ -36,7 +36,7 @@ pub(super) async fn run(arguments: OpsArguments) -> anyhow::Result<ExitCode> {
     }
     let verified = verify(arguments.seed, arguments.events).await?;
     for mismatch in &verified.values.mismatches {
-        eprintln!("{mismatch}");
+        remark!("{mismatch}");
     }
     let cells = combinations().count();
     let summary = [

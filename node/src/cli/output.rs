@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use clap::ValueEnum;
-use featuregrid_base::say;
-use featuregrid_base::terminal::TerminalStyle;
-use featuregrid_base::terminal::escaped;
+use featuregrid_base::terminal::{TerminalStyle, escaped_line, print_styled};
+use featuregrid_base::{remark, say};
 use featuregrid_protocol::wire::v1;
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -75,13 +74,14 @@ pub(super) fn table(heading: &[&str], rows: &[Vec<String>]) {
     let style = TerminalStyle::stdout();
     for (at, line) in lines(heading, rows).into_iter().enumerate() {
         match at {
-            0 => say!("{}", style.bold(&line)),
+            0 => print_styled(&style.bold(&escaped_line(&line))),
             _ => say!("{line}"),
         }
     }
 }
 
 fn lines(heading: &[&str], rows: &[Vec<String>]) -> Vec<String> {
+    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| escaped_line(cell)).collect()).collect();
     let cells = |column: usize| rows.iter().map(move |row| row[column].as_str());
     let width = |column: usize| cells(column).chain([heading[column]]).map(|cell| cell.chars().count()).max();
     let widths: Vec<usize> = (0..heading.len()).map(|column| width(column).unwrap_or(0)).collect();
@@ -106,7 +106,7 @@ fn lines(heading: &[&str], rows: &[Vec<String>]) -> Vec<String> {
 
 pub(super) fn print_warnings(warnings: &[String]) {
     for warning in warnings {
-        eprintln!("warning: {}", escaped(warning));
+        remark!("warning: {warning}");
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use featuregrid_base::log::EventLog;
 use featuregrid_base::terminal::thousands;
-use featuregrid_base::{clock, say};
+use featuregrid_base::{clock, remark, say};
 use featuregrid_kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics, create_topic};
 use featuregrid_lab::load::producer::{ProducerPace, WorkloadProducer};
 use featuregrid_lab::load::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
@@ -124,7 +124,7 @@ async fn open(arguments: &ProduceArguments, topic: &str) -> anyhow::Result<(Arc<
     if let Some(partitions) = arguments.create
         && create_topic(&cluster, topic, partitions).await?
     {
-        eprintln!("created topic `{topic}` with {partitions} partitions");
+        remark!("created topic `{topic}` with {partitions} partitions");
     }
     let log = KafkaLog::new(&cluster, SourceTopics::one(topic))?;
     let shared = Arc::new(log);

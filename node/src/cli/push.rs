@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use featuregrid_base::say;
+use featuregrid_base::{remark, say};
 use featuregrid_protocol::limits::RECORD_BYTES_MAX;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{Header, PushRequest};
@@ -100,7 +100,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     };
     let reply = client.push(request).await.map_err(at(&arguments.address))?.into_inner();
     if !reply.warning.is_empty() {
-        eprintln!("warning: {}", reply.warning);
+        remark!("warning: {}", reply.warning);
     }
     let before = reply.before.unwrap_or_default();
     let after = reply.after.unwrap_or_default();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use clap::Subcommand;
 use featuregrid_base::retry::RetryPolicy;
-use featuregrid_base::say;
+use featuregrid_base::{remark, say};
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_kafka::settings::KafkaSettings;
 use featuregrid_lab::load::definitions;
@@ -96,7 +96,7 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
             let status =
                 client::admin(&address, Duration::ZERO).await?.get_status(v1::GetStatusRequest::default()).await;
             if status.is_ok_and(|status| status.into_inner().format_level < 3) {
-                eprintln!(
+                remark!(
                     "warning: a crash or a move can lose this resend; after `featuregrid upgrade`, resends are stored"
                 );
             }
@@ -130,7 +130,7 @@ async fn summary(client: &mut Client, name: &str) -> anyhow::Result<v1::SinkSumm
 async fn list(client: &mut Client, output: OutputFormat) -> anyhow::Result<bool> {
     let v1::ListSinksResponse { sinks, unreachable } = answer(client.list_sinks(v1::ListSinksRequest {}).await)?;
     if !unreachable.is_empty() {
-        eprintln!("warning: no answer from {}; their records are not counted", unreachable.join(", "));
+        remark!("warning: no answer from {}; their records are not counted", unreachable.join(", "));
     }
     let row = |sink: &v1::SinkSummary| {
         let lag = format!("{:.1}s", sink.lag_micros as f64 / 1e6);
@@ -172,7 +172,7 @@ async fn verify(
     })
     .await?;
     let report = tokio::task::spawn_blocking(move || sink_check::check(&cluster, &history, &summary, &dead)).await??;
-    report.examples.iter().for_each(|example| eprintln!("{example}"));
+    report.examples.iter().for_each(|example| remark!("{example}"));
     output::report(output, &serde_json::to_value(&report)?);
     Ok(report.missing.unwrap_or(0) + report.differing == 0 && !(is_transactional && report.repeated > 0))
 }

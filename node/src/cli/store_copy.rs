@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use featuregrid_base::say;
-use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_base::terminal::{escaped, redraw_line, thousands};
+use featuregrid_base::{remark, say};
 use featuregrid_server::store::{CopyProgress, CopyReport, copy_store};
 use serde_json::json;
 
@@ -16,7 +16,6 @@ use super::store::settings_from_url;
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Returns to the start of the line, and erases it.
-const CLEAR_LINE: &str = "\r\x1b[K";
 
 /// `featuregrid store`
 #[derive(Debug, Subcommand)]
@@ -48,12 +47,12 @@ pub(super) async fn run(StoreCommand::Copy { from, to, output }: StoreCommand) -
     let report = loop {
         match tokio::time::timeout(if is_terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL }, &mut copy).await {
             Ok(report) => break report,
-            Err(_) if is_terminal => eprint!("{CLEAR_LINE}{}", progress_line(&progress)),
-            Err(_) => eprintln!("{}", progress_line(&progress)),
+            Err(_) if is_terminal => redraw_line(&progress_line(&progress)),
+            Err(_) => remark!("{}", progress_line(&progress)),
         }
     };
     if is_terminal {
-        eprint!("{CLEAR_LINE}");
+        redraw_line("");
     }
     let CopyReport { objects, deleted, damage } = report?;
     damage.iter().for_each(|line| say!("damaged: {}", escaped(line)));
@@ -70,7 +69,7 @@ pub(super) async fn run(StoreCommand::Copy { from, to, output }: StoreCommand) -
         ),
     }
     if damaged > 0 {
-        eprintln!(
+        remark!(
             "the copy is not whole; run `featuregrid snapshot verify --store {from}`, and if that passes, delete the damaged objects of the copy and run this command again"
         );
     }

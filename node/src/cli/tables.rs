@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Subcommand;
-use featuregrid_base::say;
+use featuregrid_base::{remark, say};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use featuregrid_server::client;
@@ -87,7 +87,7 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
         let tables = client.list_tables(v1::ListTablesRequest {}).await.map_err(needing("tables"))?.into_inner().tables;
         if let Some(table) = tables.iter().find(|it| it.name == name && (it.stale_rows > 0 || !is_counted)) {
             let least = if is_counted { "" } else { "at least " };
-            eprintln!(
+            remark!(
                 "this withdraws {least}{} rows of `{name}` that its files no longer have, also from training sets as happened",
                 table.stale_rows
             );
@@ -120,7 +120,7 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
                 return Err(needing("tables")(status).into());
             }
             Err(status) if left <= CALL_TIMEOUT => {
-                eprintln!("the wait has ended: {}", status.message());
+                remark!("the wait has ended: {}", status.message());
                 return Ok(ExitCode::from(WAIT_ENDED));
             }
             // The comparison has begun, and goes on.

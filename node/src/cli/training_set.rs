@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use featuregrid_actors::training::TrainingMode;
-use featuregrid_base::say;
+use featuregrid_base::{remark, say};
 use featuregrid_files::definition_file;
 use featuregrid_files::past::HistoryReader;
 use featuregrid_object_store::settings::strip_s3_scheme;
@@ -63,6 +63,9 @@ pub(super) struct TrainingSetArguments {
     /// Leave out the statuses and the flags, so that only values follow the columns of the spine.
     #[arg(long)]
     no_status: bool,
+    /// In CSV, put an apostrophe before each text that a spreadsheet would run as a formula, such as =1+1.
+    #[arg(long)]
+    escape_formulas: bool,
     /// Events that count.
     #[arg(long, value_enum, default_value = "as-known")]
     known: KnownArgument,
@@ -132,7 +135,8 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         let earlier = findings.passes.drain(..).map(|pass| EarlierPlan::of(pass, &plan, &events));
         let earlier = earlier.collect::<anyhow::Result<Vec<_>>>()?;
         let mut set = build_with_progress(&plan, &earlier, rows, &events, options.clone(), &progress)?;
-        output::write(&set, output)?;
+        let formulas = output::write(&set, output)?;
+        set.report.warnings.extend(formulas);
         files.restore_urls(&mut set.report.warnings);
         upload.map(PendingUpload::run).transpose()?;
         Ok((set, findings))
@@ -185,7 +189,11 @@ fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: Training
 impl TrainingSetArguments {
     fn read_spine(&self, plan: &Plan, options: &TrainingOptions, path: &Path, output: &Path) -> anyhow::Result<Spine> {
         let mut spine = Spine::read(path, plan, options.memory, &options.notation)?.with_views(plan, &self.views)?;
-        spine.added = AddedColumns { has_full_names: self.files.full_names, has_only_values: self.no_status };
+        spine.added = AddedColumns {
+            has_full_names: self.files.full_names,
+            has_only_values: self.no_status,
+            escapes_formulas: self.escape_formulas,
+        };
         output::check(plan, &spine, output).map(|()| spine)
     }
 
@@ -234,7 +242,7 @@ fn print(
     print_warnings(warnings);
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = counters;
     for line in found.iter().flat_map(|found| &found.shown) {
-        eprintln!("{line}");
+        remark!("{line}");
     }
     if format == ReportFormat::Text {
         say!("{} rows with {} results", summary.rows, summary.results);

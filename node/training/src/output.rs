@@ -1,20 +1,25 @@
 //! Writes a training set: the spine's columns, a value and a status for each result, and flags.
 //!
 //! Parts: `json`, `csv` and `parquet` write one format each, and `labels` types the spine's columns for Parquet.
+//! `formulas` finds the cells that a spreadsheet would run.
 
 mod csv;
+mod formulas;
 mod json;
 mod labels;
 mod parquet;
 
+use std::io::IsTerminal as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::bail;
 use featuregrid_base::output_file;
+use featuregrid_base::terminal::write_text;
 use featuregrid_files::input::list_files;
 use featuregrid_protocol::plan::Plan;
 
+use self::formulas::FormulaGuard;
 use self::json::OrderedObject;
 pub use self::json::print;
 use crate::TrainingSet;
@@ -59,6 +64,9 @@ fn status_column(result: &str) -> String {
 /// computed.
 pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
     let added_columns: Vec<String> = match TableFormat::of(path)? {
+        TableFormat::Json | TableFormat::Parquet if spine.added.escapes_formulas => {
+            bail!("--escape-formulas is for an output that ends in .csv or .tsv; remove it, or choose such a name")
+        }
         TableFormat::Json if spine.added.has_only_values => vec!["features".to_owned()],
         TableFormat::Json => ["features", "status", FLAGS].map(str::to_owned).to_vec(),
         _ => added_columns(spine, TrainingResults::names(plan, spine).into_iter()),
@@ -90,14 +98,16 @@ pub fn check_is_no_input<'p>(output: &Path, inputs: impl Iterator<Item = &'p Pat
     }
 }
 
-/// Writes the format that the ending of the name selects.
-pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
+/// Writes the format that the ending of the name selects. Returns a warning if a spreadsheet would run some cells.
+pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<Option<String>> {
     let format = TableFormat::of(path)?;
+    let mut formulas = FormulaGuard::new(set.spine.added.escapes_formulas);
     output_file::write(path, |file| match format {
-        TableFormat::Json => json::write(set, file),
-        TableFormat::Csv { separator } => csv::write(set, file, separator),
+        TableFormat::Json => write_text(file, file.is_terminal(), |out| json::write(set, out)),
+        TableFormat::Csv { separator } => csv::write(set, file, separator, &mut formulas),
         TableFormat::Parquet => parquet::write(set, file),
-    })
+    })?;
+    Ok(formulas.warning())
 }
 
 /// The flags of a row as JSON, where it has any.

@@ -87,6 +87,8 @@ pub struct AddedColumns {
     pub has_full_names: bool,
     /// Whether statuses and flags are left out.
     pub has_only_values: bool,
+    /// Whether a text in CSV that a spreadsheet would run gets an apostrophe, also one of the spine.
+    pub escapes_formulas: bool,
 }
 
 /// A spine, column by column.

@@ -56,7 +56,7 @@ impl DemoScreen {
         let home =
             if self.style.redraws && self.drawn > 0 { format!("\x1b[{}A\x1b[J", self.drawn) } else { String::new() };
         self.drawn = picture.lines().count();
-        say!("{home}{}", picture.trim_end_matches('\n'));
+        featuregrid_base::terminal::print_styled(&(home + picture.trim_end_matches('\n')));
     }
 
     fn line(&self, update: &ScreenUpdate) -> serde_json::Value {

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use featuregrid_base::memory::parse_size;
+use featuregrid_base::remark;
 use featuregrid_lab::bench::scale::{ScaleBenchReport, ScaleBenchSettings, scale};
 use featuregrid_lab::statistics::round;
 use serde_json::json;
@@ -35,7 +36,7 @@ pub(super) async fn run(arguments: ScaleBenchArguments) -> anyhow::Result<ExitCo
             case = scale(ScaleBenchSettings { entities, events, memory_budget }) => case?,
             () = shutdown_signal() => return Ok(INTERRUPTED.into()),
         };
-        eprintln!("{entities} entities, {} on disk: {} CPU us per event", case.evicted, case.cpu_us_per_event);
+        remark!("{entities} entities, {} on disk: {} CPU us per event", case.evicted, case.cpu_us_per_event);
         cases.push(case);
     }
     let ratio = |of: fn(&ScaleBenchReport) -> f64| Some(round(of(cases.last()?) / of(cases.first()?), 2));

@@ -1,7 +1,7 @@
 //! Lists and replays the dead letters of a sink.
 
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_base::say;
+use featuregrid_base::{remark, say};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{SinkDeadLetterFilter, UndeliveredRecord};
 use featuregrid_server::client;
@@ -61,7 +61,7 @@ pub(in crate::cli) async fn replay(
     }
     let reply = answer(client.replay_sink_dead_letters(filter).await)?;
     if reply.replayed < reply.matched {
-        eprintln!(
+        remark!(
             "warning: {} dead letters lack values for the columns of the sink, and remain",
             reply.matched - reply.replayed
         );

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use clap::ValueEnum;
+use featuregrid_base::remark;
 use featuregrid_training::completeness::IncompleteRows;
 use featuregrid_training::progress::TrainingProgress;
 use featuregrid_training::spine::SpineTooLarge;
@@ -49,9 +50,9 @@ impl ParentProcessArguments {
     pub(super) fn on_wait(&self) -> fn(&IncompleteRows) {
         match self.progress {
             Some(ProgressFormat::Json) => {
-                |rows| eprintln!("waiting, because {rows}\n{}", json!({"waiting": {"rows": rows.count()}}))
+                |rows| remark!("waiting, because {rows}\n{}", json!({"waiting": {"rows": rows.count()}}))
             }
-            None => |rows| eprintln!("waiting, because {rows}"),
+            None => |rows| remark!("waiting, because {rows}"),
         }
     }
 }

@@ -4,23 +4,24 @@ use std::fs::File;
 
 use featuregrid_protocol::value::{Value, ValueStatus};
 
+use super::formulas::FormulaGuard;
 use crate::TrainingSet;
 
-pub(super) fn write(set: &TrainingSet, file: &File, separator: u8) -> anyhow::Result<()> {
+pub(super) fn write(set: &TrainingSet, file: &File, separator: u8, formulas: &mut FormulaGuard) -> anyhow::Result<()> {
     let mut out = csv::WriterBuilder::new().delimiter(separator).from_writer(file);
-    let labels = set.spine.columns.iter().map(|column| column.name.clone());
+    let labels = set.spine.columns.iter().map(|column| formulas.cell(&column.name).into_owned());
     out.write_record(
         labels.chain(super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()))),
     )?;
     let has_statuses = !set.spine.added.has_only_values;
     for row in 0..set.answers.rows() {
         for column in &set.spine.columns {
-            out.write_field(column.cells.cell(row).into_text().as_bytes())?;
+            out.write_field(formulas.cell(&column.cells.cell(row).into_text()).as_bytes())?;
         }
         for column in &set.answers.columns {
             out.write_field(match column.value(row) {
                 Value::Null => String::new(),
-                Value::Text(text) => text.to_string(),
+                Value::Text(text) => formulas.cell(&text).into_owned(),
                 Value::Timestamp(at) => at.to_string(),
                 value => value.to_string(),
             })?;

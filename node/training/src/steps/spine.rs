@@ -113,7 +113,7 @@ impl StepTask<'_> {
         joins.evaluate(&mut answers)?;
         answers.check().with_context(|| spine.path().display().to_string())?;
         let set = TrainingSet { spine, answers, report: TrainingReport::default(), threads: self.options.threads };
-        output::write(&set, self.output)
+        output::write(&set, self.output).map(drop)
     }
 
     fn answers(

@@ -2,6 +2,7 @@
 //!
 //! Entity state has a budget of its own. Every other queue, buffer or cache takes a [`share`] of the limit as its bound.
 
+use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -24,10 +25,26 @@ pub fn limit() -> usize {
     let of_system = || {
         let mut system = sysinfo::System::new().ok()?;
         system.refresh_memory();
-        let container = system.cgroup_limits().map_or(u64::MAX, |limits| limits.total_memory);
-        usize::try_from(system.total_memory().min(container)).ok()
+        let of_groups = cgroup_limit(|path| std::fs::read_to_string(path).ok());
+        usize::try_from(system.total_memory().min(of_groups.unwrap_or(u64::MAX))).ok()
     };
     *LIMIT.get_or_init(|| of_system().unwrap_or(LIMIT_UNKNOWN))
+}
+
+/// The lowest limit of the process's cgroup and its parents. Unlike `sysinfo`, it passes over groups without the file:
+/// in v2 a parent need not delegate the controller, and in v1 a container sees its own group as the root.
+fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let of_hierarchy = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let (root, file) = match controllers {
+            "" => ("/sys/fs/cgroup", "memory.max"),
+            _ if controllers.split(',').any(|it| it == "memory") => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+            _ => return None,
+        };
+        let limit = |group| read(&Path::new(root).join(group).join(file))?.trim().parse::<u64>().ok();
+        Path::new(group).ancestors().filter_map(limit).min()
+    };
+    read(Path::new("/proc/self/cgroup"))?.lines().filter_map(of_hierarchy).min()
 }
 
 /// One `divisor`th of the limit, but no more than `most`. Below [`LIMIT_MIN`], shares shrink no further.
@@ -84,6 +101,29 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn limit_is_the_lowest_of_the_own_cgroup_and_its_parents() {
+        for (groups, wanted) in [
+            ("0::/\n", None),
+            ("0::/a.slice/small.service\n", Some(1000)),
+            ("0::/a.slice/large.service/task\n", Some(2000)),
+            ("5:cpu:/a.slice\n4:memory:/job:1/step\n0::/\n", Some(4000)),
+            ("4:memory:/docker/c1\n", Some(5000)),
+        ] {
+            let files = [
+                ("/proc/self/cgroup", groups),
+                ("/sys/fs/cgroup/memory.max", "max\n"),
+                ("/sys/fs/cgroup/a.slice/memory.max", "2000\n"),
+                ("/sys/fs/cgroup/a.slice/small.service/memory.max", "1000\n"),
+                ("/sys/fs/cgroup/a.slice/large.service/memory.max", "3000\n"),
+                ("/sys/fs/cgroup/memory/job:1/memory.limit_in_bytes", "4000\n"),
+                ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "5000\n"),
+            ];
+            let read = |path: &Path| Some(files.iter().find(|file| Path::new(file.0) == path)?.1.to_owned());
+            assert_eq!(cgroup_limit(read), wanted, "{groups}");
+        }
+    }
 
     #[test]
     fn sizes_have_units() {

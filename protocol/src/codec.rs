@@ -328,7 +328,9 @@ mod tests {
     fn only_a_record_with_a_fingerprint_has_the_newest_version() {
         let time = Timestamp(5);
         let link = HistoryLink { next: 8, max: time, logged: time, applied: time };
-        for (last, version) in [(None, 1), (Some(RecordFingerprint::new(7, 2, time, [None, Some(b"{}")])), 2)] {
+        for (last, version) in
+            [(None, 1), (Some(RecordFingerprint::new(7, 2, time, [None, Some(b"{}")], FormatLevel::THREE)), 2)]
+        {
             let bookmark = HistoryBookmark { partition: crate::ids::PartitionId(0), link, last };
             let mut bytes = encode(&bookmark).unwrap();
             assert_eq!((bytes[6], decode(&bytes)), (version, Ok(bookmark)));
@@ -339,8 +341,20 @@ mod tests {
 
     #[test]
     fn checksum_of_a_record_is_fixed() {
-        let fingerprint = RecordFingerprint::new(7, 2, Timestamp(5), [Some(b"u1"), Some(b"{}")]);
+        let fingerprint = RecordFingerprint::new(7, 2, Timestamp(5), [Some(b"u1"), Some(b"{}")], FormatLevel::THREE);
         assert_eq!(fingerprint.checksum, 3_088_715_086);
+        assert_eq!(encode_body(&fingerprint, "test"), encode_body(&(7_u64, 2_i32, 3_088_715_086_u32), "test"));
+    }
+
+    #[test]
+    fn timestamp_of_a_record_counts_unless_both_fingerprints_are_of_level_four() {
+        let of = |time, payload: &[u8], level| {
+            RecordFingerprint::new(7, 2, Timestamp(time), [None, Some(payload)], FormatLevel(level))
+        };
+        for (stored, found) in [(3, 3), (3, 4), (4, 3), (4, 4)] {
+            let others = [of(5, b"a", found), of(6, b"a", found), of(5, b"b", found)];
+            assert_eq!(others.map(|it| of(5, b"a", stored).matches(it)), [true, stored + found == 8, false]);
+        }
     }
 
     proptest! {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use self::point::ActivationPoint;
+use crate::format_level::FormatLevel;
 use crate::ids::{Offset, PartitionId, SourceId, ViewId};
 use crate::range::RangeId;
 use crate::time::Timestamp;
@@ -119,25 +120,56 @@ impl AddAssign<&Self> for PartitionCounters {
 
 /// Identifies a record of a log that may lose its end and be refilled. In Kafka, equal offset and leader epoch imply an
 /// equal log up to that record (PROTOCOLS A6).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Eq, Serialize, Deserialize)]
 pub struct RecordFingerprint {
     pub offset: Offset,
     pub leader_epoch: i32,
-    /// Of timestamp, key and payload: a re-created topic has the same epochs again.
-    pub checksum: u32,
+    /// A re-created topic has the same epochs again. The lower half is of timestamp, key and payload. From format
+    /// level 4 on, the upper half is of key and payload alone, and is not zero. Without it, the encoding is that of 32 bits.
+    pub checksum: u64,
+}
+
+/// Compaction by Redpanda may shift the timestamps of the records that stay.
+impl PartialEq for RecordFingerprint {
+    fn eq(&self, other: &Self) -> bool {
+        let identity = |it: &Self| (it.offset, it.leader_epoch, it.of_content().ok_or(it.checksum));
+        identity(self) == identity(other)
+    }
 }
 
 impl RecordFingerprint {
     #[must_use]
-    pub fn new(offset: Offset, leader_epoch: i32, timestamp: Timestamp, parts: [Option<&[u8]>; 2]) -> Self {
-        let hash = parts.into_iter().flatten().fold(timestamp.0 as u64, |seed, part| xxh3_64_with_seed(part, seed));
-        Self { offset, leader_epoch, checksum: hash as u32 }
+    pub fn new(
+        offset: Offset,
+        leader_epoch: i32,
+        timestamp: Timestamp,
+        parts: [Option<&[u8]>; 2],
+        level: FormatLevel,
+    ) -> Self {
+        let hash = |seed| parts.into_iter().flatten().fold(seed, |seed, part| xxh3_64_with_seed(part, seed)) as u32;
+        let of_content = if level >= FormatLevel::FOUR { hash(0).max(1) } else { 0 };
+        Self { offset, leader_epoch, checksum: u64::from(of_content) << 32 | u64::from(hash(timestamp.0 as u64)) }
+    }
+
+    fn of_content(self) -> Option<u64> {
+        Some(self.checksum >> 32).filter(|half| *half != 0)
+    }
+
+    /// The fingerprint of format level 3, which only a record with the same timestamp matches.
+    fn strict(self) -> Self {
+        Self { checksum: u64::from(self.checksum as u32), ..self }
+    }
+
+    /// Whether both are of one record, by the rule of the lower of their format levels.
+    #[must_use]
+    pub fn matches(self, other: Self) -> bool {
+        self == other || self.strict() == other || self == other.strict()
     }
 
     /// For the last records before one offset: the offset of `one`, if both are known and they differ.
     #[must_use]
     pub fn conflict(one: Option<Self>, other: Option<Self>) -> Option<Offset> {
-        one.zip(other).filter(|(one, other)| one != other).map(|(one, _)| one.offset)
+        one.zip(other).filter(|(one, other)| !one.matches(*other)).map(|(one, _)| one.offset)
     }
 }
 

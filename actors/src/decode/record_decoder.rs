@@ -53,8 +53,14 @@ pub struct RawRecord<'a> {
 
 impl RawRecord<'_> {
     #[must_use]
-    pub fn fingerprint(&self) -> Option<RecordFingerprint> {
-        Some(RecordFingerprint::new(self.offset, self.leader_epoch?, self.log_timestamp, [self.key, self.payload]))
+    pub fn fingerprint(&self, level: FormatLevel) -> Option<RecordFingerprint> {
+        Some(RecordFingerprint::new(
+            self.offset,
+            self.leader_epoch?,
+            self.log_timestamp,
+            [self.key, self.payload],
+            level,
+        ))
     }
 }
 
@@ -290,7 +296,7 @@ impl RecordDecoder {
         let max_before = self.position.max;
         let outcome = self.process(record.offset, |this| this.classify(record, inspect))?;
         if record.leader_epoch.is_some() && self.source_plan().level >= FormatLevel::THREE {
-            self.position.last = record.fingerprint();
+            self.position.last = record.fingerprint(self.source_plan().level);
         }
         if self.prepared.is_some() {
             self.prepare(record, outcome, max_before);

@@ -42,7 +42,7 @@ impl PartitionCursor {
     /// Whether it can continue for a reader that is there.
     #[must_use]
     pub fn is_at(&self, next: Offset, last: Option<RecordFingerprint>) -> bool {
-        self.next == next && (last.is_none() || self.last == last)
+        self.next == next && last.is_none_or(|last| self.last.is_some_and(|own| own.matches(last)))
     }
 
     /// Whether the last record of the start has turned out to be missing since the last call.
@@ -92,7 +92,7 @@ impl PartitionCursor {
     /// Checks a record before `next`. The last record may be missing, because compaction removes records.
     pub fn check_repeated(&mut self, found: RecordFingerprint) -> Result<(), LogChange> {
         match self.last {
-            Some(last) if found == last => self.start = StartCheck::Ended,
+            Some(last) if found.matches(last) => self.start = StartCheck::Ended,
             Some(last) if found.offset >= last.offset => return Err(LogChange::Replaced { offset: found.offset }),
             _ => {}
         }

@@ -114,7 +114,7 @@ impl TableLoader {
                 RowEffect::Nothing => &mut report.rejected,
             } += 1;
             writer.push(row.record)?;
-            let read = record.fingerprint().map(|read| (number, read));
+            let read = record.fingerprint(plan.sources[usize::from(source.0)].level).map(|read| (number, read));
             last.extend(read);
             if let SourcePosition::Topic { next, last, .. } = &mut writer.cursor.position {
                 next.insert(number, record.offset + 1);
@@ -155,7 +155,7 @@ impl TableLoader {
                 break;
             }
             ports.read_topic(&next, &last.clone(), &ends, &mut |number, record| {
-                last.extend(record.fingerprint().map(|read| (number, read)));
+                last.extend(record.fingerprint(self.source_plan().level).map(|read| (number, read)));
                 let mut row = decoder.decode_of_topic(ports, copy_record(record))?;
                 let is_later =
                     followed.is_some_and(|it| it.next.get(&number).is_none_or(|next| record.offset >= *next));

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_actors::feed::PartitionCursor;
 use featuregrid_base::log::{LastRecords, LogConsumer, LogError, LogEvent};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::time::Timestamp;
 use rdkafka::consumer::Consumer;
@@ -226,8 +227,14 @@ impl PollHandler for PollState<'_, '_> {
         let Some(fetch) = self.fetches.get_mut(&partition).filter(|fetch| fetch.is_fetching()) else { return };
         match found {
             Ok(message) if (message.offset as Offset) < fetch.cursor.next() => {
+                // Without a topic id, only the timestamp tells a topic that was created again and got the same records.
+                let level = if self.identities.contains_key(&partition.source()) {
+                    FormatLevel::NEWEST
+                } else {
+                    FormatLevel::THREE
+                };
                 if let Some(Err(change)) =
-                    record(&message).fingerprint().map(|found| fetch.cursor.check_repeated(found))
+                    record(&message).fingerprint(level).map(|found| fetch.cursor.check_repeated(found))
                 {
                     fetch.on_change(change);
                 }
@@ -236,7 +243,7 @@ impl PollHandler for PollState<'_, '_> {
                 fetch.cursor.advance_to(message.offset as Offset + 1);
                 let record = record(&message);
                 if message.ends_run
-                    && let Some(last) = record.fingerprint()
+                    && let Some(last) = record.fingerprint(FormatLevel::NEWEST)
                 {
                     fetch.cursor.set_last(last);
                     fetch.mark_progress();

@@ -4,6 +4,7 @@ use std::fmt;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::feed::{LogChange, PartitionCursor, PartitionDecoder};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::Offset;
 
 use crate::random::RandomStream;
@@ -90,7 +91,7 @@ impl ReplacedLog {
         for offset in first..end {
             let record =
                 RawRecord { offset, leader_epoch: Some(self.current()[offset as usize]), ..RawRecord::default() };
-            let Some(found) = record.fingerprint() else { continue };
+            let Some(found) = record.fingerprint(FormatLevel::NEWEST) else { continue };
             if offset < cursor.next() {
                 cursor.check_repeated(found)?;
             } else {

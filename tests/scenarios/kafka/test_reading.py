@@ -10,7 +10,7 @@ from confluent_kafka import ConsumerGroupTopicPartitions, Producer
 
 from kafka_proxy import KafkaProxy
 from kafka_topics import UNBOUNDED, Topic, halted, kafka_settings, obstacles, payment, spend, wait_for_records
-from servers import featuregrid, until
+from servers import WAIT, featuregrid, until
 
 
 @pytest.mark.quick
@@ -64,6 +64,23 @@ def test_recreated_topic_halts_its_partitions_without_topic_ids(servers, broker)
     node.resume()
     until("the node reacts", lambda: halted(node) or node.total("records") > 5)
     assert "another record" in halted(node) and spend(node, "u1", "u2") == [5, None], halted(node)
+
+
+@pytest.mark.parametrize("level, has_ids, halts", [(4, True, False), (4, False, True), (3, True, True)])
+def test_shifted_timestamps_are_no_truncation_of_a_topic_with_an_id(servers, broker, level, has_ids, halts):
+    topic, proxy = Topic(broker), KafkaProxy(servers, broker)
+    proxy.show_topic_ids(has_ids)
+    topic.produce([payment("u1")] * 3)
+    node = servers.node(*topic.flags(servers, brokers=proxy.address), "--snapshot-interval", "1s", level=level).ready()
+    for command in (["snapshot", "wait", *WAIT], ["upgrade"]):
+        node.command(*command)
+    node.stop()
+    assert not halted(node.start().ready()) and node.stop() == 0
+    topic.shift_timestamps(5)
+    topic.produce([payment("u1")])
+    node.start()
+    until("the node reacts", lambda: halted(node) or node.total("records") == 4)
+    assert ("another record" in halted(node)) == halts
 
 
 def test_damaged_batch_is_neither_applied_nor_skipped(servers, broker):

@@ -41,6 +41,13 @@ def payment(user, amount=1, seconds_ahead=-1):
     return json.dumps({"user_id": user, "amount": amount, "ts": millis(seconds_ahead)})
 
 
+def crc32c(data):
+    state = 0xFFFFFFFF
+    for bit in (byte >> at & 1 for byte in data for at in range(8)):
+        state = state >> 1 ^ (0x82F63B78 if state & 1 != bit else 0)
+    return state ^ 0xFFFFFFFF
+
+
 class Topic:
     def __init__(self, kafka, partitions=1, config=None, name=None):
         self.kafka = kafka
@@ -117,6 +124,17 @@ class Topic:
             if derived.suffix in (".index", ".timeindex", ".snapshot"):
                 derived.unlink()
         self.kafka("restart")
+
+    def shift_timestamps(self, by_millis):
+        """Moves the times of all batches of partition 0, as the compaction of Redpanda may."""
+        data, at = bytearray(self.segment().read_bytes()), 0
+        while at < len(data):
+            end = at + 12 + struct.unpack_from(">i", data, at + 8)[0]
+            struct.pack_into(">qq", data, at + 27, *(it + by_millis for it in struct.unpack_from(">qq", data, at + 27)))
+            struct.pack_into(">I", data, at + 17, crc32c(data[at + 21 : end]))
+            at = end
+        with open(self.segment(), "r+b") as segment:
+            segment.write(data)
 
     def flags(self, servers, brokers=None, source=""):
         """The flags of a node that reads this topic. `source` is one more line of its source."""

@@ -17,8 +17,8 @@ mod retry;
 mod interceptors;
 mod write;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aws_sdk_s3::Client;
@@ -29,6 +29,7 @@ pub(super) use self::connect::connect;
 pub use self::download::{BucketFile, DownloadError, UserBucket};
 pub(super) use self::failure::S3Failure;
 use self::failure_log::FailureLog;
+use self::write::EtagForm;
 use super::meter::StoreMeter;
 use super::object::{BoxFuture, ObjectStore};
 use super::settings::{S3Encryption, StoreLocation};
@@ -45,6 +46,8 @@ pub(super) struct S3Store {
     failure_log: Arc<FailureLog>,
     /// Since the last successful write.
     throttled_writes: Arc<AtomicU32>,
+    /// Unknown until a write has shown it.
+    etag_form: Arc<OnceLock<EtagForm>>,
     meter: Arc<StoreMeter>,
 }
 

@@ -70,6 +70,20 @@ def node_behind(servers, s3, proxy):
     return node, lease_writes
 
 
+def test_store_that_wants_etags_without_quotes_is_written(servers, s3):
+    class LikeCeph(S3Proxy):
+        def forward(self, request, body):
+            if request.command == "PUT" and '"' in request.headers.get("if-match", ""):
+                self.refused[request.path] += 1
+                return 412, {}, b"<Error><Code>PreconditionFailed</Code></Error>"
+            return super().forward(request, body)
+
+    _, lease_writes = node_behind(servers, s3, proxy := LikeCeph(s3.address))
+    at_start = proxy.refused.total()
+    until("the lease is rewritten", lambda: lease_writes() > 3)
+    assert proxy.refused.total() == at_start > 0
+
+
 def test_manual_names_the_lifecycle_rule_for_rewritten_leases(servers, s3):
     _, lease_writes = node_behind(servers, s3, S3Proxy(s3.address))
     until("the lease is rewritten", lambda: lease_writes() > 3)

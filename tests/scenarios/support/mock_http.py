@@ -22,7 +22,7 @@ def serve(servers, answer, tls=None, port=0):
             self.end_headers()
             self.wfile.write(body)
 
-        do_GET = do_PUT = do_POST = do_DELETE = respond
+        do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = respond
 
     ThreadingHTTPServer.request_queue_size = 256
     server = ThreadingHTTPServer(("127.0.0.1", port), Handler)

@@ -93,6 +93,7 @@ pub(super) async fn unprobed(
         encryption: options.encryption.clone(),
         is_tls: endpoint.as_deref().is_none_or(|endpoint| endpoint.starts_with("https:")),
         throttled_writes: Arc::default(),
+        etag_form: Arc::default(),
         failure_log: Arc::default(),
         meter,
     };

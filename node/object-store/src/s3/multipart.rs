@@ -11,7 +11,6 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::read::etag;
-use super::write::headers;
 use super::{S3Failure, S3Store, retry};
 
 /// Bytes of a part. S3 takes 5 MiB to 5 GiB and 10,000 parts: enough for the largest object by far.
@@ -98,7 +97,7 @@ impl MultipartUpload {
     }
 
     async fn complete(&self, id: &str, parts: Vec<CompletedPart>) -> Result<ObjectEtag, S3Failure> {
-        let (absent, matches) = self.condition.as_ref().map(headers).unwrap_or_default();
+        let (absent, matches) = self.condition.as_ref().map(|it| self.store.headers(it)).unwrap_or_default();
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
         let request = self.store.client.complete_multipart_upload().bucket(&self.store.bucket).key(&self.name);
         let request = request.upload_id(id).multipart_upload(parts).set_if_none_match(absent).set_if_match(matches);

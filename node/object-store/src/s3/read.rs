@@ -43,7 +43,7 @@ impl S3Store {
     }
 
     /// Fetches only the etag of an object, with an empty body.
-    async fn head(&self, key: &ObjectKey) -> Result<GetOutcome, S3Failure> {
+    pub(super) async fn head(&self, key: &ObjectKey) -> Result<GetOutcome, S3Failure> {
         let request = self.client.head_object().bucket(&self.bucket).key(self.name(key));
         match request.send().await.map_err(S3Failure::from) {
             Ok(output) => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::ServerSideEncryption;
 use bytes::Bytes;
-use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition, PutOutcome};
+use featuregrid_actors::ports::{GetOutcome, ObjectEtag, ObjectKey, PutCondition, PutOutcome};
 use tokio::time::Instant;
 
 use super::interceptors::ServerTime;
@@ -21,12 +21,13 @@ pub(super) const WHOLE_MAX: usize = 16 << 20;
 const THROTTLE_PAUSE: Duration = Duration::from_millis(200);
 const THROTTLE_DOUBLINGS: u32 = 2;
 
-/// The `If-None-Match` and `If-Match` values for a condition.
-pub(super) fn headers(condition: &PutCondition) -> (Option<String>, Option<String>) {
-    match condition {
-        PutCondition::Absent => (Some("*".to_owned()), None),
-        PutCondition::Matches(ObjectEtag(etag)) => (None, Some(format!("\"{etag}\""))),
-    }
+/// How `If-Match` of a write spells an ETag.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum EtagForm {
+    /// As HTTP requires.
+    Quoted,
+    /// Some releases of Ceph take the quotes for a part of the ETag.
+    Bare,
 }
 
 impl S3Encryption {
@@ -46,6 +47,17 @@ impl S3Store {
         Bytes::from_owner(Arc::clone(body))
     }
 
+    /// The `If-None-Match` and `If-Match` values for a condition.
+    pub(super) fn headers(&self, condition: &PutCondition) -> (Option<String>, Option<String>) {
+        match (condition, self.etag_form.get()) {
+            (PutCondition::Absent, _) => (Some("*".to_owned()), None),
+            (PutCondition::Matches(ObjectEtag(etag)), Some(EtagForm::Bare)) => (None, Some(etag.clone())),
+            (PutCondition::Matches(ObjectEtag(etag)), _) => (None, Some(format!("\"{etag}\""))),
+        }
+    }
+
+    /// The quotes are dropped only after the server has refused the ETag that the object has, because another server
+    /// might ignore a condition without them.
     pub(super) async fn put(
         &self,
         key: &ObjectKey,
@@ -53,6 +65,25 @@ impl S3Store {
         condition: &PutCondition,
         until: Instant,
     ) -> PutOutcome {
+        let known = self.etag_form.get();
+        let outcome = self.send(key, body, condition, until).await;
+        let (PutCondition::Matches(expected), None) = (condition, known) else { return outcome };
+        match outcome {
+            PutOutcome::Done(_) => _ = self.etag_form.set(EtagForm::Quoted),
+            PutOutcome::Lost => match self.head(key).await {
+                Ok(GetOutcome::Found(found)) if found.etag == *expected => {
+                    let _ = self.etag_form.set(EtagForm::Bare);
+                    return PutOutcome::Retry;
+                }
+                Ok(_) => {}
+                Err(_) => return PutOutcome::Retry,
+            },
+            _ => {}
+        }
+        outcome
+    }
+
+    async fn send(&self, key: &ObjectKey, body: &Arc<[u8]>, condition: &PutCondition, until: Instant) -> PutOutcome {
         if body.len() > WHOLE_MAX {
             // A separate task, so that the upload is cleaned up even if the caller is cancelled.
             let upload = MultipartUpload {
@@ -97,7 +128,7 @@ impl S3Store {
         body: Bytes,
         condition: &PutCondition,
     ) -> Result<ObjectEtag, S3Failure> {
-        let (absent, matches) = headers(condition);
+        let (absent, matches) = self.headers(condition);
         let (encryption, kms) = self.encryption.header();
         let request = self.client.put_object().bucket(&self.bucket).key(self.name(key));
         let request = request.set_if_none_match(absent).set_if_match(matches).body(ByteStream::from(body));

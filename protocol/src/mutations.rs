@@ -181,6 +181,8 @@ mutations! {
     S18WaitWholeSlack => "s18_wait_whole_slack",
     /// A range is removed from a stored resend when its owner begins it.
     S19ResendEndsEarly => "s19_resend_ends_early",
+    /// Frames before the position of a sink wait for that sink.
+    S20PacesBeforePosition => "s20_paces_before_position",
     /// A rebuilt view continues with the event ids of the view that it replaces.
     G1IdsNotHandedOver => "g1_ids_not_handed_over",
     /// A replica switches although its backfill is not complete.

@@ -117,6 +117,12 @@ pub struct SinkWorkload {
     pub may_skip: bool,
     /// Whether replicas are restored, after which a duplicate event may trigger a record.
     pub may_send_duplicates: bool,
+    /// How far the event times of partition 0 are behind those of the others, milliseconds.
+    #[serde(default)]
+    pub lag_ms: u32,
+    /// For how long frames may wait for the sinks without a break, milliseconds.
+    #[serde(default)]
+    pub hold_ms_max: Option<u32>,
 }
 
 /// A fault or operation and its start time.

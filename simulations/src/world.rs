@@ -418,6 +418,7 @@ impl<'p, 't> SimWorld<'p, 't> {
                 self.observer.observe(now, &ObservedFact::Held { node: me, index, for_us, excused_us });
             }
             SimAction::Recovered(range, version) => self.inspect_recovered(id, range, version),
+            SimAction::WaitsForSinks(since) => self.check_sink_hold(now - since),
             SimAction::Halted(reason) => {
                 self.observer.note(now, id.0, "halted", 0, || reason.clone());
                 self.observer.observe(now, &ObservedFact::Halted { node: me, reason: &reason });

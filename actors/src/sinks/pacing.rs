@@ -8,7 +8,7 @@ use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::RangeSet;
-use featuregrid_protocol::sinks::LogCursor;
+use featuregrid_protocol::sinks::{LogCursor, SinkPosition};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::SinkFeed;
@@ -32,6 +32,17 @@ pub(super) struct EvaluatedUpTo {
     pub(super) cursors: BTreeMap<PartitionId, LogCursor>,
     /// The end of the oldest interval that is not sent.
     pub(super) interval: Timestamp,
+    pub(super) unreached: Option<Box<UnreachedPosition>>,
+}
+
+/// A range is evaluated only when its state has reached its position in all partitions. So the frames before that
+/// position must not wait for it, however old its next events in another partition are (trace S20).
+#[derive(Clone, Debug)]
+pub(super) struct UnreachedPosition {
+    /// The earliest one with such frames.
+    pub(super) position: Arc<SinkPosition>,
+    /// Of the positions without such frames, which can advance.
+    pub(super) others: EvaluatedUpTo,
 }
 
 #[derive(Debug, Default)]
@@ -104,6 +115,12 @@ impl SinkFeed {
         (*from <= next).then_some(*time)
     }
 
+    /// The newest event time of the waiting frames that begin before a position.
+    pub(super) fn held_before(&self, position: &SinkPosition) -> Option<Timestamp> {
+        let held = position.cursors.iter().filter_map(|(id, cursor)| self.held_at(*id, cursor.next.checked_sub(1)?));
+        held.max().filter(|_| !enabled(Mutation::S20PacesBeforePosition))
+    }
+
     /// The newest event time that leaves a sink's work within reach. The earliest waiting frame is always within it
     /// when all before it is evaluated, so pacing cannot deadlock.
     pub(super) fn time_limit(&self, sink: &EvaluatedUpTo, wall: Timestamp) -> Timestamp {
@@ -115,7 +132,10 @@ impl SinkFeed {
             let next = applied.map(|chunk| chunk.end.max).or_else(|| self.held_at(*id, cursor.next));
             next.or((!is_at_end).then_some(cursor.max))
         });
-        pending.fold(sink.interval + chunk_span(sink.slack), Timestamp::min) + Span(sink.slack.0 / 2)
+        let limit = pending.fold(sink.interval + chunk_span(sink.slack), Timestamp::min) + Span(sink.slack.0 / 2);
+        let needed =
+            |it: &UnreachedPosition| Some(self.held_before(&it.position)?.min(self.time_limit(&it.others, wall)));
+        sink.unreached.as_deref().and_then(needed).map_or(limit, |needed| limit.max(needed))
     }
 }
 

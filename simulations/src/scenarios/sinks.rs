@@ -49,6 +49,12 @@ pub(super) const ALL: &[Scenario] = &[
         mutations: &[Mutation::S19ResendEndsEarly],
         expand: resend,
     },
+    Scenario {
+        name: "sinks_lagging",
+        about: "all nodes restart while a partition lags by more than the slack",
+        mutations: &[Mutation::S20PacesBeforePosition],
+        expand: lagging,
+    },
 ];
 
 pub(super) const HEALTHY: SinkWorkload = SinkWorkload {
@@ -58,6 +64,8 @@ pub(super) const HEALTHY: SinkWorkload = SinkWorkload {
     is_lenient: false,
     may_skip: false,
     may_send_duplicates: true,
+    lag_ms: 0,
+    hold_ms_max: None,
 };
 
 fn mixed(seed: u64) -> RunPlan {
@@ -132,6 +140,16 @@ fn resend(seed: u64) -> RunPlan {
     draft.at(8_000, SimFaultKind::Quiet { for_ms: 1_000_000 });
     draft.at(12_000, SimFaultKind::Resend);
     draft.at(12_040 + (seed % 8) as u32 * 15, SimFaultKind::Crash { node: 0, for_ms: 7_000 });
+    draft.finish()
+}
+
+fn lagging(seed: u64) -> RunPlan {
+    // Giving up on a sink takes at least 30 seconds.
+    let sinks = SinkWorkload { lag_ms: 100_000, hold_ms_max: Some(20_000), may_skip: true, ..HEALTHY };
+    let mut draft = script("sinks_lagging", seed, 40_000, sinks);
+    draft.plan().workload.repeats = 0;
+    draft.plan().cluster.snapshot_ms = 20_000;
+    (0..3).for_each(|node| draft.at(draft.jittered(10_000, "crash"), SimFaultKind::Crash { node, for_ms: 1_000 }));
     draft.finish()
 }
 

@@ -55,6 +55,8 @@ pub enum SimAction {
     Send(NodeId, SimMessage),
     Store(StoreRequest),
     Sink(Box<featuregrid_actors::sinks::SinkCommand>),
+    /// Frames have waited for the sinks since this time.
+    WaitsForSinks(SimMicros),
     /// A hold ended that began at this time.
     Held(ControlIndex, SimMicros),
     /// A range was restored from this version of its manifest.

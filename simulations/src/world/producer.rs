@@ -99,7 +99,9 @@ impl SimProducer {
         let wall = EPOCH + featuregrid_protocol::time::Span(now);
         let hole = if self.random.chance(self.workload.holes) { self.random.between(1, 4) as u64 } else { 0 };
         let hole = hole + self.repeats.leap(self.workload.leaps);
-        let payload = if self.workload.rows == 0 { self.payload(now, user) } else { Some(self.batch(now, user)) };
+        let lag_ms = self.workload.sinks.filter(|_| partition.0 == 0).map_or(0, |sinks| sinks.lag_ms);
+        let time = now - i64::from(lag_ms) * 1_000;
+        let payload = if self.workload.rows == 0 { self.payload(time, user) } else { Some(self.batch(time, user)) };
         let payload: Option<Arc<[u8]>> = payload.map(Arc::from);
         let (partition, payload) = match self.repeats.again(partition) {
             Some((partition, payload)) => (partition, Some(payload)),

@@ -27,7 +27,7 @@ impl SimWorld<'_, '_> {
     pub(super) fn start_sinks(&mut self, id: NodeId) {
         if let (Some(workload), Some(node)) = (self.plan.workload.sinks, &mut self.machines[id.0 as usize].node) {
             let engine = SinkEngine::new(id, self.random.next(), workload.buffer_bytes);
-            node.sinks = Some(SimSinks { engine, feed: SinkFeed::default() });
+            node.sinks = Some(SimSinks { engine, feed: SinkFeed::default(), holding_since: None });
         }
     }
 

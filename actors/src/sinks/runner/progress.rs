@@ -13,7 +13,7 @@ use super::start::position_of;
 use super::{SinkRunner, cursor_in};
 use crate::replicas::ReplicaState;
 use crate::sinks::engine::TickContext;
-use crate::sinks::pacing::{EvaluatedUpTo, PacingCredit};
+use crate::sinks::pacing::{EvaluatedUpTo, PacingCredit, UnreachedPosition};
 use crate::sinks::position_store::PositionStore;
 use crate::sinks::predictor::ModelPredictor;
 use crate::sinks::{SinkFeed, SinkStatus};
@@ -66,11 +66,27 @@ impl SinkRunner {
     }
 
     fn evaluated(&self, mut positions: Vec<Arc<SinkPosition>>, feed: &SinkFeed) -> EvaluatedUpTo {
-        let sink = self.sink();
         positions.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        let all = self.least_of(&positions, feed);
+        let earliest = positions
+            .extract_if(.., |position| feed.held_before(position).is_some())
+            .min_by_key(|position| position.cursors.values().map(|cursor| cursor.max).max());
+        let unreached =
+            earliest.map(|position| Box::new(UnreachedPosition { position, others: self.least_of(&positions, feed) }));
+        EvaluatedUpTo { unreached, ..all }
+    }
+
+    fn least_of(&self, positions: &[Arc<SinkPosition>], feed: &SinkFeed) -> EvaluatedUpTo {
+        let sink = self.sink();
         let ends = positions.iter().filter_map(|position| Some(position.interval?.closed + sink.interval?.every));
         let interval = ends.min().unwrap_or(Timestamp::MAX);
-        EvaluatedUpTo { source: sink.source, slack: sink.slack, cursors: self.lowest(&positions, feed), interval }
+        EvaluatedUpTo {
+            source: sink.source,
+            slack: sink.slack,
+            cursors: self.lowest(positions, feed),
+            interval,
+            unreached: None,
+        }
     }
 
     /// If the state has left a position behind already, its destination is too slow to wait for.

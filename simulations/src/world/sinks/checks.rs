@@ -9,6 +9,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::sinks::{SinkDeadLetter, SinkFailure, SinkRecord};
 use featuregrid_protocol::value::Value;
 
+use crate::environment::event_queue::SimMicros;
 use crate::invariants::ObservedFact;
 use crate::sinks::expected::{first_disorder, first_missing};
 use crate::world::SimWorld;
@@ -28,6 +29,14 @@ impl SimWorld<'_, '_> {
         let fault = fault.or_else(|| batch.records.iter().find_map(|record| self.difference(&batch.sink, record)));
         self.observer.mark_many("sink_corrections", batch.records.iter().filter(|it| it.is_correction).count() as u64);
         self.observer.observe(self.heap.now(), &ObservedFact::Sink { name: &batch.sink.name, fault: fault.as_deref() });
+    }
+
+    pub(in crate::world) fn check_sink_hold(&mut self, held: SimMicros) {
+        let most_ms = self.plan.workload.sinks.and_then(|sinks| sinks.hold_ms_max);
+        if most_ms.is_some_and(|most_ms| held > i64::from(most_ms) * 1_000) {
+            let fault = Some("holds ingest although its destination is healthy");
+            self.observer.observe(self.heap.now(), &ObservedFact::Sink { name: "of a node", fault });
+        }
     }
 
     fn difference(&mut self, sink: &SinkPlan, record: &SinkRecord) -> Option<String> {

@@ -3,7 +3,7 @@
 from .changes import Apply, ApplyOwnFile, Cancel, Import, Rebuild
 from .damage import Damage
 from .events import Invalid, Late, Midnight, OnTime, Repeat, Replay
-from .operations import CopyStore, Evict, KeepHistory, Restart, Split
+from .operations import CopyStore, Evict, KeepHistory, LaggingPartition, Restart, Split
 from .overlaps import Crash, CrashWithTable, Detach, DetachTable, LoadDuringBackfill, Panic, PanicWithTable
 from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
 from .table_sources import (
@@ -25,7 +25,7 @@ TABLE_ACTIONS = (
 ACTIONS = (
     *(OnTime, Late, Repeat, Invalid, Replay, Midnight),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),
-    *(Restart, Split, Evict, KeepHistory, CopyStore, Damage),
+    *(Restart, LaggingPartition, Split, Evict, KeepHistory, CopyStore, Damage),
     *(Detach, Crash, Panic),
     *TABLE_ACTIONS,
 )

@@ -32,6 +32,20 @@ class Restart(Action):
         world.restart(self.kill)
 
 
+class LaggingPartition(Action):
+    """One user's events go on with yesterday's times while another's are of today, and all nodes are killed."""
+
+    user: int = choice(0, 1)
+
+    def run(self, world):
+        model = world.model
+        send(world, behind := model.new_event(USERS[self.user], model.now - 2))
+        Midnight().run(world)
+        send(world, model.new_event(USERS[self.user + 1], model.now - 1))
+        send(world, model.new_event(behind.user, behind.time + 1))
+        world.restart(kill=True)
+
+
 class Split(Action):
     def run(self, world):
         # Each range has an index of its own. Those of more ranges would fill the budget of `Evict`, and pause the node.

@@ -176,6 +176,16 @@ def test_failed_reads_decide_with_a_limit(servers):
     assert f"{result['failed_reads']} failed reads" in (out / "report.html").read_text()
 
 
+def test_load_that_the_machine_cannot_carry_is_lowered_and_then_inconclusive(servers):
+    # No machine meets this deadline.
+    flags = ["--nodes", 2, "--ranges", 4, "--reads", 64, "--deadline", "0ms", "--out", servers.path("run")]
+    done = featuregrid("chaos", *one_view(servers), *flags, "-o", "json", check=False)
+    assert done.returncode == 3, done.stderr
+    result = json_lines(done.stdout)[-1]
+    assert (list(failed_checks(result)), result["faults"]) == (["the machine carries the load"], [])
+    assert "lowered to 16" in done.stderr and " events; " in done.stderr
+
+
 def start(servers, *arguments):
     """Returns when the cluster is whole, with the processes of its nodes."""
     process = servers.spawn(PROGRAM, "chaos", *arguments, "--out", out := servers.path("run"), stderr=subprocess.PIPE)

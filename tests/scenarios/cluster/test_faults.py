@@ -7,7 +7,7 @@ import pytest
 
 from clusters import Load, payments_cluster
 from forms import sizes
-from servers import ROOT, WAIT, featuregrid, json_lines, result_of, run, until
+from servers import ROOT, WAIT, featuregrid, json_lines, run, until
 
 
 @pytest.mark.parametrize("copies", [2, 1])
@@ -101,9 +101,12 @@ def test_range_moves_and_reads_continue_in_a_network_partition(servers, cut, sec
 
 
 @pytest.mark.parametrize(
-    "seed, seconds", [(1, 50), *(pytest.param(it, 90, marks=pytest.mark.soak) for it in range(1, 11))]
+    "seed, seconds", [(1, 50), *(pytest.param(it, 90, marks=pytest.mark.soak) for it in range(21))]
 )
 def test_chaos_changes_no_value_and_fails_no_read(kafka, seed, seconds):
     chaos = ["--nodes", 3, "--chaos", "--seed", seed, "--for", f"{seconds}s"]
-    result = result_of("demo", "fraud", *chaos, "--verify", "--brokers", kafka.address)
+    done = featuregrid("demo", "fraud", *chaos, "--verify", "--brokers", kafka.address, "--report", "json")
+    print(done.stderr)
+    assert " ranges" in done.stderr and " 0 ranges" not in done.stderr
+    result = json_lines(done.stdout)[-1]
     assert result["failed"] == result["differing"] == 0 and result["compared"] > 0

@@ -40,7 +40,7 @@ pub struct FaultInjector {
     /// The limit of each wait.
     pub patience: Duration,
     pub poll_interval: Duration,
-    /// Whether a recovery includes the snapshots of all events, and a fault waits until all ranges are at their places.
+    /// Whether a recovery includes the snapshots of all events.
     pub is_thorough: bool,
     /// For each kill and freeze, the time until other nodes owned all ranges.
     pub takeovers: Vec<Duration>,
@@ -117,13 +117,11 @@ impl FaultInjector {
     /// # Errors
     /// The cluster does not recover.
     pub async fn run(&mut self, step: ChaosStep) -> anyhow::Result<&FaultSpan> {
-        if self.is_thorough {
-            // Otherwise a node that has just returned would lose no range.
-            self.wait_until(Self::is_balanced).await?;
-        }
+        let target = step.node.map_or_else(|| "all nodes".to_owned(), name);
+        let what = format!("{} of {target}", step.fault.name());
+        self.await_target(step).await.with_context(|| format!("before {what}"))?;
         let at = self.timeline.faults.len();
         let at_ms = self.now_ms();
-        let target = step.node.map_or_else(|| "all nodes".to_owned(), name);
         self.timeline.faults.push(FaultSpan {
             fault: step.fault.name(),
             target,
@@ -134,14 +132,23 @@ impl FaultInjector {
         let ends =
             Instant::now() + if step.fault == ChaosFault::Freeze { FAULT_DURATION_MIN } else { self.fault_duration };
         let nodes = step.node.map_or_else(|| self.cluster.nodes(), |node| vec![node]);
-        self.timeline.faults[at].effect = self.inject(step.fault, &nodes, ends).await?;
+        self.timeline.faults[at].effect = self.inject(step.fault, &nodes, ends).await.context(what.clone())?;
         self.wait_until(|_| Instant::now() >= ends).await?;
         let ended_ms = self.now_ms();
         self.timeline.faults[at].ended_ms = ended_ms;
-        self.heal(step, &nodes).await?;
-        self.await_recovery().await.with_context(|| format!("after {}", step.fault.name()))?;
+        self.heal(step, &nodes).await.context(what.clone())?;
+        self.await_recovery().await.with_context(|| format!("after {what}"))?;
         self.timeline.faults[at].recovery_ms = Some(self.now_ms() - ended_ms);
         Ok(&self.timeline.faults[at])
+    }
+
+    /// A node that has just returned would lose no range. With few ranges, the placement may give it none at all.
+    async fn await_target(&mut self, step: ChaosStep) -> anyhow::Result<()> {
+        let target = step.node.filter(|_| step.fault != ChaosFault::Join);
+        let has_ranges =
+            |it: &Self| target.is_none_or(|node| it.views.values().all(|view| view.owned_by(node) > Some(0)));
+        self.wait_until(|it| it.is_balanced() && has_ranges(it)).await?;
+        self.require(|it| it.is_balanced() || has_ranges(it), "the node gets no ranges").await
     }
 
     /// Runs one incarnation of the [`SINGLE_NODE`] for each kill. Before each, `on_start` gets the number of kills that

@@ -34,6 +34,10 @@ const REPLIES_MAX: usize = 100_000;
 const RECENT_ROWS: usize = 100;
 const MONOTONIC_PER_MILLE: u32 = 100;
 const FINAL_READ_ENTITIES: usize = 100;
+/// Long enough for a queue to build up.
+const PROBE_DURATION: Duration = Duration::from_secs(3);
+/// Without a fault, a read takes this long only in a queue.
+const QUEUED_READ_MS: f32 = 1000.0;
 
 /// The records that become due during one step.
 #[derive(Clone, Copy)]
@@ -183,6 +187,18 @@ impl ChaosLoad {
             OptionFuture::from(read).map(|_| Ok(()))
         };
         send_reads(rate as f64, Duration::MAX, stop, read).await.map(drop)
+    }
+
+    /// Whether the cluster answers nine in ten reads at this rate, without a queue unless it is the lowest rate. These
+    /// reads do not count.
+    pub(super) async fn is_carried(self: &Arc<Self>, client: Client, rate: u64) -> anyhow::Result<bool> {
+        self.read(client, rate, tokio::time::sleep(PROBE_DURATION)).await?;
+        let mut reads = self.reads.lock();
+        let samples = std::mem::take(&mut reads.samples);
+        reads.failed.clear();
+        reads.failures.clear();
+        let late = samples.iter().filter(|it| it.latency_ms.is_none_or(|ms| ms > QUEUED_READ_MS && rate > 1));
+        Ok(late.count() * 10 <= samples.len())
     }
 
     /// One whose rows are in the log, if there is any.

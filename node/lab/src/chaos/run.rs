@@ -15,7 +15,7 @@ use featuregrid_files::schemas::RegistryClient;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
-use featuregrid_protocol::client::ClientTimeouts;
+use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -39,6 +39,8 @@ use super::replay::{ChaosReplay, ReplayOutcome};
 use super::sample::{ChaosSample, has_topic};
 use super::servers::ChaosServers;
 use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, name};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The flags of `featuregrid chaos`, which describes them.
 pub struct ChaosSettings {
@@ -94,9 +96,11 @@ pub async fn run(
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<ChaosResult> {
     let mut run = ChaosRun::new(settings, sample)?;
+    let progress = print_progress(Arc::clone(&run.load));
     let ended = tokio::select! {
         ended = run.perform() => Some(ended),
         () = stop => None,
+        () = progress => None,
     };
     for node in run.injector.cluster.nodes() {
         // It may have ended by itself.
@@ -109,6 +113,18 @@ pub async fn run(
         None => timeline.check("the run ends", RunVerdict::Inconclusive, "it was interrupted"),
     }
     Ok(run.finish().await)
+}
+
+/// Never ends.
+async fn print_progress(load: Arc<ChaosLoad>) {
+    loop {
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        let log = load.reads.lock();
+        let counts = [load.appended(), load.sample.records.len(), log.samples.len(), log.failed.len()];
+        let [appended, events, reads, failed] = counts.map(|count| thousands(count as u64));
+        let at = seconds(log.began.elapsed().as_millis() as u64);
+        eprintln!("{at:>8}  {appended} of {events} events; {reads} reads, {failed} failed");
+    }
 }
 
 impl<'s> ChaosRun<'s> {
@@ -174,7 +190,14 @@ impl<'s> ChaosRun<'s> {
         self.injector.start_nodes(1..=size.nodes).await.context("at the start")?;
         self.sync_tables().await?;
         eprintln!("{:>8}  the cluster is whole", seconds(self.injector.now_ms()));
-        self.apply_steps().await?;
+        let timeouts = ClientTimeouts { deadline: self.settings.deadline, ..ClientTimeouts::default() };
+        let client = NodeDialer::default().client(&self.injector.cluster.addresses(), timeouts)?;
+        let Some(reads) = self.find_read_rate(&client).await? else {
+            let why = "reads fail before the first fault, even one a second; raise --deadline, lower --nodes and --ranges, or use an optimized build on an idle machine";
+            self.injector.timeline.check("the machine carries the load", RunVerdict::Inconclusive, why);
+            return Ok(());
+        };
+        self.apply_steps(client, reads).await?;
         self.injector.timeline.check(
             "the cluster recovers",
             RunVerdict::Passed,
@@ -185,12 +208,25 @@ impl<'s> ChaosRun<'s> {
         self.check_state().await
     }
 
-    async fn apply_steps(&mut self) -> anyhow::Result<()> {
-        let ChaosSettings { plan, reads, deadline, .. } = self.settings;
-        let client = NodeDialer::default().client(
-            &self.injector.cluster.addresses(),
-            ClientTimeouts { deadline: *deadline, ..ClientTimeouts::default() },
-        )?;
+    /// `--reads`, or a lower rate if the machine cannot carry that one even without faults.
+    async fn find_read_rate(&mut self, client: &Client) -> anyhow::Result<Option<u64>> {
+        self.injector.wait_until(FaultInjector::is_balanced).await?;
+        let mut rate = self.settings.reads;
+        while !self.load.is_carried(client.clone(), rate).await? {
+            if rate <= 1 {
+                return Ok(None);
+            }
+            let lower = rate.div_ceil(4);
+            let note = format!("The machine cannot carry {rate} reads a second, so they are lowered to {lower}.");
+            eprintln!("{:>8}  {note}", seconds(self.injector.now_ms()));
+            self.injector.timeline.notes.push(note);
+            rate = lower;
+        }
+        Ok(Some(rate))
+    }
+
+    async fn apply_steps(&mut self, client: Client, reads: u64) -> anyhow::Result<()> {
+        let plan = &self.settings.plan;
         let load = &self.load;
         let ended = Notify::new();
         let steps = async {
@@ -210,7 +246,7 @@ impl<'s> ChaosRun<'s> {
             ended.notify_one();
             anyhow::Ok(())
         };
-        tokio::try_join!(steps, load.produce(load.sample.records.len()), load.read(client, *reads, ended.notified()))
+        tokio::try_join!(steps, load.produce(load.sample.records.len()), load.read(client, reads, ended.notified()))
             .map(drop)
     }
 
@@ -370,7 +406,12 @@ impl<'s> ChaosRun<'s> {
         let crash = first_panic(log_folder).or_else(|| self.injector.crashes.first().cloned());
         let fenced = format!("{} were fenced and started again", self.injector.fenced);
         timeline.check("no node panics or crashes", RunVerdict::failed_if(crash.is_some()), crash.unwrap_or(fenced));
-        let idle: Vec<&str> = timeline.faults.iter().filter(|it| it.effect.is_none()).map(|it| it.fault).collect();
+        let idle: Vec<_> = timeline
+            .faults
+            .iter()
+            .filter(|it| it.effect.is_none())
+            .map(|it| format!("{} of {}", it.fault, it.target))
+            .collect();
         match idle[..] {
             [] => timeline.check(
                 "each fault has an effect",

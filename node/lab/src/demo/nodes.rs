@@ -67,7 +67,8 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         for step in ChaosSchedule::new(settings.seed, nodes.into()).demo_steps().take_while(has_time) {
             tokio::time::sleep(PAUSE).await;
             let FaultSpan { fault, target, effect, .. } = injector.run(step).await?;
-            let what = format!("{fault} of {target}: {}", effect.as_deref().context("a fault had no effect")?);
+            let effect = effect.as_deref().with_context(|| format!("{fault} of {target} had no effect"))?;
+            let what = format!("{fault} of {target}: {effect}");
             print_event(&injector, &load, &what);
         }
         Ok(())

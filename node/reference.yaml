@@ -237,6 +237,10 @@ health:
   # Range: ROWS/s, all or off. Default: 100/s. Flag: --health-sample.
   sample: 100/s
 
+  # The values of a push that your models score, and that count for feature health: those before its event, or those after it.
+  # Range: before or after. Default: before. Flag: --health-push.
+  push: before
+
   # Interval at which a node stores the profiles of what it has served, and reads those of the others.
   # Range: 1s to 1h. Default: 5m. Flag: --health-every.
   every: 5m

@@ -1,16 +1,19 @@
 //! The distributions of served values, and their drift. Profiles are no state: they hold no key and no text, and merge
 //! by addition.
 //!
-//! `histogram` counts numbers in bounded memory, and `drift` compares two profiles.
+//! `histogram`, `texts` and `vectors` count values in bounded memory, `drift` compares two profiles, and `stored` encodes
+//! them.
 
 mod drift;
 mod histogram;
+mod stored;
+mod texts;
+mod vectors;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
-use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::ResultType;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -20,6 +23,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::drift::{DistributionBar, SCORED_ROWS_MIN, bars, stability_index};
 pub use self::histogram::ValueHistogram;
+pub use self::stored::ProfileRecord;
+use self::texts::TextProfile;
+pub use self::vectors::SampledVector;
+use self::vectors::VectorProfile;
 
 /// More buckets make the drift of texts too noisy.
 const TEXT_BUCKETS: u64 = 16;
@@ -93,40 +100,72 @@ impl ProfileMeasure {
     }
 }
 
-/// What a profile takes of a served value.
-#[derive(Clone, Copy, Debug)]
+/// A served value with its status.
+#[derive(Clone, Debug)]
 pub struct SampledValue {
-    /// Not finite if there is none.
-    pub number: f64,
+    pub measured: MeasuredValue,
     pub status: ValueStatus,
     /// The bits of a reply's flags.
     pub flags: u8,
 }
 
-impl SampledValue {
+/// What a profile takes of a value.
+#[derive(Clone, Debug)]
+pub enum MeasuredValue {
+    /// Not finite if there is none.
+    Number(f64),
+    TextHash(u64),
+    Vector(Box<SampledVector>),
+}
+
+impl MeasuredValue {
+    pub const MISSING: Self = Self::Number(f64::NAN);
+
     #[must_use]
-    pub fn number_of(value: CompactValue<'_>) -> f64 {
+    pub fn of(value: CompactValue<'_>) -> Self {
         let decimal = |unscaled: f64, scale: u8| unscaled / 10u128.pow(scale.into()) as f64;
-        match value {
+        Self::Number(match value {
             CompactValue::Bool(truth) => u8::from(truth).into(),
             CompactValue::Int(int) => int as f64,
             CompactValue::Decimal { unscaled, scale } => decimal(unscaled as f64, scale),
             CompactValue::Float(float) => float,
             CompactValue::Large(Value::Int(int)) => *int as f64,
             CompactValue::Large(Value::Decimal { unscaled, scale }) => decimal(*unscaled as f64, *scale),
-            CompactValue::Large(Value::Text(text)) => Self::number_of_text(text),
+            CompactValue::Large(Value::Text(text)) => return Self::of_text(text),
             CompactValue::Large(Value::List(items)) => items.len() as f64,
-            CompactValue::Large(Value::Vector(items)) => items.len() as f64,
+            CompactValue::Large(Value::Vector(numbers)) => return Self::of_vector(numbers),
             CompactValue::Large(Value::Counts(counts)) => counts.values.len() as f64,
             CompactValue::Large(Value::Timestamp(_)) => 0.0,
-            CompactValue::Null | CompactValue::Large(_) => f64::NAN,
-        }
+            CompactValue::Null | CompactValue::Large(_) => return Self::MISSING,
+        })
     }
 
     #[must_use]
-    pub fn number_of_text(text: &str) -> f64 {
-        (xxh3_64(text.as_bytes()) % TEXT_BUCKETS) as f64
+    pub fn of_text(text: &str) -> Self {
+        Self::TextHash(xxh3_64(text.as_bytes()))
     }
+
+    #[must_use]
+    pub fn of_vector(numbers: &[f32]) -> Self {
+        Self::Vector(Box::new(SampledVector::of(numbers)))
+    }
+
+    #[must_use]
+    pub fn is_missing(&self) -> bool {
+        matches!(self, Self::Number(number) if !number.is_finite())
+    }
+
+    #[must_use]
+    pub fn heap_bytes(&self) -> usize {
+        if matches!(self, Self::Vector(_)) { size_of::<SampledVector>() } else { 0 }
+    }
+}
+
+/// What format level 4 stores beside the histogram. It is used only if it covers all values of both sides.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct ProfileDetails {
+    texts: TextProfile,
+    vectors: VectorProfile,
 }
 
 /// All counts but `sampled` are weighted.
@@ -138,6 +177,8 @@ pub struct FeatureProfile {
     pub flags: [u64; 3],
     /// Of the rows that are not missing.
     pub values: ValueHistogram,
+    #[serde(skip)]
+    details: ProfileDetails,
 }
 
 impl FeatureProfile {
@@ -146,9 +187,21 @@ impl FeatureProfile {
         self.sampled += 1;
         self.statuses[value.status as usize] += weight;
         self.flags.iter_mut().zip(0..).for_each(|(count, bit)| *count += weight * u64::from(value.flags >> bit & 1));
-        if value.number.is_finite() && value.status != ValueStatus::Defaulted {
-            self.values.add(value.number, weight);
+        if value.measured.is_missing() || value.status == ValueStatus::Defaulted {
+            return;
         }
+        let number = match value.measured {
+            MeasuredValue::Number(number) => number,
+            MeasuredValue::TextHash(hash) => {
+                self.details.texts.add((hash >> 32) as u32, weight);
+                (hash % TEXT_BUCKETS) as f64
+            }
+            MeasuredValue::Vector(vector) => {
+                self.details.vectors.add(&vector, weight);
+                vector.length as f64
+            }
+        };
+        self.values.add(number, weight);
     }
 
     pub fn merge(&mut self, other: &Self) {
@@ -156,6 +209,25 @@ impl FeatureProfile {
         let counts = self.statuses.iter_mut().chain(&mut self.flags);
         counts.zip(other.statuses.iter().chain(&other.flags)).for_each(|(count, more)| *count += more);
         self.values.merge(&other.values);
+        self.details.texts.merge(&other.details.texts);
+        self.details.vectors.merge(&other.details.vectors);
+    }
+
+    /// For texts and vectors: false if some values were stored below format level 4.
+    #[must_use]
+    pub fn has_details(&self) -> bool {
+        [self.details.texts.weight, self.details.vectors.norms.total()].contains(&self.values.total())
+    }
+
+    /// The profile of the norms, if all values have one.
+    #[must_use]
+    pub fn of_norms(&self) -> Option<Self> {
+        let norms = &self.details.vectors.norms;
+        (norms.total() == self.values.total()).then(|| Self {
+            values: norms.clone(),
+            details: ProfileDetails::default(),
+            ..*self
+        })
     }
 
     #[must_use]
@@ -176,6 +248,8 @@ impl FeatureProfile {
         let mut counts = self.statuses.iter().chain(&self.flags).chain([&self.sampled]);
         counts.all(|count| *count < histogram::WEIGHT_MAX)
             && self.values.is_consistent()
+            && self.details.texts.is_consistent()
+            && self.details.vectors.is_consistent()
             && self.values.total() <= self.rows()
     }
 }
@@ -200,12 +274,6 @@ impl HourProfiles {
     }
 }
 
-impl StoredRecord for HourProfiles {
-    const KIND: u16 = 46;
-    const VERSION: u16 = 1;
-    const NAME: &'static str = "health profiles";
-}
-
 /// The profiles of a training set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReferenceProfiles {
@@ -222,10 +290,4 @@ impl ReferenceProfiles {
         let (stored, profile) = self.features.get(&(series.view.clone(), series.feature.clone()))?;
         (*stored == measure).then_some(profile)
     }
-}
-
-impl StoredRecord for ReferenceProfiles {
-    const KIND: u16 = 47;
-    const VERSION: u16 = 1;
-    const NAME: &'static str = "health reference";
 }

@@ -1,5 +1,7 @@
 //! Compares the profile of served values with that of a reference.
 
+use std::collections::BTreeSet;
+
 use super::{FeatureProfile, ProfileMeasure, TEXT_BUCKETS, ValueHistogram};
 
 /// With fewer sampled rows, chance alone would look like drift.
@@ -8,30 +10,63 @@ pub const SCORED_ROWS_MIN: u64 = 1000;
 const SHARE_MIN: f64 = 0.0001;
 const BARS_MAX: usize = 24;
 
-/// The population stability index. The bins of numbers are the distinct deciles of the reference, one below and one above
-/// its range; those of texts are their buckets. A further bin has the missing values.
+/// The population stability index. Texts and vectors are compared in several ways, and the highest index counts.
 #[must_use]
 pub fn stability_index(served: &FeatureProfile, reference: &FeatureProfile, measure: ProfileMeasure) -> Option<f64> {
     if served.sampled.min(reference.sampled) < SCORED_ROWS_MIN {
         return None;
     }
+    let both = [served, reference];
+    let mut index = index_of_histograms(served, reference, measure);
+    if both.iter().any(|it| it.values.total() == 0) {
+        return Some(index);
+    }
+    if both.iter().all(|it| it.details.texts.weight == it.values.total()) {
+        index =
+            index.max(served.details.texts.stability_index(&reference.details.texts, both.map(FeatureProfile::rows)));
+    }
+    if let [Some(now), Some(then)] = both.map(FeatureProfile::of_norms) {
+        let present = 1.0 - served.missing_ratio()?.max(reference.missing_ratio()?);
+        index = index.max(index_of_histograms(&now, &then, ProfileMeasure::Number));
+        index = index.max(present * served.details.vectors.direction_index(&reference.details.vectors));
+    }
+    Some(index)
+}
+
+/// The bins of texts are their buckets. A further bin has the missing values.
+fn index_of_histograms(served: &FeatureProfile, reference: &FeatureProfile, measure: ProfileMeasure) -> f64 {
     let shift = served.values.shift.max(reference.values.shift);
-    let expected = reference.values.coarsened(shift);
-    let lowest = expected.buckets.keys().next().map(|lowest| lowest - 1);
-    // Each is the last bucket of a bin.
-    let mut edges: Vec<i32> =
-        lowest.into_iter().chain((1..=10).filter_map(|tenth| expected.bucket_at(10 * tenth))).collect();
-    edges.dedup();
-    let shares = |profile: &FeatureProfile| {
+    let edges = bin_edges(reference.values.coarsened(shift));
+    index_of_shares([served, reference].map(|profile| {
         let values = profile.values.coarsened(shift);
-        let mut shares = shares(profile, &values, TEXT_BUCKETS as usize, |bucket| match measure {
-            ProfileMeasure::Text => values.number(bucket) as usize,
-            _ => edges.partition_point(|edge| *edge < bucket),
-        });
+        let mut shares = match measure {
+            ProfileMeasure::Text => {
+                shares(profile, &values, TEXT_BUCKETS as usize, |bucket| values.number(bucket) as usize)
+            }
+            _ => shares(profile, &values, edges.len() + 1, |bucket| edges.range(..bucket).count()),
+        };
         shares.extend(profile.missing_ratio());
-        shares.into_iter().map(|share| share.max(SHARE_MIN))
-    };
-    Some(shares(served).zip(shares(reference)).map(|(now, then)| (now - then) * libm::log(now / then)).sum())
+        shares
+    }))
+}
+
+/// The last bucket of each bin of numbers: the distinct deciles, with a bin below and one above their range. A value
+/// that more than half of them have is a bin of its own, and the deciles are those of the others.
+fn bin_edges(mut values: ValueHistogram) -> BTreeSet<i32> {
+    let mut edges = BTreeSet::new();
+    if let Some(common) = values.bucket_at(50).filter(|median| values.buckets[median] * 2 > values.total()) {
+        values.buckets.remove(&common);
+        edges.extend([common - 1, common]);
+    }
+    edges.extend(values.buckets.keys().next().map(|lowest| lowest - 1));
+    edges.extend((1..=10).filter_map(|tenth| values.bucket_at(10 * tenth)));
+    edges
+}
+
+/// Each side has the share of its rows in each bin.
+pub(super) fn index_of_shares(sides: [Vec<f64>; 2]) -> f64 {
+    let [served, reference] = sides.map(|shares| shares.into_iter().map(|share| share.max(SHARE_MIN)));
+    served.zip(reference).map(|(now, then)| (now - then) * libm::log(now / then)).sum()
 }
 
 /// The share of all rows in each of `bins`. Higher ones count as the last.

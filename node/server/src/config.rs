@@ -239,6 +239,7 @@ fn health(effective: &EffectiveSettings) -> Option<HealthSettings> {
         interval: span("health.every")?,
         retention: span("health.keep")?,
         threshold: effective.get("health.drift")?.parse().ok()?,
+        counts_after_push: effective.get("health.push")? == "after",
     })
 }
 

@@ -11,6 +11,7 @@ mod store;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use featuregrid_actors::health::{HealthHour, HealthSeries, HourProfiles};
@@ -43,6 +44,8 @@ pub struct HealthSettings {
     pub retention: Span,
     /// `health.drift`
     pub threshold: f64,
+    /// `health.push`: whether the values after a push count, instead of those before it.
+    pub counts_after_push: bool,
 }
 
 /// The threshold is never NaN.
@@ -55,6 +58,7 @@ impl Default for HealthSettings {
             interval: Span::seconds(300),
             retention: Span::seconds(14 * 86_400),
             threshold: 0.25,
+            counts_after_push: false,
         }
     }
 }
@@ -64,13 +68,15 @@ type PlanSeries = Vec<Vec<HealthSeries>>;
 
 pub struct HealthMonitor {
     pub sampler: ReadSampler,
-    settings: HealthSettings,
+    pub(crate) settings: HealthSettings,
     me: Incarnation,
     plans: Arc<PlanRegistry>,
     objects: Arc<dyn ObjectStore>,
     series: Mutex<Option<(ControlIndex, Arc<PlanSeries>)>>,
     /// What this incarnation has served, and whether the object store lacks some of it.
     own: Mutex<BTreeMap<HealthHour, (HourProfiles, bool)>>,
+    /// The last hour whose profiles were too large to store.
+    oversized_hour: AtomicU32,
     stored: Mutex<Arc<StoredProfiles>>,
     exchange: tokio::sync::Mutex<StoreExchange>,
     timeline: tokio::sync::Mutex<report::PastHours>,
@@ -92,6 +98,7 @@ impl HealthMonitor {
             objects,
             series: Mutex::default(),
             own: Mutex::default(),
+            oversized_hour: AtomicU32::default(),
             stored: Mutex::default(),
             exchange: tokio::sync::Mutex::default(),
             timeline: tokio::sync::Mutex::default(),

@@ -4,11 +4,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::Subcommand;
+use featuregrid_actors::health::ProfileRecord as _;
 use featuregrid_base::say;
 use featuregrid_base::terminal::{escaped, thousands};
 use featuregrid_files::input::{DecimalMark, TableNotation};
-use featuregrid_protocol::codec;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use featuregrid_server::client;
@@ -78,7 +80,10 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
         BucketFiles::with(|files| reference::profile(&description, &files.download(file, "FILE")?, &views, &notation))
     };
     let profiled = tokio::task::block_in_place(|| file.map(profile)).transpose()?;
-    let profiles = profiled.as_ref().map(codec::encode).transpose()?.unwrap_or_default();
+    let status = admin.get_status(v1::GetStatusRequest {}).await.map_err(needing("feature health"))?.into_inner();
+    let profiles =
+        profiled.as_ref().map(|it| it.encode(FormatLevel(status.format_level)).context(reference::TOO_LARGE));
+    let profiles = profiles.transpose()?.unwrap_or_default();
     admin
         .set_health_reference(v1::SetHealthReferenceRequest { profiles, clear })
         .await

@@ -44,17 +44,27 @@ def test_requested_features_of_every_api_count_and_outlive_a_stop(servers, conne
     client.push("s", {"user": "u0", "amount": 8}, features="v")
     node.digest()
     client.get("v:spend", users(4))
-    node.online_features(["v:spend"], {"user": ["u0", "u0"]})
-    reported = await_rows(node, "v", spend=8, n=2)["spend"]
+    node.online_features(["v:spend"], {"user": ["u0"] * 3})
+    reported = await_rows(node, "v", spend=8, n=1)["spend"]
     assert reported["statuses"] == {"PRESENT": 4, "NOT_FOUND": 4}
     assert_describes(reported, [8, None] * 4)
     assert re.search(r"spend\b.* 8 .*50", node.command("health").stdout)
 
     assert node.stop() == 0
-    assert await_rows(node.start().ready(), "v", spend=8, n=2)["spend"] == reported
+    assert await_rows(node.start().ready(), "v", spend=8, n=1)["spend"] == reported
     changed = definitions(SPEND | {"spend": SPEND["spend"] | {"where": "amount > 1"}})
     node.command("apply", servers.write("changed.yaml", changed), *WAIT)
-    assert {name: it["rows"] for name, it in health(node, "v").items()} == {"spend": 0, "n": 2}
+    assert {name: it["rows"] for name, it in health(node, "v").items()} == {"spend": 0, "n": 1}
+
+
+@pytest.mark.parametrize("flags, scored", [([], 5), (["--health-push", "after"], 12)])
+def test_push_counts_one_side(servers, connect, flags, scored):
+    node = start_node(servers, definitions(SPEND), *ALL, *flags).ready()
+    client = connect(node)
+    client.push("s", {"user": "u0", "amount": 5})
+    time.sleep(0.002)  # the next event has a later time
+    client.push("s", {"user": "u0", "amount": 7}, features="v")
+    assert_describes(await_rows(node, "v", spend=1)["spend"], [scored])
 
 
 def test_inputs_of_a_model_count(servers, connect):

@@ -58,9 +58,13 @@ def assert_describes(summary, values):
 
 def psi(served, reference):
     shift = max(shift_of(served), shift_of(reference))
-    lowest, highest = (bucket(present(reference)[at], shift) for at in (0, -1))
-    deciles = {bucket(quantile(reference, percent), shift) for percent in range(10, 100, 10)}
-    upper_edges = sorted({lowest - 1, *deciles, highest})
+    buckets, edges = [bucket(it, shift) for it in present(reference)], set()
+    [(common, count)] = collections.Counter(buckets).most_common(1)
+    if count > len(buckets) / 2:
+        buckets, edges = [it for it in buckets if it != common], {common - 1, common}
+    if buckets:
+        edges |= {buckets[0] - 1, *(quantile(buckets, percent) for percent in range(10, 101, 10))}
+    upper_edges = sorted(edges)
 
     def shares(values):
         bins = (it if it is None else bisect.bisect_left(upper_edges, bucket(it, shift)) for it in values)

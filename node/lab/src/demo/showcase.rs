@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use featuregrid_actors::health::{FeatureProfile, ProfileMeasure, ReferenceProfiles, SampledValue};
+use featuregrid_actors::health::{FeatureProfile, MeasuredValue, ProfileMeasure, ReferenceProfiles, SampledValue};
 use featuregrid_base::{clock, entropy, terminal};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::value::ValueStatus;
@@ -105,9 +105,9 @@ async fn set_reference(workload: SimulatedWorkload, node: ConsoleChannel) -> any
     let reply = FeatureGridClient::new(node.clone()).get_features(request).await?.into_inner();
     let mut profile = FeatureProfile::default();
     for value in reply.features.iter().flat_map(|column| (0..workload.keys() as usize).map(|row| column.value(row))) {
-        let number = SampledValue::number_of(value.compact());
-        let status = if number.is_nan() { ValueStatus::NotFound } else { ValueStatus::Present };
-        profile.add(SampledValue { number, status, flags: 0 }, 1);
+        let measured = MeasuredValue::of(value.compact());
+        let status = if measured.is_missing() { ValueStatus::NotFound } else { ValueStatus::Present };
+        profile.add(SampledValue { measured, status, flags: 0 }, 1);
     }
     let rows = profile.rows();
     let features = BTreeMap::from([((view.to_owned(), feature.to_owned()), (ProfileMeasure::Number, profile))]);

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
-use featuregrid_actors::health::{FeatureProfile, ProfileMeasure, ReferenceProfiles, SCORED_ROWS_MIN, SampledValue};
+use featuregrid_actors::health::{
+    FeatureProfile, MeasuredValue, ProfileMeasure, ReferenceProfiles, SCORED_ROWS_MIN, SampledValue,
+};
 use featuregrid_base::clock;
 use featuregrid_base::terminal::escaped;
 use featuregrid_files::input::cell::TableCell;
@@ -17,10 +19,13 @@ use featuregrid_protocol::wire::v1::data_type::{Kind, Shape};
 use featuregrid_protocol::wire::v1::{DataType, Description};
 use serde_json::Value as Json;
 
+pub const TOO_LARGE: &str = "the profiles of these features exceed 4 MiB; select fewer with --view";
+
 struct KnownFeature<'d> {
     view: &'d str,
     name: &'d str,
     measure: ProfileMeasure,
+    is_vector: bool,
     profile: FeatureProfile,
 }
 
@@ -61,6 +66,7 @@ pub fn profile(
                 view,
                 name: &it.name,
                 measure: measure(it.r#type.unwrap_or_default()),
+                is_vector: it.r#type.is_some_and(|of| of.dimension > 0),
                 profile: FeatureProfile::default(),
             })
         });
@@ -182,7 +188,7 @@ impl KnownFeature<'_> {
     }
 
     fn add(&mut self, value: TableCell<'_>, status: Option<TableCell<'_>>) -> anyhow::Result<()> {
-        let number = self.number(value.clone()).with_context(|| {
+        let measured = self.measured(value.clone()).with_context(|| {
             let found: String = value.into_text().chars().take(40).collect();
             let wanted = if self.measure == ProfileMeasure::Length { "list" } else { self.measure.name() };
             format!(
@@ -193,7 +199,7 @@ impl KnownFeature<'_> {
             )
         })?;
         let status = match status.map(TableCell::into_text) {
-            None if number.is_finite() => ValueStatus::Present,
+            None if !measured.is_missing() => ValueStatus::Present,
             None => ValueStatus::NullValue,
             // The row did not ask for this view.
             Some(name) if name.is_empty() => return Ok(()),
@@ -203,20 +209,24 @@ impl KnownFeature<'_> {
             }
         };
         // In CSV, an empty text looks like null.
-        let is_empty_text = self.measure == ProfileMeasure::Text && status == ValueStatus::Present && number.is_nan();
-        let number = if is_empty_text { SampledValue::number_of_text("") } else { number };
-        self.profile.add(SampledValue { number, status, flags: 0 }, 1);
+        let is_empty_text =
+            self.measure == ProfileMeasure::Text && status == ValueStatus::Present && measured.is_missing();
+        let measured = if is_empty_text { MeasuredValue::of_text("") } else { measured };
+        self.profile.add(SampledValue { measured, status, flags: 0 }, 1);
         Ok(())
     }
 
-    fn number(&self, value: TableCell<'_>) -> Option<f64> {
+    fn measured(&self, value: TableCell<'_>) -> Option<MeasuredValue> {
         if value == TableCell::Null {
-            return Some(f64::NAN);
+            return Some(MeasuredValue::MISSING);
         }
         let text = value.into_text();
-        match self.measure {
-            ProfileMeasure::Text => Some(SampledValue::number_of_text(&text)),
-            _ if text.trim().is_empty() => Some(f64::NAN),
+        let number = match self.measure {
+            ProfileMeasure::Text => return Some(MeasuredValue::of_text(&text)),
+            _ if text.trim().is_empty() => return Some(MeasuredValue::MISSING),
+            _ if self.is_vector => {
+                return Some(MeasuredValue::of_vector(&serde_json::from_str::<Vec<f32>>(&text).ok()?));
+            }
             ProfileMeasure::Number => text.trim().parse().ok(),
             ProfileMeasure::Bool => match text.trim().to_lowercase().as_str() {
                 "true" | "1" => Some(1.0),
@@ -229,6 +239,7 @@ impl KnownFeature<'_> {
                 Json::Object(counts) => Some(counts.keys().filter(|key| *key != ValueCounts::OTHER).count() as f64),
                 _ => None,
             },
-        }
+        };
+        number.map(MeasuredValue::Number)
     }
 }

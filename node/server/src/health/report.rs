@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use featuregrid_actors::health::{
@@ -9,13 +10,14 @@ use featuregrid_actors::health::{
 };
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::clock;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_files::input::names;
+use featuregrid_protocol::plan::{Plan, ResultType};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::ValueStatus;
 use featuregrid_protocol::wire::v1;
 
 use super::HealthMonitor;
-use super::store::StoredProfiles;
+use super::store::{PROFILES_TOO_LARGE, StoredProfiles};
 
 const QUANTILES: [u32; 7] = [1, 5, 25, 50, 75, 95, 99];
 const TIMELINE_HOURS: u32 = 48;
@@ -71,24 +73,37 @@ impl HealthMonitor {
         let stored = Arc::clone(&self.stored.lock());
         let all = self.series(plan.index).unwrap_or_default();
         let mut features = Vec::new();
+        let mut coarse = Vec::new();
         for (at, series) in all.iter().enumerate().filter(|(at, _)| view.is_none_or(|view| view == *at)) {
             let Some((staleness, results)) = series.split_last() else { continue };
             let staleness = self.profile(&stored, &now.current(), staleness).values;
             for (nth, series) in
                 results.iter().enumerate().filter(|(nth, _)| result.is_none_or(|result| result == *nth))
             {
-                let measure = ProfileMeasure::of(plan.readable(at).result_type(nth));
+                let result_type = plan.readable(at).result_type(nth);
+                let measure = ProfileMeasure::of(result_type);
                 let served = self.profile(&stored, &now.current(), series);
                 let (kind, reference) = match stored.reference.as_ref().and_then(|it| it.of(series, measure)) {
                     Some(reference) => ("stored", reference.clone()),
                     None => ("previous_day", self.profile(&stored, &now.previous_day(), series)),
                 };
                 let psi = stability_index(&served, &reference, measure);
+                let is_vector = matches!(result_type, ResultType::Vector(_));
+                if psi.is_some()
+                    && (is_vector || measure == ProfileMeasure::Text)
+                    && !(served.has_details() && reference.has_details())
+                {
+                    coarse.push(format!("{}:{}", series.view, series.feature));
+                }
+                let (shown, served, reference) = match served.of_norms().zip(reference.of_norms()) {
+                    Some((served, reference)) if is_vector => ("norm", served, reference),
+                    _ => (measure.name(), served, reference),
+                };
                 let bars = result.iter().flat_map(|_| bars(&served, &reference));
                 features.push(v1::FeatureHealth {
                     view: series.view.clone(),
                     feature: series.feature.clone(),
-                    measure: measure.name().to_owned(),
+                    measure: shown.to_owned(),
                     served: Some(summary(&served, measure)),
                     reference: (reference.sampled > 0).then(|| summary(&reference, measure)),
                     reference_kind: if reference.sampled > 0 { kind } else { "" }.to_owned(),
@@ -108,6 +123,14 @@ impl HealthMonitor {
                 });
             }
         }
+        let is_oversized = HealthHour(self.oversized_hour.load(Relaxed)) >= now.earlier(1);
+        let mut warnings = Vec::from_iter(is_oversized.then(|| PROFILES_TOO_LARGE.to_owned()));
+        if !coarse.is_empty() {
+            warnings.push(format!(
+                "drift of {} may go unnoticed, because profiles from before format level 4 have only 16 buckets of texts and the length of vectors; after `featuregrid upgrade`, store the reference again",
+                names::listed(coarse.iter())
+            ));
+        }
         v1::GetFeatureHealthResponse {
             features,
             since_micros: now.earlier(1).start().0,
@@ -117,7 +140,7 @@ impl HealthMonitor {
                 rows: it.rows,
                 stored_micros: it.stored.0,
             }),
-            warnings: Vec::new(),
+            warnings,
         }
     }
 

@@ -4,7 +4,7 @@ use std::iter::StepBy;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use featuregrid_actors::health::SampledValue;
+use featuregrid_actors::health::{MeasuredValue, SampledValue};
 use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_actors::sinks::SinkBatch;
 use featuregrid_base::convert::encode;
@@ -108,7 +108,8 @@ impl ReadSampler {
     }
 
     fn push(&self, batch: SampleBatch, rows: usize) {
-        let bytes = batch.columns.len() * (COLUMN_BYTES + rows * size_of::<SampledValue>());
+        let heap_bytes = batch.columns.iter().flat_map(|(_, values)| values).map(|value| value.measured.heap_bytes());
+        let bytes = batch.columns.len() * (COLUMN_BYTES + rows * size_of::<SampledValue>()) + heap_bytes.sum::<usize>();
         let mut queue = self.queue.lock();
         if queue.1 + bytes > memory::share(64, QUEUE_BYTES_MAX) {
             self.dropped.fetch_add(rows as u64, Relaxed);
@@ -140,7 +141,7 @@ impl ReadSampler {
                 let values = sampled().map(|answer| {
                     let reading = answer.readings.at(place);
                     let flags = encode::flags(reading, answer.context.edge) as u8;
-                    SampledValue { number: SampledValue::number_of(reading.value), status: reading.status, flags }
+                    SampledValue { measured: MeasuredValue::of(reading.value), status: reading.status, flags }
                 });
                 (Some(*result), values.collect())
             };
@@ -149,8 +150,11 @@ impl ReadSampler {
             // The rows of a read share a few tokens, so the first stands for all.
             let staleness =
                 plan.views.get(view).and_then(|view| progress.staleness(view.source, sampled().next()?.token));
-            let staleness =
-                staleness.map(|age| SampledValue { number: age.0 as f64, status: ValueStatus::Present, flags: 0 });
+            let staleness = staleness.map(|age| SampledValue {
+                measured: MeasuredValue::Number(age.0 as f64),
+                status: ValueStatus::Present,
+                flags: 0,
+            });
             columns.extend(staleness.map(|staleness| (None, vec![staleness; rows.len()])));
             self.push(SampleBatch { index: plan.index, view, weight, columns }, rows.len());
         }
@@ -166,7 +170,7 @@ impl ReadSampler {
                 continue;
             };
             let sample = |value: &Value| SampledValue {
-                number: SampledValue::number_of(value.compact()),
+                measured: MeasuredValue::of(value.compact()),
                 status: if *value == Value::Null { ValueStatus::NullValue } else { ValueStatus::Present },
                 flags: 0,
             };

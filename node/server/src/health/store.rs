@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::health::{HealthHour, HourProfiles, ReferenceProfiles};
+use featuregrid_actors::health::{HealthHour, HourProfiles, ProfileRecord, ReferenceProfiles};
 use featuregrid_actors::ports::{ListedObject, ObjectEtag, ObjectKey, ObjectPrefix};
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_object_store::read::{try_get, try_list};
 use featuregrid_object_store::write::{overwrite, try_delete};
-use featuregrid_protocol::codec::{self, StoredRecord};
 use futures_util::future::try_join_all;
 
 use super::HealthMonitor;
+use super::reference::TOO_LARGE;
 
+pub(super) const PROFILES_TOO_LARGE: &str = "the health profiles of an hour exceed 4 MiB, so this node does not store them, and a report lacks the reads of other nodes; read fewer features, or ask each node";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Without the object store, a node remembers the hours of the default reference.
 const HOURS_IN_MEMORY: u32 = 25;
@@ -51,7 +53,13 @@ impl HealthMonitor {
             .map(|(hour, it)| (*hour, it.0.clone()))
             .collect();
         for (hour, profiles) in changed {
-            match self.replace(ObjectKey::Health(hour.0, self.me), &profiles).await {
+            let Some(body) = profiles.encode(self.plans.format_level()) else {
+                if self.oversized_hour.fetch_max(hour.0, Relaxed) < hour.0 {
+                    tracing::warn!("{PROFILES_TOO_LARGE}");
+                }
+                continue;
+            };
+            match self.replace(ObjectKey::Health(hour.0, self.me), body).await {
                 Ok(()) => self
                     .own
                     .lock()
@@ -63,10 +71,9 @@ impl HealthMonitor {
         }
     }
 
-    async fn replace(&self, key: ObjectKey, record: &impl StoredRecord) -> Result<(), ClassifiedError> {
-        let body = codec::encode(record).map_err(ClassifiedError::invalid)?.into();
+    async fn replace(&self, key: ObjectKey, body: Vec<u8>) -> Result<(), ClassifiedError> {
         let known = self.exchange.lock().await.versions.remove(&key);
-        let written = overwrite(&*self.objects, &key, body, known, WRITE_TIMEOUT).await?;
+        let written = overwrite(&*self.objects, &key, body.into(), known, WRITE_TIMEOUT).await?;
         self.exchange.lock().await.versions = [(key, written)].into();
         Ok(())
     }
@@ -116,8 +123,8 @@ impl HealthMonitor {
     }
 
     /// `None` for an object that is gone or damaged.
-    async fn get<T: StoredRecord>(&self, key: &ObjectKey) -> Result<Option<T>, ClassifiedError> {
-        let decoded = try_get(&*self.objects, key, None).await?.map(|object| codec::decode(&object.bytes));
+    async fn get<T: ProfileRecord>(&self, key: &ObjectKey) -> Result<Option<T>, ClassifiedError> {
+        let decoded = try_get(&*self.objects, key, None).await?.map(|object| T::decode(&object.bytes));
         Ok(decoded.and_then(|it| {
             it.inspect_err(|error| tracing::warn!(%key, %error, "feature health ignores an object")).ok()
         }))
@@ -135,7 +142,8 @@ impl HealthMonitor {
     pub async fn set_reference(&self, reference: Option<ReferenceProfiles>) -> Result<(), ClassifiedError> {
         match reference {
             Some(reference) => {
-                self.replace(ObjectKey::HealthReference, &ReferenceProfiles { stored: clock::wall(), ..reference })
+                let body = ReferenceProfiles { stored: clock::wall(), ..reference }.encode(self.plans.format_level());
+                self.replace(ObjectKey::HealthReference, body.ok_or_else(|| ClassifiedError::invalid(TOO_LARGE))?)
                     .await?
             }
             None => self.delete(ObjectKey::HealthReference).await?,

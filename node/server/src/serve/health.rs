@@ -1,8 +1,7 @@
 //! The calls of feature health.
 
-use featuregrid_actors::health::ReferenceProfiles;
+use featuregrid_actors::health::{ProfileRecord as _, ReferenceProfiles};
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
@@ -24,7 +23,7 @@ pub(super) async fn get(
 pub(super) async fn set_reference(node: &Node, request: &v1::SetHealthReferenceRequest) -> Result<(), Status> {
     node.plans.format_level().require(FormatLevel::THREE, "a health reference").map_err(ClassifiedError::from)?;
     let reference = (!request.clear).then(|| {
-        let decoded = codec::decode::<ReferenceProfiles>(&request.profiles).ok();
+        let decoded = ReferenceProfiles::decode(&request.profiles).ok();
         let valid =
             decoded.filter(|it| !it.features.is_empty() && it.features.values().all(|(_, it)| it.is_consistent()));
         valid.ok_or_else(|| Status::invalid_argument("the profiles are damaged; use `featuregrid health reference`"))

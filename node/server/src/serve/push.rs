@@ -35,7 +35,7 @@ use self::lateness::PushLateness;
 use self::stage::PushStage;
 use super::requested::RequestedResults;
 use super::response::with_plain_vectors;
-use super::response::{response, with_types};
+use super::response::{response, unsampled_response, with_types};
 use super::service::{read_status, sent};
 use crate::joins::ReadConditions;
 use crate::joins::ViewGroup;
@@ -293,7 +293,9 @@ async fn read(
     }
     let [before, after] = [0, 1].map(|entity| {
         let answers: Vec<_> = answers.iter().map(|column| vec![column[entity]]).collect();
-        let reply = response(node, plan, requested, &selections, &answers);
+        let is_scored = entity == usize::from(node.health.settings.counts_after_push);
+        let respond = if is_scored { response } else { unsampled_response };
+        let reply = respond(node, plan, requested, &selections, &answers);
         if read.joined.is_empty() && !requested.has_table(plan) {
             reply
         } else {

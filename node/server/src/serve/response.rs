@@ -26,6 +26,18 @@ pub(super) fn response(
     selections: &[ResultSelection],
     answers: &[Vec<ViewAnswer<'_>>],
 ) -> v1::GetFeaturesResponse {
+    node.health.sampler.sample_read(plan, &node.progress, &requested.results, selections, answers);
+    unsampled_response(node, plan, requested, selections, answers)
+}
+
+/// Like [`response`], for values that do not count for feature health.
+pub(super) fn unsampled_response(
+    node: &Node,
+    plan: &Plan,
+    requested: &RequestedResults,
+    selections: &[ResultSelection],
+    answers: &[Vec<ViewAnswer<'_>>],
+) -> v1::GetFeaturesResponse {
     let names = |selection: &ResultSelection| {
         let view = plan.readable(selection.view);
         (view.name(), view.results().collect())
@@ -35,7 +47,6 @@ pub(super) fn response(
         let selection = selections.iter().position(|selection| selection.view == *view)?;
         Some((selection, selections[selection].index_of(*result)?, *names[selection].1.get(*result)?))
     });
-    node.health.sampler.sample_read(plan, &node.progress, &requested.results, selections, answers);
     let counters = node.metrics.feature_status(plan);
     // The contexts are scattered in memory, so the pointers to them are followed once and not for every feature.
     let edges: Vec<Vec<_>> = answers.iter().map(|all| all.iter().map(|it| it.context.edge).collect()).collect();

@@ -82,6 +82,7 @@ fn distribution(query: &PageQuery, reply: &GetFeatureHealthResponse, health: &Fe
     let title = match health.measure.as_str() {
         "text" => "Distribution of texts by hash",
         "length" => "Distribution of lengths",
+        "norm" => "Distribution of norms",
         _ => "Distribution",
     };
     let content = html! {

@@ -20,6 +20,19 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         }),
     },
     SettingSpec {
+        name: "health.push",
+        kind: SettingKind::OneOf(&["before", "after"]),
+        default: Some("before"),
+        meaning: "The values of a push that your models score, and that count for feature health: those before its event, or those after it.",
+        range: "before or after",
+        flag: Some(SettingFlag {
+            name: "--health-push",
+            value_name: "SIDE",
+            group: FlagGroup::Serve,
+            help: "The values of a push that count for feature health: before or after",
+        }),
+    },
+    SettingSpec {
         name: "health.every",
         kind: SettingKind::Duration(Span::seconds(1), Span::seconds(3600)),
         default: Some("5m"),

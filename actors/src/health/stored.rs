@@ -1,0 +1,75 @@
+//! Encodes profiles. From format level 4 on, their details follow them, in a record of another kind.
+
+use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
+use featuregrid_protocol::format_level::FormatLevel;
+use serde::{Deserialize, Serialize};
+
+use super::{FeatureProfile, HourProfiles, ProfileDetails, ReferenceProfiles};
+
+pub trait ProfileRecord: StoredRecord + Clone {
+    const KIND_WITH_DETAILS: u16;
+
+    fn profiles(&mut self) -> impl Iterator<Item = &mut FeatureProfile>;
+
+    /// `None` if it is too large for one object.
+    fn encode(&self, level: FormatLevel) -> Option<Vec<u8>> {
+        if level < FormatLevel::FOUR {
+            return codec::encode(self).ok();
+        }
+        let mut record = self.clone();
+        let details = record.profiles().map(|profile| std::mem::take(&mut profile.details)).collect();
+        codec::encode(&DetailedRecord { record, details }).ok()
+    }
+
+    /// # Errors
+    /// The bytes are no such record of any level.
+    fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let DetailedRecord::<Self> { mut record, details } = match codec::decode(bytes) {
+            Err(CodecError::Kind { .. }) => return codec::decode(bytes),
+            decoded => decoded?,
+        };
+        record.profiles().zip(details).for_each(|(profile, details)| profile.details = details);
+        Ok(record)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct DetailedRecord<T> {
+    record: T,
+    /// In the order of [`ProfileRecord::profiles`].
+    details: Vec<ProfileDetails>,
+}
+
+impl<T: ProfileRecord> StoredRecord for DetailedRecord<T> {
+    const KIND: u16 = T::KIND_WITH_DETAILS;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = T::NAME;
+}
+
+impl StoredRecord for HourProfiles {
+    const KIND: u16 = 46;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "health profiles";
+}
+
+impl ProfileRecord for HourProfiles {
+    const KIND_WITH_DETAILS: u16 = 62;
+
+    fn profiles(&mut self) -> impl Iterator<Item = &mut FeatureProfile> {
+        self.0.values_mut()
+    }
+}
+
+impl StoredRecord for ReferenceProfiles {
+    const KIND: u16 = 47;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "health reference";
+}
+
+impl ProfileRecord for ReferenceProfiles {
+    const KIND_WITH_DETAILS: u16 = 63;
+
+    fn profiles(&mut self) -> impl Iterator<Item = &mut FeatureProfile> {
+        self.features.values_mut().map(|(_, profile)| profile)
+    }
+}

@@ -1,0 +1,103 @@
+//! Counts texts by their hashes in bounded memory, and compares two such counts.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::drift::index_of_shares;
+use super::histogram::WEIGHT_MAX;
+
+/// Up to this many distinct texts, all counts are exact.
+const TEXTS_MAX: usize = 256;
+/// A text with one in this many values has a bin of its own. More bins would make the index too noisy.
+const FREQUENT_ONE_IN: u64 = 40;
+/// With fewer rows of a part of all texts, the share of unseen ones is a matter of chance.
+const SAMPLED_ROWS_MIN: u64 = 100;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct TextProfile {
+    pub(super) weight: u64,
+    /// A summary of Misra and Gries. Each weight lacks at most one 257th of the total.
+    frequent: BTreeMap<u32, u64>,
+    /// The rows of the lowest hashes. Two profiles thus sample the same texts.
+    sample: BTreeMap<u32, u64>,
+}
+
+impl TextProfile {
+    pub(super) fn add(&mut self, hash: u32, weight: u64) {
+        self.weight += weight;
+        *self.frequent.entry(hash).or_default() += weight;
+        *self.sample.entry(hash).or_default() += 1;
+        self.bound();
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.weight += other.weight;
+        other.frequent.iter().for_each(|(hash, weight)| *self.frequent.entry(*hash).or_default() += weight);
+        other.sample.iter().for_each(|(hash, rows)| *self.sample.entry(*hash).or_default() += rows);
+        self.bound();
+    }
+
+    fn bound(&mut self) {
+        while self.frequent.len() > TEXTS_MAX {
+            let least = self.frequent.values().copied().min().unwrap_or(0);
+            self.frequent.values_mut().for_each(|weight| *weight -= least);
+            self.frequent.retain(|_, weight| *weight > 0);
+        }
+        while self.sample.len() > TEXTS_MAX {
+            self.sample.pop_last();
+        }
+    }
+
+    pub(super) fn is_consistent(&self) -> bool {
+        let fits = |counts: &BTreeMap<u32, u64>| {
+            counts.len() <= TEXTS_MAX
+                && counts.values().all(|it| *it < WEIGHT_MAX)
+                && counts.values().sum::<u64>() <= self.weight
+        };
+        self.weight < WEIGHT_MAX && fits(&self.frequent) && fits(&self.sample)
+    }
+
+    /// The sample has all texts up to this hash.
+    fn sampled_up_to(&self) -> u32 {
+        self.sample.keys().nth(TEXTS_MAX - 1).copied().unwrap_or(u32::MAX)
+    }
+
+    /// The stability index with a bin for each text that is frequent on either side, one for the other texts that the
+    /// reference has, and one for those that it lacks. `rows` are all rows of the two sides, with the missing ones.
+    pub(super) fn stability_index(&self, reference: &Self, rows: [u64; 2]) -> f64 {
+        let both = [self, reference];
+        let is_frequent = |hash: &u32| both.iter().any(|it| it.weight_of(*hash) * FREQUENT_ONE_IN >= it.weight);
+        let mut own_bins: Vec<u32> =
+            both.iter().flat_map(|it| it.frequent.keys().copied()).filter(is_frequent).collect();
+        own_bins.sort_unstable();
+        own_bins.dedup();
+        let unseen = self.unseen_shares(reference, &own_bins).unwrap_or_default();
+        index_of_shares([0, 1].map(|side| {
+            let mut weights: Vec<f64> = own_bins.iter().map(|hash| both[side].weight_of(*hash) as f64).collect();
+            let rare = both[side].weight as f64 - weights.iter().sum::<f64>();
+            weights.extend([rare * unseen[side], rare * (1.0 - unseen[side]), (rows[side] - both[side].weight) as f64]);
+            weights.into_iter().map(|weight| weight / rows[side] as f64).collect()
+        }))
+    }
+
+    fn weight_of(&self, hash: u32) -> u64 {
+        self.frequent.get(&hash).copied().unwrap_or(0)
+    }
+
+    /// Among the rare texts: the share of served rows that the reference lacks, and the share to expect. By Good and
+    /// Turing, that is the share of the reference's rows whose text it has a single time. `None` unless there is an excess.
+    fn unseen_shares(&self, reference: &Self, frequent: &[u32]) -> Option<[f64; 2]> {
+        let last = self.sampled_up_to().min(reference.sampled_up_to());
+        let share = |profile: &Self, counts: &dyn Fn(u32) -> bool| {
+            let rare = profile.sample.range(..=last).filter(|(hash, _)| !frequent.contains(hash));
+            let rows: u64 = rare.clone().map(|(_, rows)| rows).sum();
+            let counted: u64 = rare.filter(|(hash, _)| counts(**hash)).map(|(_, rows)| rows).sum();
+            // One row more of each kind, because the index is steep near a share of zero.
+            (rows >= SAMPLED_ROWS_MIN || last == u32::MAX).then(|| (counted + 1) as f64 / (rows + 2) as f64)
+        };
+        let unseen = share(self, &|hash| !reference.sample.contains_key(&hash))?;
+        let expected = share(reference, &|hash| reference.sample[&hash] == 1)?;
+        (unseen > expected).then_some([unseen, expected])
+    }
+}

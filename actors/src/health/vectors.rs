@@ -1,0 +1,86 @@
+//! Sums up vectors by their norms and their mean direction.
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::ValueHistogram;
+
+/// Longer vectors are folded into this many numbers, with signs that look random, which roughly preserves angles.
+const DIMENSIONS: usize = 64;
+/// The length of a direction. Whole numbers make sums independent of their order.
+const UNIT: f64 = 4096.0;
+/// A norm is rounded to 10 bits of its mantissa, so that all vectors that were scaled to one length share a bucket.
+const NORM_STEP: u64 = 1 << 42;
+/// Keeps the noise of 1,000 rows below the usual threshold, also for vectors without any common direction.
+const SCALE_MIN: f64 = 0.1;
+
+#[derive(Clone, Debug)]
+pub struct SampledVector {
+    pub(super) length: usize,
+    norm: f64,
+    direction: [i16; DIMENSIONS],
+}
+
+impl SampledVector {
+    pub(super) fn of(numbers: &[f32]) -> Self {
+        let mut folded = [0.0; DIMENSIONS];
+        for (block, numbers) in (0_u64..).zip(numbers.chunks(DIMENSIONS)) {
+            let signs = xxh3_64(&block.to_le_bytes());
+            for (at, number) in numbers.iter().enumerate() {
+                folded[at] += f64::from(if signs >> at & 1 == 0 { *number } else { -number });
+            }
+        }
+        let scale = UNIT / libm::sqrt(squares(folded)).max(f64::MIN_POSITIVE * UNIT);
+        let norm = libm::sqrt(squares(numbers.iter().copied().map(f64::from))).min(f32::MAX.into());
+        Self {
+            length: numbers.len(),
+            norm: f64::from_bits((norm.to_bits() + NORM_STEP / 2) / NORM_STEP * NORM_STEP),
+            direction: folded.map(|number| (number * scale) as i16),
+        }
+    }
+}
+
+fn squares(numbers: impl IntoIterator<Item = f64>) -> f64 {
+    numbers.into_iter().map(|number| number * number).sum()
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct VectorProfile {
+    pub(super) norms: ValueHistogram,
+    /// Their weighted sum; empty without vectors.
+    directions: Vec<i64>,
+}
+
+impl VectorProfile {
+    pub(super) fn add(&mut self, vector: &SampledVector, weight: u64) {
+        self.norms.add(vector.norm, weight);
+        self.add_directions(&vector.direction.map(|number| i64::from(number) * weight as i64));
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.norms.merge(&other.norms);
+        self.add_directions(&other.directions);
+    }
+
+    fn add_directions(&mut self, more: &[i64]) {
+        self.directions.resize(self.directions.len().max(more.len()), 0);
+        self.directions.iter_mut().zip(more).for_each(|(sum, more)| *sum = sum.saturating_add(*more));
+    }
+
+    pub(super) fn is_consistent(&self) -> bool {
+        self.norms.is_consistent() && self.directions.len() <= DIMENSIONS
+    }
+
+    fn mean_direction(&self) -> impl Iterator<Item = f64> {
+        let scale = UNIT * self.norms.total() as f64;
+        self.directions.iter().map(move |sum| *sum as f64 / scale)
+    }
+
+    /// The squared distance of the mean directions, relative to their squared length or to the variance around them,
+    /// whichever is less. For normal distributions, the stability index is such a ratio too.
+    pub(super) fn direction_index(&self, reference: &Self) -> f64 {
+        let distance = squares(self.mean_direction().zip(reference.mean_direction()).map(|(now, then)| now - then));
+        let length = squares(self.mean_direction().chain(reference.mean_direction())) / 2.0;
+        distance / (SCALE_MIN + length.min(1.0 - length).max(0.0))
+    }
+}

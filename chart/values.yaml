@@ -125,11 +125,22 @@ monitoring:
 selftest:
   source: ""
 
+# Listen on IPv6 as well as IPv4. A cluster whose pods have an IPv6 address as their first one needs it.
+ipv6: false
+
+# Leave the ids of user and group to the platform, as OpenShift requires. Otherwise they are 65532.
+assignedUserIds: false
+
+# For all pods: the nodes, the jobs, and that of `helm test`.
 podAnnotations: {}
 podLabels: {}
+# podAnnotations or podLabels that the jobs and the test take instead, for example { podLabels: { sidecar.istio.io/inject: "false" } }.
+jobs: {}
+
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# These replace variables of the chart that have the same name, such as TMPDIR.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

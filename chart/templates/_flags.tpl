@@ -4,15 +4,16 @@
 {{- $name := include "featuregrid.name" . -}}
 {{- $kafka := .Values.config.kafka | default dict -}}
 {{- $node := .Values.config.node | default dict -}}
+{{- $any := .Values.ipv6 | default false | ternary "[::]" "0.0.0.0" -}}
 - serve
 - --config=/etc/featuregrid/config.yaml
 - --definitions=/etc/featuregrid/definitions.yaml
 - --data=/data
-- --listen=0.0.0.0:7450
-- --feast={{ if include "featuregrid.has_feast" . }}0.0.0.0:6566{{ else }}off{{ end }}
-- --metrics=0.0.0.0:9464
+- --listen={{ $any }}:7450
+- --feast={{ if include "featuregrid.has_feast" . }}{{ $any }}:6566{{ else }}off{{ end }}
+- --metrics={{ $any }}:9464
 {{- if eq .Values.mode "grid" }}
-- --gossip=0.0.0.0:7946
+- --gossip={{ $any }}:7946
 - --seeds={{ $name }}-nodes:7946
 {{- /* A file of dead letters would be lost with its pod. */}}
 {{- if not (hasKey $kafka "dead_letters") }}
@@ -60,6 +61,18 @@
 {{- end }}
 
 {{- define "featuregrid.environment" -}}
+{{- /* extraEnv replaces a variable of the chart, because Kubernetes may refuse a name that comes twice. */ -}}
+{{- $extra := .Values.extraEnv | default list }}
+{{- $replaced := list }}
+{{- range $extra }}{{ $replaced = append $replaced .name }}{{ end }}
+{{- $own := list }}
+{{- range include "featuregrid.environment.own" . | fromYamlArray }}
+{{- if not (has .name $replaced) }}{{ $own = append $own . }}{{ end }}
+{{- end }}
+{{- concat $own $extra | toYaml }}
+{{- end }}
+
+{{- define "featuregrid.environment.own" -}}
 {{- /* The loaders of tables sort there, and no other folder is writable. */ -}}
 - { name: TMPDIR, value: /data }
 {{- if eq .Values.mode "grid" }}
@@ -92,8 +105,5 @@
 {{- with .Values.monitoring.traces }}
 - name: OTEL_EXPORTER_OTLP_ENDPOINT
   value: {{ . | quote }}
-{{- end }}
-{{- with .Values.extraEnv }}
-{{ toYaml . }}
 {{- end }}
 {{- end }}

@@ -14,9 +14,34 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 
 {{- define "featuregrid.labels" -}}
 {{ include "featuregrid.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "featuregrid.label" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | include "featuregrid.label" }}
+{{- end }}
+
+{{/* A version as the value of a label. Flux appends +DIGEST to it. */}}
+{{- define "featuregrid.label" -}}
+{{ . | replace "+" "_" | trunc 63 | trimAll "-_." | quote }}
+{{- end }}
+
+{{/* podLabels and podAnnotations of the jobs and the test, as JSON: their own, or else those of the nodes. */}}
+{{- define "featuregrid.job" -}}
+{{- $job := pick .Values "podLabels" "podAnnotations" }}
+{{- range $key, $own := .Values.jobs }}{{ $_ := set $job $key $own }}{{ end }}
+{{- $_ := set $job "podLabels" (omit ($job.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance") }}
+{{- toJson $job }}
+{{- end }}
+
+{{- define "featuregrid.job.metadata" -}}
+{{- $job := include "featuregrid.job" . | fromJson -}}
+labels:
+  # The network policy of every version of the chart admits this name.
+  app.kubernetes.io/name: featuregrid-apply
+  app.kubernetes.io/instance: {{ .Release.Name | quote }}
+  {{- with $job.podLabels }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- with $job.podAnnotations }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- end }}
 
 {{- define "featuregrid.account" -}}
@@ -49,9 +74,11 @@ automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
+  {{- if not .Values.assignedUserIds }}
   runAsUser: 65532
   runAsGroup: 65532
   fsGroup: 65532
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
 {{- with .Values.image.pullSecrets }}
@@ -67,7 +94,7 @@ tolerations: {{- toYaml . | nindent 2 }}
 
 {{/* Image and restrictions of every container. */}}
 {{- define "featuregrid.container" -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default (replace "+" "_" .Chart.AppVersion) }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:

@@ -18,8 +18,7 @@ spec:
       - { action: FailJob, onExitCodes: { operator: In, values: [4] } }
   ttlSecondsAfterFinished: 3600
   template:
-    metadata:
-      labels: { app.kubernetes.io/name: featuregrid-apply, app.kubernetes.io/instance: {{ .Release.Name | quote }} }
+    metadata: {{- include "featuregrid.job.metadata" . | nindent 6 }}
     spec:
       restartPolicy: Never
       {{- include "featuregrid.pod" . | nindent 6 }}

@@ -4,19 +4,18 @@
 {{- $is_kept := include "featuregrid.is_kept" . }}
 {{- $reloads_gossip := and (eq .Values.mode "grid") .Values.secrets.reloadGossip }}
 {{- $scheme := include "featuregrid.metrics.scheme" . }}
+{{- $replicas := include "featuregrid.replicas" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "featuregrid.labels" . | nindent 4 }}
-spec:
-  {{- if not .Values.autoscaling.enabled }}
-  replicas: {{ include "featuregrid.nodes" . }}
-  {{- else }}
-  {{- /* Keep the present number: another would undo the autoscaler, and removing the field would reset it to 1. */}}
-  {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-  replicas: {{ .spec.replicas }}
+  {{- if .Values.autoscaling.enabled }}
+  annotations: { featuregrid/replicas: {{ if $replicas }}revision{{ else }}autoscaler{{ end }} }
   {{- end }}
+spec:
+  {{- with $replicas }}
+  replicas: {{ . }}
   {{- end }}
   serviceName: {{ $name }}-nodes
   # OrderedReady would block: the first node becomes ready only after others have started.

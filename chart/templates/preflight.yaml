@@ -28,9 +28,7 @@ spec:
   activeDeadlineSeconds: 600
   ttlSecondsAfterFinished: 3600
   template:
-    metadata:
-      # The network policy of every version of the chart admits this name.
-      labels: { app.kubernetes.io/name: featuregrid-apply, app.kubernetes.io/instance: {{ .Release.Name | quote }} }
+    metadata: {{- include "featuregrid.job.metadata" . | nindent 6 }}
     spec:
       restartPolicy: Never
       {{- include "featuregrid.pod" . | nindent 6 }}

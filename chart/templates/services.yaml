@@ -12,7 +12,7 @@ spec:
   type: {{ .Values.service.type }}
   selector: {{- include "featuregrid.selector" . | nindent 4 }}
   ports:
-    - { name: grpc, port: 7450, targetPort: grpc, appProtocol: kubernetes.io/h2c }
+    - { name: grpc, port: 7450, targetPort: grpc, appProtocol: {{ if .Values.secrets.tls }}tls{{ else }}kubernetes.io/h2c{{ end }} }
     {{- if include "featuregrid.has_feast" . }}
     - { name: feast, port: 6566, targetPort: feast, appProtocol: http{{ if .Values.secrets.tls }}s{{ end }} }
     {{- end }}
@@ -29,7 +29,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "featuregrid.selector" . | nindent 4 }}
   ports:
-    - { name: grpc, port: 7450, targetPort: grpc }
+    - { name: grpc, port: 7450, targetPort: grpc{{ if .Values.secrets.tls }}, appProtocol: tls{{ end }} }
     {{- if eq .Values.mode "grid" }}
     - { name: gossip, port: 7946, targetPort: gossip, protocol: UDP }
     - { name: nodes, port: 7946, targetPort: nodes }

@@ -1,10 +1,15 @@
+{{- $job := include "featuregrid.job" . | fromJson }}
 # `helm test`: all nodes respond, with equal results, under the definitions of the release.
 apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "featuregrid.name" . }}-selftest
-  labels: { app.kubernetes.io/name: featuregrid-selftest, app.kubernetes.io/instance: {{ .Release.Name | quote }} }
+  labels:
+    app.kubernetes.io/name: featuregrid-selftest
+    app.kubernetes.io/instance: {{ .Release.Name | quote }}
+    {{- with $job.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
   annotations:
+    {{- with $job.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
     helm.sh/hook: test
     {{- /* Before 4.1, Helm deletes the pod before `--logs` has read it. */}}
     helm.sh/hook-delete-policy: before-hook-creation{{ if semverCompare ">=4.1.0-0" .Capabilities.HelmVersion.Version }},hook-succeeded{{ end }}

@@ -128,14 +128,14 @@ class Node:
     begins at that format level, as if an earlier release had founded it.
     """
 
-    def __init__(self, folder, flags, env=None, program=NODE_PROGRAM, machine=None, level=None):
+    def __init__(self, folder, flags, env=None, program=NODE_PROGRAM, machine=None, level=None, host=None):
         self.data = folder
         self.log_file = folder.with_suffix(".log")
         self.flags = list(flags)
         self.env = (env or {}) | ({"FEATUREGRID_FIRST_LEVEL": str(level)} if level else {})
         self.program = program
         self.prefix = [ROOT / "tests/servers/net", "run", machine] if machine else []
-        self.address, self.feast, self.monitoring = (free_address(host_of(machine)) for _ in range(3))
+        self.address, self.feast, self.monitoring = (free_address(host or host_of(machine)) for _ in range(3))
         self.start()
 
     def start(self):

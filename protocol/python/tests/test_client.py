@@ -12,6 +12,7 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
+import grpc
 import pytest
 from harness import DEFINITIONS, PATIENCE, command, metrics, payment, serve
 
@@ -114,7 +115,10 @@ def test_client_follows_changed_definitions(tmp_path: Path) -> None:
 
 
 def test_client_works_on_both_sides_of_a_fork(address: str) -> None:
-    subprocess.run([sys.executable, Path(__file__).with_name("forking.py"), address], check=True, timeout=PATIENCE)
+    command = [sys.executable, str(Path(__file__).with_name("forking.py")), address]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
+    assert done.returncode == 0, done.stderr
+    assert ("install grpcio>=1.80" in done.stderr) == (int(grpc.__version__.split(".")[1]) < 80)
 
 
 def test_read_of_three_entity_types_is_one_call(tmp_path: Path) -> None:

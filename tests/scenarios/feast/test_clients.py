@@ -23,7 +23,7 @@ def test_feast_reads_the_values_of_get_also_for_unknown_null_and_composite_keys(
     assert node.stop() == 0
 
 
-@pytest.mark.parametrize("version", ["0.64", "0.68"])
+@pytest.mark.parametrize("version", ["0.64", "0.69"])
 def test_plugin_reads_all_kinds_of_views_in_one_call(version):
     result = peer("python", "feast", "--feast", version)[-1]
     assert (result["differing"], result["calls_per_request"]) == (0, 1)

@@ -1,4 +1,4 @@
-"""An unmodified Feast client (0.68, `online_store: remote`) that reads featuregrid's Feast port and checks each value.
+"""An unmodified Feast client (0.69, `online_store: remote`) that reads featuregrid's Feast port and checks each value.
 
     feast_read.py --path URL --users N --featuregrid BIN --address HOST:PORT
 

@@ -1,4 +1,4 @@
-"""python SCENARIO [--program BIN] [--feast 0.64|0.68] ARG...: uses the Python package, and prints what it measured as JSON.
+"""python SCENARIO [--program BIN] [--feast 0.64|0.69] ARG...: uses the Python package, and prints what it measured as JSON.
 
 A scenario is the function `main(arguments)` of python_SCENARIO.py. Its arguments include `--program`.
 """
@@ -16,7 +16,7 @@ names = sorted(path.stem.removeprefix("python_") for path in here.glob("python_*
 parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
 parser.add_argument("scenario", choices=names)
 parser.add_argument("--program", default=os.environ.get("FEATUREGRID_PROGRAM", here.parents[2] / "target/debug/featuregrid"))
-parser.add_argument("--feast", choices=["0.64", "0.68"], default="0.68")
+parser.add_argument("--feast", choices=["0.64", "0.69"], default="0.69")
 
 if __name__ == "__main__":
     options, arguments = parser.parse_known_args()

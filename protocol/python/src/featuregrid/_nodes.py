@@ -12,6 +12,7 @@ import grpc
 
 from ._credentials import Credentials
 from ._tracing import trace_metadata
+from ._versions import warn_if_grpc_cannot_fork
 from ._wire import DESCRIBE, Message, Method
 from .errors import InvalidRequest
 
@@ -115,6 +116,9 @@ class NodePool:
             # Channels are dropped and not closed, so that their calls can finish.
             self._channels = {address: channel for address, channel in self._channels.items() if address in current}
 
+    def is_connected(self) -> bool:
+        return bool(self._channels)
+
     def reset_after_fork(self) -> None:
         # The connections belong to the parent, and even their destructors could wait for threads that the child lacks.
         _INHERITED.append((self._channels, self._discovery))
@@ -127,10 +131,15 @@ _POOLS: WeakSet[NodePool] = WeakSet()
 _INHERITED: list[object] = []
 
 
+def _check_fork() -> None:
+    if any(pool.is_connected() for pool in _POOLS):
+        warn_if_grpc_cannot_fork(grpc.__version__)
+
+
 def _reset_pools() -> None:
     for pool in _POOLS:
         pool.reset_after_fork()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_reset_pools)
+    os.register_at_fork(before=_check_fork, after_in_child=_reset_pools)

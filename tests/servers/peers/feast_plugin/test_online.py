@@ -4,6 +4,7 @@ import asyncio
 import re
 import sys
 
+import feast
 import pandas as pd
 import pytest
 import yaml
@@ -13,6 +14,7 @@ from feast.protos.feast.types.EntityKey_pb2 import EntityKey
 from feast.protos.feast.types.Value_pb2 import RepeatedValue, Value
 from feast.types import Float32, Int64, String
 from featuregrid.feast import FeatureGridOnlineStore, objects
+from featuregrid.feast._connection import Connection
 from python_feast import DEFINITIONS, ROWS, START, measure
 from python_feast_repository import online_store, read_count, repository
 from servers import ROOT, run
@@ -82,6 +84,34 @@ def test_a_token_of_the_store_replaces_that_of_feast(shop, servers):
     store = repository(servers, objects(DEFINITIONS).values(), online_store=settings, auth=shop.store.config.auth)
     with pytest.raises(fg.Unauthenticated):
         store.get_online_features(["user_spend:spend"], ROWS)
+
+
+@pytest.mark.parametrize("internal", ["", "c2VjcmV0" * 8])
+def test_tokens_of_the_pod_and_of_feast_itself_are_never_sent(shop, monkeypatch, internal):
+    def token(**auth):
+        connection = Connection(feast.RepoConfig(project="shop", registry="unused", online_store=online_store(shop.node.address), auth=auth))
+        connection.client()
+        return connection._token
+
+    for name, value in {"INTRA_COMMUNICATION_BASE64": internal, "LOCAL_K8S_TOKEN": "of the pod", "GRID_TOKEN": "own"}.items():
+        monkeypatch.setenv(name, value)
+    assert token(type="oidc", token_env_var="GRID_TOKEN") == token(type="kubernetes", user_token="own") == "own"
+    for kind in ("kubernetes", "oidc"):
+        with pytest.warns(UserWarning, match="set `token` of the online store"):
+            assert token(type=kind) is None
+
+
+@pytest.mark.skipif(feast.__version__.startswith("0.64"), reason="it has no appends")
+def test_only_other_views_can_be_appended_to(shop, servers):
+    redis, user = servers.redis(), Entity(name="user", join_keys=["user_id"], value_type=ValueType.STRING)
+    view = file_view("clicks", user, user_id=String, item=Int64)
+    view.online_config = feast.OnlineConfig(mode="sequence", write_mode="append", max_length=5)
+    settings = online_store(shop.node.address, other={"type": "redis", "connection_string": redis.address})
+    store = repository(servers, [user, view], online_store=settings)
+    store.write_to_online_store("clicks", pd.DataFrame({"user_id": ["u1"], "item": [4], "ts": START}))
+    assert int(redis("DBSIZE")) > 0
+    with pytest.raises(fg.InvalidRequest, match="Client.push"):
+        asyncio.run(FeatureGridOnlineStore().online_append_async(store.config, shop.store.get_feature_view("merchant_sales"), []))
 
 
 def test_values_have_the_declared_type_or_are_refused(shop, servers):

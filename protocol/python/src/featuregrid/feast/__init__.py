@@ -1,5 +1,8 @@
 """featuregrid as the online and offline store of Feast. Needs the extra `feast`; see docs/use/feast.md."""
 
+from feast.version import get_version
+
+from .._versions import warn_if_feast_is_untested
 from ._objects import objects
 from ._source import FeatureGridSource
 from .offline import FeatureGridOfflineStore, FeatureGridOfflineStoreConfig
@@ -13,3 +16,5 @@ __all__ = [
     "FeatureGridSource",
     "objects",
 ]
+
+warn_if_feast_is_untested(get_version())

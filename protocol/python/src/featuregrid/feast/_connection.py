@@ -2,7 +2,9 @@
 
 import asyncio
 import math
+import os
 import time
+import warnings
 from pathlib import Path
 from typing import Any
 
@@ -55,8 +57,26 @@ class Connection:
         await self._async_client.close()
 
     def _renew_token(self, auth: AuthConfig) -> None:
-        self._token = get_auth_token(auth)
+        self._token = _configured_token(auth)
         self._token_expiry = time.monotonic() + _TOKEN_REUSE_SECONDS
+
+
+def _configured_token(auth: AuthConfig) -> str | None:
+    """Feast may also supply its internal token or that of the pod, with which a node could act as Feast or the pod."""
+    if isinstance(auth, KubernetesAuthConfig) and auth.user_token:
+        return auth.user_token
+    instead = "the token of the pod"
+    if isinstance(auth, OidcClientAuthConfig):
+        variable = auth.token_env_var or (None if auth.client_secret else "FEAST_OIDC_TOKEN")
+        if token := auth.token or os.environ.get(variable or ""):
+            return token
+        if os.environ.get("INTRA_COMMUNICATION_BASE64"):
+            instead = "its internal token, because INTRA_COMMUNICATION_BASE64 is set"
+        elif auth.token_env_var or auth.client_secret:
+            return get_auth_token(auth)
+    advice = 'set `token` of the online store, such as file:PATH, or "" if the nodes need none'
+    warnings.warn(f"featuregrid gets no token: Feast's `auth` would supply {instead}; {advice}", stacklevel=1)
+    return None
 
 
 def in_repository(config: RepoConfig, location: str) -> str:

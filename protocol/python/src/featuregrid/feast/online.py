@@ -148,15 +148,24 @@ class FeatureGridOnlineStore(OnlineStore):
     def online_write_batch(
         self, config: RepoConfig, table: FeatureView, data: list[Any], progress: Callable[[int], Any] | None
     ) -> None:
-        other = self._other_store(config)
-        if other is None or has_grid_source(table):
-            raise computed_by_grid(f"view `{table.name}`")
+        other = self._writable_store(config, table)
         other.store.online_write_batch(other.config, table, data, progress)
 
     async def online_write_batch_async(
         self, config: RepoConfig, table: FeatureView, data: list[Any], progress: Callable[[int], Any] | None
     ) -> None:
         await asyncio.to_thread(self.online_write_batch, config, table, data, progress)
+
+    def online_append(
+        self, config: RepoConfig, table: FeatureView, data: list[Any], progress: Callable[[int], Any] | None = None
+    ) -> None:
+        other = self._writable_store(config, table)
+        other.store.online_append(other.config, table, data, progress)
+
+    async def online_append_async(
+        self, config: RepoConfig, table: FeatureView, data: list[Any], progress: Callable[[int], Any] | None = None
+    ) -> None:
+        await asyncio.to_thread(self.online_append, config, table, data, progress)
 
     def update(
         self,
@@ -191,6 +200,12 @@ class FeatureGridOnlineStore(OnlineStore):
         if self._connection is None:
             self._connection = Connection(config)
         return self._connection
+
+    def _writable_store(self, config: RepoConfig, table: FeatureView) -> OtherOnlineStore:
+        other = self._other_store(config)
+        if other is None or has_grid_source(table):
+            raise computed_by_grid(f"view `{table.name}`")
+        return other
 
     def _other_store(self, config: RepoConfig) -> OtherOnlineStore | None:
         if self._other is None and online_settings(config).other:

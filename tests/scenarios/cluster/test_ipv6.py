@@ -3,21 +3,26 @@
 import base64
 import secrets
 
+import pytest
+
 from clusters import balanced
 from kafka_topics import Topic, payment, spend
 from servers import WAIT, free_address, until
 
 
-def test_nodes_that_listen_on_all_addresses_form_a_cluster_over_ipv6(servers, kafka, package):
+@pytest.mark.parametrize("host", ["[::1]", "127.0.0.1"])
+def test_nodes_that_listen_on_both_families_form_a_cluster(servers, kafka, package, host):
     topic, users = Topic(kafka, 2), [f"u{number}" for number in range(20)]
     topic.produce(map(payment, users))
-    seeds = [free_address("[::1]") for _ in range(2)]
+    seeds = [free_address(host) for _ in range(2)]
     flags = [*topic.flags(servers), "--store", f"file://{servers.path('store')}", "--copies", 1]
-    flags += ["--seeds", ",".join(seeds), "--advertise", "::1"]
+    flags += ["--seeds", ",".join(seeds)]
     key = {"FEATUREGRID_GOSSIP__KEYS": base64.b64encode(secrets.token_bytes(32)).decode()}
+    # The second one finds its address by itself.
+    own = [["--name", "a", "--advertise", host.strip("[]")], ["--name", "b"]]
     nodes = [
-        servers.node(*flags, "--name", f"n{at}", "--gossip", seed.replace("[::1]", "[::]"), env=key, host="[::1]")
-        for at, seed in enumerate(seeds)
+        servers.node(*flags, *more, "--gossip", seed.replace(host, "[::]"), env=key, host=host)
+        for more, seed in zip(own, seeds, strict=True)
     ]
     for node in nodes:
         node.ready().command("members", "--wait-for", 2, *WAIT)

@@ -59,8 +59,6 @@ use crate::tls::{NodeDialer, TlsContext};
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// A node that discovers no peer within this time starts alone, unless the store names some.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Bind address of the probe socket that finds the local address towards a seed.
-const ANY: &str = "0.0.0.0:0";
 
 /// Why a node cannot join a cluster.
 #[derive(Debug, Error)]
@@ -511,9 +509,10 @@ async fn advertised_address(settings: &ClusterSettings, bound: SocketAddr) -> Re
     }
     // Connecting a UDP socket sends nothing; it only selects the route.
     for seed in &settings.seeds {
-        let socket = UdpSocket::bind(ANY).and_then(|socket| socket.connect(seed).and_then(|()| socket.local_addr()));
+        let socket =
+            UdpSocket::bind((bound.ip(), 0)).and_then(|socket| socket.connect(seed).and_then(|()| socket.local_addr()));
         if let Ok(own) = socket {
-            return Ok(with(own.ip()));
+            return Ok(with(own.ip().to_canonical()));
         }
     }
     Err(PeerError::NoAddress(bound))

@@ -1,8 +1,8 @@
 //! The distributions of served values, and their drift. Profiles are no state: they hold no key and no text, and merge
 //! by addition.
 //!
-//! `histogram`, `texts` and `vectors` count values in bounded memory, `drift` compares two profiles, and `stored` encodes
-//! them.
+//! `histogram`, `texts` and `vectors` count values in bounded memory, `drift` compares two profiles, and `stored`
+//! encodes them.
 
 mod drift;
 mod histogram;

@@ -125,7 +125,8 @@ pub struct RecordFingerprint {
     pub offset: Offset,
     pub leader_epoch: i32,
     /// A re-created topic has the same epochs again. The lower half is of timestamp, key and payload. From format
-    /// level 4 on, the upper half is of key and payload alone, and is not zero. Without it, the encoding is that of 32 bits.
+    /// level 4 on, the upper half is of key and payload alone, and is not zero. Without it, the encoding is that of 32
+    /// bits.
     pub checksum: u64,
 }
 

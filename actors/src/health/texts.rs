@@ -86,7 +86,8 @@ impl TextProfile {
     }
 
     /// Among the rare texts: the share of served rows that the reference lacks, and the share to expect. By Good and
-    /// Turing, that is the share of the reference's rows whose text it has a single time. `None` unless there is an excess.
+    /// Turing, that is the share of the reference's rows whose text it has a single time. `None` unless there is an
+    /// excess.
     fn unseen_shares(&self, reference: &Self, frequent: &[u32]) -> Option<[f64; 2]> {
         let last = self.sampled_up_to().min(reference.sampled_up_to());
         let share = |profile: &Self, counts: &dyn Fn(u32) -> bool| {

@@ -15,7 +15,6 @@ use super::store::settings_from_url;
 
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// Returns to the start of the line, and erases it.
 
 /// `featuregrid store`
 #[derive(Debug, Subcommand)]

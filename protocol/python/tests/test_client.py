@@ -10,9 +10,9 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
+import grpc
 import numpy as np
 import pandas as pd
-import grpc
 import pytest
 from harness import DEFINITIONS, PATIENCE, command, metrics, payment, serve
 

@@ -10,7 +10,9 @@ from featuregrid._versions import warn_if_feast_is_untested
 
 def test_the_lowest_versions_that_are_tested_are_the_declared_ones() -> None:
     folder = Path(__file__).parents[1]
-    lines = re.findall(r"(?m)^(?:dependencies|optional-dependencies.frames) .*", (folder / "pyproject.toml").read_text())
+    lines = re.findall(
+        r"(?m)^(?:dependencies|optional-dependencies.frames) .*", (folder / "pyproject.toml").read_text()
+    )
     declared = re.findall(r"(\w+)>=([\d.]+)", "".join(lines))
     assert re.findall(r"(?m)^(\w+)==(.*?)(?:\.0)*$", (folder / "requirements-lowest.txt").read_text()) == declared
 

@@ -1,11 +1,11 @@
-//! Texts that may contain keys, cells or payloads. Formatting never yields these, so they cannot reach a log by mistake,
-//! and a reply has them only through a [`QuotationPolicy`].
+//! Texts that may contain keys, cells or payloads. Formatting never yields these, so they cannot reach a log by
+//! mistake, and a reply has them only through a [`QuotationPolicy`].
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Begins the quotation of a message. It is invisible, because 0.2.0 prints what a peer sends as it is.
+/// Precedes the quotation of a message. It is invisible, because 0.2.0 prints what a peer sends as it is.
 const SEPARATOR: char = '\u{2063}';
 const HIDDEN: &str = "(the rest may quote input, and needs the role `operate`)";
 

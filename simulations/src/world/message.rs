@@ -14,6 +14,7 @@ use featuregrid_protocol::range::RangeId;
 use crate::environment::net::MessageClass;
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "most messages are of the feed")]
 pub enum SimMessage {
     /// Protocols B and C, addressed to one incarnation.
     Ownership { from: Incarnation, to: Incarnation, message: ownership::OwnershipMessage },

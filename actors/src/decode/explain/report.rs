@@ -16,7 +16,8 @@ use super::SchemaComparison;
 use crate::decode::fault::{FaultKind, FieldFault};
 use crate::decode::record_decoder::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 
-/// For a command that reads the files of its user, so it quotes them. Its size depends on the definitions, not on the number of records.
+/// For a command that reads the files of its user, so it quotes them. Its size depends on the definitions, not on the
+/// number of records.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct InputReport {
     /// In order of first occurrence.

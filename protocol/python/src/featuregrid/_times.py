@@ -49,7 +49,9 @@ def to_seconds(value: object, name: str) -> float:
 def find_zone(zone: str | None, column: str) -> tzinfo:
     """That of a column whose times have none."""
     if zone is None:
-        warn(f"`{column}` has no time zone and is read as UTC; add one to its values, or pass `zone` if the call has it")
+        warn(
+            f"`{column}` has no time zone and is read as UTC; add one to its values, or pass `zone` if the call has it"
+        )
     try:
         return timezone.utc if zone in (None, "UTC") else ZoneInfo(str(zone))
     except (KeyError, ValueError):

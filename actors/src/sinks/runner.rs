@@ -150,6 +150,10 @@ impl SinkRunner {
     }
 
     fn evaluate(&mut self, context: &mut TickContext<'_>) {
+        // The first interval is fixed before any event is evaluated. Until then an older event would correct nothing,
+        // and frames would not wait for that interval.
+        self.scans_next |=
+            self.sink().interval.is_some() && self.cursors.values().any(|it| it.position.interval.is_none());
         let mut steps = Vec::new();
         for _ in 0..2 {
             if steps.is_empty() {

@@ -8,7 +8,7 @@ use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::codec;
-use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::{CoverageStart, Plan};
@@ -107,11 +107,19 @@ pub(super) fn in_force(node: &Node, served: &Plan, target: &Plan) -> v1::ApplyRe
     }
 }
 
+/// `GetBackfill` has the whole reason of a failure, for those who may see it.
+fn without_quotation(mut entry: ControlEntry) -> ControlEntry {
+    if let ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. } = &mut entry.change {
+        *why = why.to_string().into();
+    }
+    entry
+}
+
 /// Every version, oldest first.
 pub(super) fn definitions(node: &Node) -> v1::GetDefinitionsResponse {
     let stored = |it: &PlanActivation| node.plans.entry(it.index);
     let version = |it: &PlanActivation| v1::Definitions {
-        entry: stored(it).and_then(|it| codec::encode(&it.entry).ok()).unwrap_or_default(),
+        entry: stored(it).and_then(|it| codec::encode(&without_quotation(it.entry.clone())).ok()).unwrap_or_default(),
         decision: stored(it).and_then(|it| codec::encode(&it.decision).ok()).unwrap_or_default(),
         control_index: it.index.0,
         text: node.plans.text(it.index).to_string(),

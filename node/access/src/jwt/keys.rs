@@ -60,9 +60,9 @@ impl KeySet {
         self.keys.iter().any(|(jwk, _)| jwk["kid"] == id)
     }
 
-    /// Whether it was fetched before a JWT was issued. Without that time: whether a fetch is overdue.
+    /// Whether it was fetched before a JWT was issued. Without that time: before the call that presents it.
     pub(super) fn precedes(&self, issued: Option<Timestamp>, now: Timestamp) -> bool {
-        self.fetched < issued.unwrap_or(now - Span::seconds(FETCH_INTERVAL_MIN.as_secs() as i64))
+        self.fetched < issued.unwrap_or(now - Span::seconds(CALLER_WAIT.as_secs() as i64))
     }
 
     pub(super) fn matching(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &DecodingKey> {

@@ -155,6 +155,17 @@ fn unique_texts_are_no_drift() {
 }
 
 #[test]
+fn renamed_ids_drift_also_from_a_much_larger_reference() {
+    let mut row = DrawnRow { seed: 0, state: 0, is_changed: false };
+    let reference = profile_of((0..100_000).map(|_| row.text(|draw| draw * 20_000.0)));
+    for is_changed in [false, true].repeat(20) {
+        row.is_changed = is_changed;
+        let served = profile_of((0..3000).map(|_| row.text(|draw| draw * 20_000.0)));
+        assert_eq!(stability_index(&served, &reference, ProfileMeasure::Text) > Some(0.25), is_changed);
+    }
+}
+
+#[test]
 fn profiles_of_level_three_are_compared_by_their_buckets() {
     let [before, now] = ["DE", "DEU"].map(|text| profile_of(vec![MeasuredValue::of_text(text); 1000]));
     let series = HealthSeries { view: "v".to_owned(), feature: "country".to_owned(), definition: 0 };

@@ -11,8 +11,8 @@ use super::histogram::WEIGHT_MAX;
 const TEXTS_MAX: usize = 256;
 /// A text with one in this many values has a bin of its own. More bins would make the index too noisy.
 const FREQUENT_ONE_IN: u64 = 40;
-/// With fewer rows of a part of all texts, the share of unseen ones is a matter of chance.
-const SAMPLED_ROWS_MIN: u64 = 100;
+/// In standard deviations: how much of a difference between two shares is taken for chance.
+const MARGIN: f64 = 3.0;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TextProfile {
@@ -90,15 +90,21 @@ impl TextProfile {
     /// excess.
     fn unseen_shares(&self, reference: &Self, frequent: &[u32]) -> Option<[f64; 2]> {
         let last = self.sampled_up_to().min(reference.sampled_up_to());
-        let share = |profile: &Self, counts: &dyn Fn(u32) -> bool| {
+        let share = |profile: &Self, margin: f64, counts: &dyn Fn(u32) -> bool| {
             let rare = profile.sample.range(..=last).filter(|(hash, _)| !frequent.contains(hash));
             let rows: u64 = rare.clone().map(|(_, rows)| rows).sum();
-            let counted: u64 = rare.filter(|(hash, _)| counts(**hash)).map(|(_, rows)| rows).sum();
-            // One row more of each kind, because the index is steep near a share of zero.
-            (rows >= SAMPLED_ROWS_MIN || last == u32::MAX).then(|| (counted + 1) as f64 / (rows + 2) as f64)
+            let counted: u64 = rare.clone().filter(|(hash, _)| counts(**hash)).map(|(_, rows)| rows).sum();
+            // The rows of one text enter a sample together.
+            let draws = if last == u32::MAX { rows } else { rare.count() as u64 };
+            (rows > 0).then(|| wilson_bound(counted as f64 / rows as f64, draws as f64, margin))
         };
-        let unseen = share(self, &|hash| !reference.sample.contains_key(&hash))?;
-        let expected = share(reference, &|hash| reference.sample[&hash] == 1)?;
+        let unseen = share(self, -MARGIN, &|hash| !reference.sample.contains_key(&hash))?;
+        let expected = share(reference, MARGIN, &|hash| reference.sample[&hash] == 1)?;
         (unseen > expected).then_some([unseen, expected])
     }
+}
+
+/// The end of Wilson's interval that lies `z` standard deviations from an observed share.
+fn wilson_bound(share: f64, draws: f64, z: f64) -> f64 {
+    (share * draws + z * z / 2.0 + z * libm::sqrt(share * (1.0 - share) * draws + z * z / 4.0)) / (draws + z * z)
 }

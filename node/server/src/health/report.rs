@@ -11,6 +11,7 @@ use featuregrid_actors::health::{
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::clock;
 use featuregrid_files::input::names;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::{Plan, ResultType};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::ValueStatus;
@@ -73,7 +74,8 @@ impl HealthMonitor {
         let stored = Arc::clone(&self.stored.lock());
         let all = self.series(plan.index).unwrap_or_default();
         let mut features = Vec::new();
-        let mut coarse = Vec::new();
+        // By what helps.
+        let mut coarse: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (at, series) in all.iter().enumerate().filter(|(at, _)| view.is_none_or(|view| view == *at)) {
             let Some((staleness, results)) = series.split_last() else { continue };
             let staleness = self.profile(&stored, &now.current(), staleness).values;
@@ -93,7 +95,13 @@ impl HealthMonitor {
                     && (is_vector || measure == ProfileMeasure::Text)
                     && !(served.has_details() && reference.has_details())
                 {
-                    coarse.push(format!("{}:{}", series.view, series.feature));
+                    let advice = match kind {
+                        _ if self.plans.format_level() < FormatLevel::FOUR => "run `featuregrid upgrade`",
+                        _ if reference.has_details() => "this ends two hours after the upgrade",
+                        "stored" => "store the reference again",
+                        _ => "this ends 26 hours after the upgrade",
+                    };
+                    coarse.entry(advice).or_default().push(format!("{}:{}", series.view, series.feature));
                 }
                 let (shown, served, reference) = match served.of_norms().zip(reference.of_norms()) {
                     Some((served, reference)) if is_vector => ("norm", served, reference),
@@ -125,10 +133,10 @@ impl HealthMonitor {
         }
         let is_oversized = HealthHour(self.oversized_hour.load(Relaxed)) >= now.earlier(1);
         let mut warnings = Vec::from_iter(is_oversized.then(|| PROFILES_TOO_LARGE.to_owned()));
-        if !coarse.is_empty() {
+        for (advice, features) in coarse {
             warnings.push(format!(
-                "drift of {} may go unnoticed, because profiles from before format level 4 have only 16 buckets of texts and the length of vectors; after `featuregrid upgrade`, store the reference again",
-                names::listed(coarse.iter())
+                "drift of {} may go unnoticed, because profiles from before format level 4 have only 16 buckets of texts and the length of vectors; {advice}",
+                names::listed(features.iter())
             ));
         }
         v1::GetFeatureHealthResponse {

@@ -208,6 +208,18 @@ TEXTS = ["longer than twelve bytes", None, "b"]
 VECTORS = [[0.5, 1], None, [2, 3]]
 
 
+def of_newer_types() -> list[Any]:
+    """The lowest release of Arrow lacks them."""
+    if not hasattr(pa, "json_"):
+        return []
+    return [
+        pa.array(TEXTS, pa.json_()),
+        pa.array([Decimal("1.25"), None, Decimal(1)], pa.decimal32(5, 2)),
+        pa.array([UUID(int=1).bytes, None, UUID(int=2).bytes], pa.uuid()),
+        pa.array([1, None, 0], pa.bool8()),
+    ]
+
+
 @pytest.mark.parametrize(
     "array",
     [
@@ -216,7 +228,6 @@ VECTORS = [[0.5, 1], None, [2, 3]]
         pa.array(TEXTS, pa.string_view()).dictionary_encode(),
         pa.array(TEXTS, pa.binary_view()),
         pa.array(TEXTS, pa.large_string()),
-        pa.array(TEXTS, pa.json_()),
         pa.array([TEXTS, None, []], pa.list_(pa.string_view())),
         pa.array([{"a": "b"}, None, {"a": None}], pa.struct({"a": pa.string_view()})),
         pa.array([[("a", 1)], None, []], pa.map_(pa.string(), pa.int32())),
@@ -225,11 +236,9 @@ VECTORS = [[0.5, 1], None, [2, 3]]
         pa.array(VECTORS, pa.large_list_view(pa.float64())),
         pa.array(VECTORS, pa.fixed_shape_tensor(pa.float32(), [2])),
         pa.array([Decimal("1.25"), None, Decimal(10**40)], pa.decimal256(50, 2)),
-        pa.array([Decimal("1.25"), None, Decimal(1)], pa.decimal32(5, 2)),
         pa.array([2**64 - 1, None, 1], pa.uint64()),
         pa.array([NOON, None, NOON], pa.timestamp("ns", "+05:30")).dictionary_encode(),
-        pa.array([UUID(int=1).bytes, None, UUID(int=2).bytes], pa.uuid()),
-        pa.array([1, None, 0], pa.bool8()),
+        *of_newer_types(),
         pa.RunEndEncodedArray.from_arrays([2, 3], ["a", None]),
         pa.nulls(3),
     ],

@@ -84,7 +84,10 @@ def plain_array(array: Any) -> Any:
     if pa.types.is_struct(kind):
         members = [plain_array(member) for member in array.flatten()]
         return pa.StructArray.from_arrays(members, [field.name for field in kind], mask=array.is_null())
-    ends = pc.call_function("cumulative_sum", [array.value_lengths().cast(pa.int64()).fill_null(0)])
+    # In Arrow 16, the views of lists have only `sizes`.
+    sizes = array.value_lengths() if hasattr(array, "value_lengths") else array.sizes
+    lengths = pc.call_function("if_else", [array.is_valid(), sizes.cast(pa.int64()), 0])
+    ends = pc.call_function("cumulative_sum", [lengths])
     offsets = pa.concat_arrays([pa.array([0], pa.int64()), ends])
     return pa.LargeListArray.from_arrays(offsets, plain_array(array.flatten()), mask=array.is_null())
 

@@ -164,7 +164,8 @@ def test_operate_alone_opens_every_page(servers, definitions):
     console = console_of(with_records(access.node(*ANY_PORT, "--console-roles", "operate", definitions=definitions)))
     for path in [*READ_PAGES.values(), *OPERATE_PAGES.values()]:
         reply = fetch(console + path, Authorization=f"Bearer {token}")
-        assert reply.status_code == 200 and "needs the role" not in reply.text, path
+        # These definitions have no sink.
+        assert reply.status_code == (404 if "sink=" in path else 200) and "needs the role" not in reply.text, path
 
 
 def test_token_of_the_request_decides(servers, definitions):

@@ -13,6 +13,7 @@ mod unresponsive_nodes;
 mod routes;
 
 use std::collections::BTreeMap;
+use std::error::Error as _;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -156,8 +157,7 @@ impl Client {
     /// # Errors
     /// The status from the last node tried, or [`Code::DeadlineExceeded`] if no node replied in time.
     pub async fn get_features(&self, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
-        let routes = self.0.routes.load_full();
-        let in_time = self.0.send(routes.order(&request), request.encode_to_vec().into());
+        let in_time = self.0.send_while_silent(&request);
         #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
         let answered = tokio::time::timeout(self.0.timeouts.deadline, in_time).await;
         answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no node answered within the deadline")))
@@ -195,6 +195,21 @@ impl ClientState {
 
     fn count(&self, count: impl Fn(&mut ClientStats)) {
         count(&mut self.stats.lock());
+    }
+
+    /// A missed keep-alive ping closes a connection, which makes its requests fail over. If no other node answers, the
+    /// deadline decides how long a read waits.
+    #[expect(clippy::disallowed_methods, reason = "the client does I/O: it times its connections")]
+    async fn send_while_silent(&self, request: &GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
+        let encoded = Bytes::from(request.encode_to_vec());
+        loop {
+            let began = std::time::Instant::now();
+            let order = self.routes.load().order(request);
+            match self.send(order, encoded.clone()).await {
+                Err(status) if status.source().is_some() && began.elapsed() >= KEEP_ALIVE_INTERVAL => {}
+                answered => return answered,
+            }
+        }
     }
 
     /// Sends an encoded request to the nodes in order, and hedges if a node is slow.

@@ -2,6 +2,7 @@
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on says why and ends")]
 
+mod client;
 mod cluster;
 mod command_line;
 mod definitions;

@@ -65,3 +65,7 @@ def test_profiles_that_are_too_large_to_store_are_a_warning(servers):
         read(node, table, types, 256)
     until("the report warns", lambda: "exceed 4 MiB" in node.command("health", "t0").stderr)
     assert "exceed 4 MiB" in node.log()
+    # A new process knows it only from the store, as the other nodes of a cluster do.
+    node.stop()
+    node.start().ready()
+    until("the next report warns", lambda: "exceed 4 MiB" in node.command("health", "t0").stderr)

@@ -131,7 +131,7 @@ impl HealthMonitor {
                 });
             }
         }
-        let is_oversized = HealthHour(self.oversized_hour.load(Relaxed)) >= now.earlier(1);
+        let is_oversized = stored.is_partial || HealthHour(self.oversized_hour.load(Relaxed)) >= now.earlier(1);
         let mut warnings = Vec::from_iter(is_oversized.then(|| PROFILES_TOO_LARGE.to_owned()));
         for (advice, features) in coarse {
             warnings.push(format!(
@@ -214,7 +214,7 @@ impl HealthMonitor {
     }
 
     async fn whole_hour(&self, stored: &StoredProfiles, hour: HealthHour) -> Option<HourProfiles> {
-        let mut profiles = self.load_hour(&stored.listing, hour).await?;
+        let mut profiles = self.load_hour(&stored.listing, hour).await?.profiles;
         self.own.lock().get(&hour).into_iter().for_each(|(own, _)| profiles.merge(own));
         Some(profiles)
     }

@@ -16,7 +16,7 @@ use futures_util::future::try_join_all;
 use super::HealthMonitor;
 use super::reference::TOO_LARGE;
 
-pub(super) const PROFILES_TOO_LARGE: &str = "the health profiles of an hour exceed 4 MiB, so this node does not store them, and a report lacks the reads of other nodes; read fewer features, or ask each node";
+pub(super) const PROFILES_TOO_LARGE: &str = "the health profiles of an hour exceed 4 MiB, so a node does not store them, and the reports of other nodes lack its reads; read fewer features, or ask each node";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Without the object store, a node remembers the hours of the default reference.
 const HOURS_IN_MEMORY: u32 = 25;
@@ -27,7 +27,16 @@ pub(super) struct StoredProfiles {
     pub(super) listing: Vec<ListedObject>,
     /// The current hours and those of the previous day, without what this node has in memory.
     pub(super) hours: BTreeMap<HealthHour, HourProfiles>,
+    /// Whether a node has stored no profiles of one of these hours, because they were too large.
+    pub(super) is_partial: bool,
     pub(super) reference: Option<ReferenceProfiles>,
+}
+
+/// What the nodes have stored of one hour.
+#[derive(Default)]
+pub(super) struct StoredHour {
+    pub(super) profiles: HourProfiles,
+    is_partial: bool,
 }
 
 #[derive(Debug, Default)]
@@ -53,12 +62,15 @@ impl HealthMonitor {
             .map(|(hour, it)| (*hour, it.0.clone()))
             .collect();
         for (hour, profiles) in changed {
-            let Some(body) = profiles.encode(self.plans.format_level()) else {
+            let level = self.plans.format_level();
+            let body = profiles.encode(level).or_else(|| {
                 if self.oversized_hour.fetch_max(hour.0, Relaxed) < hour.0 {
                     tracing::warn!("{PROFILES_TOO_LARGE}");
                 }
-                continue;
-            };
+                // An object without profiles tells the other nodes.
+                HourProfiles::default().encode(level)
+            });
+            let Some(body) = body else { continue };
             match self.replace(ObjectKey::Health(hour.0, self.me), body).await {
                 Ok(()) => self
                     .own
@@ -101,7 +113,9 @@ impl HealthMonitor {
         }
         let mut stored = StoredProfiles { listing, ..StoredProfiles::default() };
         for hour in HealthHour::of(now).current().into_iter().chain(HealthHour::of(now).previous_day()) {
-            stored.hours.insert(hour, self.load_hour(&stored.listing, hour).await?);
+            let StoredHour { profiles, is_partial } = self.load_hour(&stored.listing, hour).await?;
+            stored.hours.insert(hour, profiles);
+            stored.is_partial |= is_partial;
         }
         if stored.listing.iter().any(|it| it.key == ObjectKey::HealthReference) {
             stored.reference = self.get(&ObjectKey::HealthReference).await.ok()?;
@@ -110,15 +124,18 @@ impl HealthMonitor {
     }
 
     /// Without what this node has in memory. `None` if the store does not answer.
-    pub(super) async fn load_hour(&self, listing: &[ListedObject], hour: HealthHour) -> Option<HourProfiles> {
+    pub(super) async fn load_hour(&self, listing: &[ListedObject], hour: HealthHour) -> Option<StoredHour> {
         let in_memory = self.own.lock().contains_key(&hour);
         let keys = listing.iter().map(|it| &it.key);
         let keys = keys.filter(
             |key| matches!(key, ObjectKey::Health(of, node) if *of == hour.0 && !(in_memory && *node == self.me)),
         );
         let requests: Vec<_> = keys.map(|key| self.get::<HourProfiles>(key)).collect();
-        let mut merged = HourProfiles::default();
-        try_join_all(requests).await.ok()?.iter().flatten().for_each(|profiles| merged.merge(profiles));
+        let mut merged = StoredHour::default();
+        for profiles in try_join_all(requests).await.ok()?.iter().flatten() {
+            merged.profiles.merge(profiles);
+            merged.is_partial |= profiles.0.is_empty();
+        }
         Some(merged)
     }
 

@@ -30,6 +30,22 @@ pub async fn read_manifests(store: &dyn ObjectStore, ranges: &[RangeId]) -> Resu
     Ok(stored)
 }
 
+/// Like [`read_manifests`], with no offset below what was durable before the call. A lease forgets the positions of a
+/// manifest that is replaced, so this reads the manifests again after the leases.
+pub async fn read_latest_manifests(
+    store: &dyn ObjectStore,
+    ranges: &[RangeId],
+) -> Result<StoredManifests, StoreTimeoutError> {
+    let mut stored = read_manifests(store, ranges).await?;
+    let keys = stored.readable.keys().copied().map(ObjectKey::Manifest).collect();
+    let mut again: Vec<Manifest> = read(store, keys, &mut stored).await?;
+    again.retain(|now| {
+        stored.readable.get(&now.range).is_some_and(|was| (was.epoch, was.nonce) != (now.epoch, now.nonce))
+    });
+    stored.readable.extend(again.into_iter().map(|manifest| (manifest.range, manifest)));
+    Ok(stored)
+}
+
 async fn add_manifests(
     store: &dyn ObjectStore,
     ranges: &[RangeId],
@@ -56,4 +72,56 @@ async fn read<T: StoredRecord>(
         }
     }
     Ok(records)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicUsize;
+    use std::sync::atomic::Ordering::Relaxed;
+
+    use featuregrid_actors::ports::{StoreReply, StoreRequest};
+    use featuregrid_object_store::memory::MemoryStore;
+    use featuregrid_object_store::record::get_or_create;
+    use featuregrid_protocol::ids::{ControlIndex, Epoch, NodeId, Nonce, PartitionId};
+    use featuregrid_protocol::position::PartitionPosition;
+    use futures_util::future::BoxFuture;
+
+    use super::*;
+
+    /// Only the first request sees the first version.
+    #[derive(Debug, Default)]
+    struct ChangingStore {
+        versions: [MemoryStore; 2],
+        requests: AtomicUsize,
+    }
+
+    impl ObjectStore for ChangingStore {
+        fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+            self.versions[self.requests.fetch_add(1, Relaxed).min(1)].perform(request)
+        }
+
+        fn location(&self) -> String {
+            String::new()
+        }
+    }
+
+    #[tokio::test]
+    async fn commit_between_the_reads_of_manifest_and_lease_is_seen() {
+        let range = RangeId::split_evenly(1)[0];
+        let manifests = [5, 9].map(|next| Manifest {
+            range,
+            epoch: Epoch(1),
+            owner: Some(Incarnation { node: NodeId(1), boot: 1 }),
+            released_to: None,
+            positions: [(PartitionId(0), PartitionPosition::start(next))].into(),
+            index: ControlIndex(0),
+            parts: Vec::new(),
+            nonce: Nonce(next),
+        });
+        let store = ChangingStore::default();
+        for (version, manifest) in store.versions.iter().zip(&manifests) {
+            get_or_create(version, ObjectKey::Manifest(range), manifest).await.unwrap();
+        }
+        assert_eq!(read_latest_manifests(&store, &[range]).await.unwrap().readable[&range], manifests[1]);
+    }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_base::error::StoreTimeoutError;
-use featuregrid_files::stored::manifests::read_manifests;
+use featuregrid_files::stored::manifests::read_latest_manifests;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{get, list};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
@@ -78,7 +78,7 @@ pub(crate) fn current_ranges(listed: &[ListedObject]) -> Vec<(RangeId, Span)> {
 /// The snapshots of all ranges, in order. Idle ranges get the offsets recorded in their owner's lease.
 pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<RangeInventory>, InventoryError> {
     let (ranges, ages): (Vec<RangeId>, Vec<Span>) = ranges(&**store).await?.into_iter().unzip();
-    let mut stored = read_manifests(&**store, &ranges).await?;
+    let mut stored = read_latest_manifests(&**store, &ranges).await?;
     if let Some((key, error)) = stored.undecodable.pop_first() {
         return Err(InventoryError::Damaged(key, store.location(), error));
     }

@@ -9,6 +9,7 @@ mod apply;
 mod backfill;
 mod bench;
 mod chaos;
+mod child_process;
 mod commands;
 mod completions;
 mod config;
@@ -25,6 +26,7 @@ mod explain;
 mod feast;
 mod get;
 mod health;
+mod help;
 mod bucket_files;
 mod huge_pages;
 mod import;
@@ -35,6 +37,7 @@ mod node;
 mod ops;
 mod output;
 mod produce;
+mod progress;
 mod push;
 mod reference;
 mod selftest;
@@ -55,7 +58,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use featuregrid_base::remark;
 use featuregrid_protocol::mutations::{self, Mutation};
 use featuregrid_protocol::time::Span;
@@ -74,7 +77,7 @@ struct CliArguments {
     /// Format of log lines on stderr.
     ///
     /// FEATUREGRID_LOG selects the lines, for example `featuregrid=debug`.
-    #[arg(long, global = true, value_enum, default_value = "auto")]
+    #[arg(long, global = true, value_enum, default_value = "auto", help_heading = "Options of all commands")]
     log_format: LogFormat,
     #[command(subcommand)]
     command: CliCommand,
@@ -132,7 +135,7 @@ enum CliCommand {
     /// Without --rate and --duration, records are appended as fast as the brokers accept them, and their event times
     /// are spread over the last two days. With one of them, records are appended at that rate with the current time.
     Produce(produce::ProduceArguments),
-    /// Append one event and show the features of its entity before and after it.
+    /// Append one event and show the features before and after it, or append files of events.
     Push(push::PushArguments),
     /// Read the features of one entity.
     Get(get::GetArguments),
@@ -265,7 +268,8 @@ enum ReportFormat {
 /// Runs the command of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    let arguments = CliArguments::parse();
+    let arguments = CliArguments::from_arg_matches(&help::with_groups(CliArguments::command()).get_matches())
+        .unwrap_or_else(|error| error.exit());
     // Log lines would disturb the demo's screen.
     let quiet = matches!(&arguments.command, CliCommand::Demo(demo) if demo.draws());
     featuregrid_server::telemetry::logs::start(arguments.log_format, quiet);
@@ -413,8 +417,6 @@ fn find_mutation(name: &str) -> anyhow::Result<Mutation> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

@@ -296,6 +296,8 @@ pub const CHILD_RESTARTS_MAX: u32 = 5;
 pub const READ_ENTITIES_MAX: usize = 4096;
 /// One gRPC request, bytes: room for a push of the largest record, with its key and headers, and for a file of an import.
 pub const GRPC_REQUEST_BYTES_MAX: usize = 16 << 20;
+/// Events in one `PushMany`. Checking them takes a few dozen milliseconds.
+pub const PUSHED_EVENTS_MAX: usize = 8192;
 /// Body of one request to Feast's HTTP API, bytes: [`READ_ENTITIES_MAX`] keys of [`KEY_PART_BYTES_MAX`].
 pub const FEAST_BODY_BYTES_MAX: usize = 4 << 20;
 /// Values (entities times features) of one reply of Feast's HTTP API: each takes about 50 bytes of JSON, so 13 MB.

@@ -97,6 +97,7 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
                 ..Default::default()
             })
         }),
+        "FeatureGrid/PushMany" => plain(CallAudience::Roles(&[Push])),
         "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => plain(CallAudience::Everybody),
         // Clients need these to route.
         "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"

@@ -2,7 +2,8 @@
 //!
 //! A row is a log record if it has `payload` and `offset`, and otherwise an event. `json`, `tabular` and `imported` split a
 //! file into blocks, and pass them to a `feed`. Any thread can interpret a `block`, with `log_record`, `tabular_layout`,
-//! `columns`, `nested` and `added_members`.
+//! `columns`, `nested` and `added_members`. `source_files` does both on one thread, and `row_payload` turns a row into a
+//! payload.
 
 mod added_members;
 mod block;
@@ -12,6 +13,8 @@ mod imported;
 mod json;
 mod log_record;
 mod nested;
+mod row_payload;
+mod source_files;
 mod tabular;
 mod tabular_layout;
 mod visitor;
@@ -29,6 +32,8 @@ pub use self::imported::{ImportBlock, ImportReader};
 pub(crate) use self::imported::{ImportedRow, write_frame};
 pub use self::json::PayloadSender;
 pub use self::log_record::{FileRecord, LogColumn};
+pub(crate) use self::row_payload::USE_RECORDS;
+pub use self::source_files::SourceFiles;
 pub use self::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::{self, ExpectedRows, FileRows, InputFile, ParquetTable, ParquetTypes};
 

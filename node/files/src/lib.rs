@@ -5,6 +5,7 @@
 //! | folder | content |
 //! |---|---|
 //! | [`past`] | fetches and checks the files of imports and of the event history |
+//! | [`push`] | the batches in which files of events are appended |
 //! | [`import`] | checks, sorts and stores imported events |
 //! | [`event_files`] | the records in files of events |
 //! | [`input`] | folders on disks and in buckets; rows of JSON, CSV and Parquet files |
@@ -18,5 +19,6 @@ pub mod event_files;
 pub mod import;
 pub mod input;
 pub mod past;
+pub mod push;
 pub mod schemas;
 pub mod stored;

@@ -12,6 +12,7 @@ use featuregrid_files::input::cell::TableCell;
 use featuregrid_files::input::{
     self, CsvTable, ExpectedRows, FileRows, InputFile, JsonLayout, JsonRows, ParquetTypes, RowLocation,
 };
+use featuregrid_files::input::{DateOrder, DecimalMark, TableNotation};
 use featuregrid_protocol::plan::RecordPart;
 
 use crate::InferenceOptions;
@@ -35,6 +36,7 @@ pub(crate) fn read(path: &Path, options: &InferenceOptions) -> anyhow::Result<Ev
     }
     let name = || path.display().to_string();
     if !sampler.records.is_empty() {
+        ensure!(sampler.events.questions.is_empty(), sampler.events.questions.join("\n"));
         return records::read(&sampler.records, "", options).with_context(name);
     }
     ensure!(sampler.events.rows() > 0, "{}: it has no rows; name a file with some events", name());
@@ -109,8 +111,8 @@ impl FileSampler<'_> {
         }
         lines.truncate(self.rows_left());
         let column = |at: usize| batches.iter().flat_map(|it| it[at].as_string::<i32>()).take(lines.len()).collect();
-        let mut columns: Vec<StringArray> = (0..table.names.len()).map(column).collect();
-        table.rewrite_sample(&mut columns, &lines, &self.options.notation)?;
+        let written: Vec<StringArray> = (0..table.names.len()).map(column).collect();
+        let columns = self.rewrite(&table, &written, &lines)?;
         self.events.warnings.extend(table.warning());
         if let Some(twice) = table.names.iter().enumerate().find(|(at, name)| table.names[..*at].contains(name)) {
             bail!("{}: the header has two columns `{}`; rename one", file.path.display(), twice.1);
@@ -118,6 +120,38 @@ impl FileSampler<'_> {
         let columns: Vec<ArrayRef> =
             columns.into_iter().map(|column| std::sync::Arc::new(column) as ArrayRef).collect();
         self.add_columns(file, &table.names, &columns, lines.len())
+    }
+
+    /// If the notation is unclear, it assumes one, so that the other missing flags are found in the same run.
+    fn rewrite(
+        &mut self,
+        table: &CsvTable,
+        written: &[StringArray],
+        lines: &[usize],
+    ) -> anyhow::Result<Vec<StringArray>> {
+        let given = &self.options.notation;
+        let read = |mark: Option<DecimalMark>, order: Option<DateOrder>| {
+            let notation = TableNotation {
+                decimal_mark: given.decimal_mark.or(mark),
+                date_order: given.date_order.or(order),
+                ..given.clone()
+            };
+            let mut columns = written.to_vec();
+            table.rewrite_sample(&mut columns, lines, &notation).map(|()| columns)
+        };
+        read(None, None).or_else(|first| {
+            let mark = Some(DecimalMark::Point);
+            let order = Some(DateOrder::DayFirst);
+            let assumed = match (read(None, order), read(mark, None)) {
+                (Ok(columns), _) | (_, Ok(columns)) => Some((columns, vec![format!("{first:#}")])),
+                (Err(of_numbers), Err(of_dates)) => read(mark, order)
+                    .ok()
+                    .map(|columns| (columns, vec![format!("{of_numbers:#}"), format!("{of_dates:#}")])),
+            };
+            let (columns, questions) = assumed.ok_or(first)?;
+            self.events.questions = questions;
+            Ok(columns)
+        })
     }
 
     fn add_columns(

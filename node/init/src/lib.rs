@@ -2,12 +2,13 @@
 //!
 //! A `sample` has the values by column. It comes from `files` or from `records` of a log, whose `schemas` may tell the
 //! paths. `column` finds the type of each, `roles` chooses the key and the time, `names` makes identifiers, and
-//! `document` writes the text. Only `files` and the loading of schemas do I/O.
+//! `document` writes the text. `newest` finds an event to read. Only that, `files` and the loading of schemas do I/O.
 
 mod column;
 mod document;
 mod files;
 mod names;
+mod newest;
 mod records;
 mod roles;
 mod sample;
@@ -23,6 +24,7 @@ use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::ControlIndex;
 
 pub use self::document::{InferredDefinitions, InferredView};
+pub use self::newest::{NewestEvent, newest_event};
 use self::records::SampledRecord;
 use self::sample::EventSample;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use featuregrid_files::input::names::{find, listed};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::number::SCALE_MAX;
@@ -90,9 +90,15 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         );
         (SourceKind::Table(root.iter().chain(&["op"]).map(|&name| name.to_owned()).collect()), keys)
     } else {
-        let time = take_time(&mut columns, &sample, options)?;
-        (SourceKind::Events(Box::new(time)), choose_keys(&columns, options)?)
+        match (take_time(&mut columns, &sample, options), choose_keys(&columns, options)) {
+            (Ok(time), Ok(keys)) => (SourceKind::Events(Box::new(time)), keys),
+            (time, keys) => {
+                let open = [time.err(), keys.err()].into_iter().flatten().map(|error| format!("{error:#}"));
+                bail!(open.chain(sample.questions).collect::<Vec<_>>().join("\n"))
+            }
+        }
     };
+    ensure!(sample.questions.is_empty(), sample.questions.join("\n"));
     let key_names: Vec<String> = keys.iter().map(|at| columns[*at].0.clone()).collect();
     let mut source = InferredSource {
         kind,
@@ -202,6 +208,17 @@ fn choose_keys(columns: &[(String, TypedColumn)], options: &InferenceOptions) ->
     options.keys.iter().map(key).collect()
 }
 
+/// The column that the user chooses may need a further flag.
+fn with_zone_advice(choice: anyhow::Error, columns: &[(String, TypedColumn)]) -> anyhow::Error {
+    let local =
+        columns.iter().filter(|(_, it)| matches!(it.of, ColumnType::Time(TimeNotation { lacks_zone: true, .. })));
+    let labels: Vec<String> = local.map(|(_, column)| column.sampled.label()).collect();
+    if labels.is_empty() {
+        return choice;
+    }
+    anyhow!("{choice}\nthe times of {} have no offset; add their zone, for example `--zone UTC`", listed(labels.iter()))
+}
+
 fn take_time(
     columns: &mut Vec<(String, TypedColumn)>,
     sample: &EventSample,
@@ -211,7 +228,8 @@ fn take_time(
 
     let at = match &options.time {
         Some(wanted) => named(columns, "--time", wanted)?,
-        None => only(columns, ["time", "--time", "has times"], |_, column| matches!(column.of, ColumnType::Time(_)))?,
+        None => only(columns, ["time", "--time", "has times"], |_, column| matches!(column.of, ColumnType::Time(_)))
+            .map_err(|choice| with_zone_advice(choice, columns))?,
     };
     let logged = columns
         .iter()

@@ -34,6 +34,8 @@ pub(crate) struct EventSample {
     /// The `format` of the source.
     pub(crate) format: String,
     pub(crate) warnings: Vec<String>,
+    /// What the user must decide about the notation. The values then have an assumed one.
+    pub(crate) questions: Vec<String>,
 }
 
 impl Default for EventSample {
@@ -46,6 +48,7 @@ impl Default for EventSample {
             has_records: false,
             format: "json".to_owned(),
             warnings: Vec::new(),
+            questions: Vec::new(),
         }
     }
 }

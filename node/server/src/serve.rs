@@ -46,6 +46,7 @@ use featuregrid_protocol::wire::v1::admin_server::AdminServer;
 use featuregrid_protocol::wire::v1::feature_grid_server::{FeatureGridServer, SERVICE_NAME};
 use featuregrid_protocol::wire::v1::sinks_server::SinksServer;
 use featuregrid_protocol::wire::v1::tables_server::TablesServer;
+pub use push::OUTCOME_TRAILER;
 pub use security::PortSecurity;
 use service::FeatureGridService;
 use thiserror::Error;

@@ -1,12 +1,11 @@
 //! What `plan`, `apply`, `import` and `status` share: the flags of a backfill, its changes, its progress and its end.
 
-use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use featuregrid_base::terminal::{escaped, redraw_line, thousands};
-use featuregrid_base::{remark, say};
+use featuregrid_base::say;
+use featuregrid_base::terminal::{escaped, thousands};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
@@ -19,13 +18,12 @@ use serde_json::{Value, json};
 
 use super::output::print_warnings;
 use super::output::{OutputFormat, table};
+use super::progress::ProgressLine;
 
 /// The exit code if `--wait` ends before the backfill does.
 const STILL_RUNNING: u8 = 3;
 /// The progress line is drawn at this pace. Each poll asks all nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause between two lines of progress, unless they go to a terminal.
-const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// Long enough for the node to restart.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 const BAR_WIDTH: u64 = 24;
@@ -157,37 +155,6 @@ async fn follow(
             line.show(|| progress(slowest));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// One line on stderr that a terminal redraws. Without one, it is printed from time to time.
-pub(super) struct ProgressLine {
-    shown: Instant,
-    is_drawn: bool,
-}
-
-impl Default for ProgressLine {
-    fn default() -> Self {
-        Self { shown: Instant::now(), is_drawn: false }
-    }
-}
-
-impl ProgressLine {
-    pub(super) fn show(&mut self, text: impl FnOnce() -> String) {
-        let redraws = std::io::stderr().is_terminal();
-        if self.shown.elapsed() >= if redraws { POLL_INTERVAL } else { LINE_INTERVAL } {
-            self.shown = Instant::now();
-            self.is_drawn = redraws;
-            if redraws { redraw_line(&text()) } else { remark!("{}", text()) }
-        }
-    }
-}
-
-impl Drop for ProgressLine {
-    fn drop(&mut self) {
-        if self.is_drawn {
-            redraw_line("");
-        }
     }
 }
 

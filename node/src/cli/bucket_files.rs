@@ -16,7 +16,7 @@ use featuregrid_object_store::settings::{S3Options, strip_s3_scheme};
 use featuregrid_training::events::EventInput;
 use tempfile::TempDir;
 
-use super::backfill::ProgressLine;
+use super::progress::ProgressLine;
 
 /// Has each object at BUCKET/KEY. Local files need no folder.
 #[derive(Default)]

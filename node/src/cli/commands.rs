@@ -6,37 +6,8 @@ use std::process::ExitCode;
 use clap::{Arg, Command, CommandFactory as _};
 use featuregrid_base::say;
 
-/// Titles of the page, each with its commands in order.
-const GROUPS: [(&str, &[&str]); 7] = [
-    ("Define features", &["init", "validate", "plan", "eval", "schema", "ops", "feast"]),
-    ("Run a node", &["serve", "doctor", "config", "demo"]),
-    ("Write events and read features", &["produce", "push", "get", "training-set"]),
-    ("See what is served", &["console", "explain", "health"]),
-    (
-        "Operate a cluster",
-        &[
-            "status",
-            "members",
-            "ranges",
-            "move",
-            "drain",
-            "apply",
-            "import",
-            "definitions",
-            "upgrade",
-            "tables",
-            "sinks",
-            "access",
-            "dlq",
-            "snapshot",
-            "store",
-            "state",
-            "actor",
-        ],
-    ),
-    ("Test and measure", &["load", "chaos", "selftest", "bench", "sim"]),
-    ("Use a shell", &["completions"]),
-];
+use super::help::GROUPS;
+
 /// Flags that other commands share with this one are listed only in its section.
 const SERVE: &str = "serve";
 

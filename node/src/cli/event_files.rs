@@ -1,4 +1,4 @@
-//! The flags that `eval`, `training-set`, `import` and `init` share.
+//! The flags that `eval`, `training-set`, `import`, `push` and `init` share.
 
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
@@ -35,7 +35,7 @@ pub(super) struct EventFileArguments {
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct FileFormatArguments {
+pub(super) struct NotationArguments {
     /// Zone of times without an offset in CSV files and in a spine, for example UTC or Europe/Berlin.
     ///
     /// The `zone` of a field in the definitions takes precedence.
@@ -47,6 +47,12 @@ pub(super) struct FileFormatArguments {
     /// Order of dates such as 3/5/2026 in CSV files [default: what each column shows].
     #[arg(long, value_enum)]
     date_order: Option<DateOrder>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct FileFormatArguments {
+    #[command(flatten)]
+    notation: NotationArguments,
     /// Schema registry, for files of Avro or Protobuf records with schema ids.
     ///
     /// The settings `schema_registry.*` are also read from FEATUREGRID_CONFIG and the environment.
@@ -80,7 +86,7 @@ impl EventFileArguments {
     }
 }
 
-impl FileFormatArguments {
+impl NotationArguments {
     pub(super) fn notation(&self) -> TableNotation {
         TableNotation {
             decimal_mark: self.decimal_mark,
@@ -89,14 +95,20 @@ impl FileFormatArguments {
             ..TableNotation::default()
         }
     }
+}
+
+impl FileFormatArguments {
+    pub(super) fn notation(&self) -> TableNotation {
+        self.notation.notation()
+    }
 
     /// The flags that were set, for another command.
     pub(super) fn flags(&self) -> Vec<(&'static str, String)> {
         let name = |value: Option<PossibleValue>| value.map(|value| value.get_name().to_owned());
         let flags = [
-            ("zone", self.zone.clone()),
-            ("decimal-mark", name(self.decimal_mark.and_then(|mark| mark.to_possible_value()))),
-            ("date-order", name(self.date_order.and_then(|order| order.to_possible_value()))),
+            ("zone", self.notation.zone.clone()),
+            ("decimal-mark", name(self.notation.decimal_mark.and_then(|mark| mark.to_possible_value()))),
+            ("date-order", name(self.notation.date_order.and_then(|order| order.to_possible_value()))),
         ];
         flags.into_iter().filter_map(|(flag, value)| Some((flag, value?))).chain(self.registry_flag()).collect()
     }

@@ -20,12 +20,13 @@ use featuregrid_server::client::NodeChannel;
 use featuregrid_server::machine::memory_budget;
 use serde_json::{Value, json};
 
-use super::backfill::{ProgressLine, WaitArguments, changes_json, show_changes};
+use super::backfill::{WaitArguments, changes_json, show_changes};
 use super::bucket_files::BucketFiles;
 use super::confirm::ConfirmArguments;
 use super::event_files::FileFormatArguments;
 use super::output::OutputFormat;
 use super::output::print_warnings;
+use super::progress::ProgressLine;
 
 /// A script may import directly after `featuregrid serve &`, before the node listens.
 const STARTUP_WAIT: Duration = Duration::from_secs(20);

@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
-use featuregrid_base::say;
 use featuregrid_base::terminal::escaped;
+use featuregrid_base::{clock, remark, say};
 use featuregrid_files::definition_file;
-use featuregrid_init::{InferenceOptions, InferredDefinitions, InferredView};
+use featuregrid_init::{InferenceOptions, InferredDefinitions, InferredView, NewestEvent};
 use featuregrid_kafka::{KafkaCluster, KafkaSettings};
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlScalar, YamlStyle, YamlValue};
 use serde_json::Value;
 
@@ -18,6 +19,9 @@ use super::ReportFormat;
 use super::bucket_files::BucketFiles;
 use super::event_files::FileFormatArguments;
 use super::output::print_warnings;
+
+/// Half of the shortest window that `init` writes, so that its commands still show values some hours later.
+const RECENT_AGE_MAX: Span = Span::seconds(12 * 3600);
 
 /// `featuregrid init`
 #[derive(Debug, clap::Args)]
@@ -84,6 +88,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         message: arguments.message.clone(),
         columns: arguments.columns.clone(),
     };
+    let mut newest = None;
     let inferred = if let Some(brokers) = &arguments.brokers {
         let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
         featuregrid_init::from_topic(&KafkaCluster::new(brokers, settings)?, input, &options)?
@@ -93,6 +98,9 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             ensure!(path.exists(), "{input}: there is no such file; if it is a topic, add `--brokers HOST:PORT`");
             let mut inferred = featuregrid_init::from_file(&path, &options)?;
             files.restore_urls(&mut inferred.warnings);
+            if *report == ReportFormat::Text && !to_stdout && !inferred.view.is_table {
+                newest = Some(featuregrid_init::newest_event(&path, &inferred, &options));
+            }
             Ok(inferred)
         })?
     };
@@ -116,7 +124,14 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             let InferredView { name, is_table, .. } = &inferred.view;
             let kind = if *is_table { "table" } else { "feature view" };
             say!("wrote {} with the {kind} {name}, from {} records; next:", output.display(), inferred.records);
-            next_commands(arguments, &inferred).iter().for_each(|command| say!("  featuregrid {}", escaped(command)));
+            for command in next_commands(arguments, &inferred, newest.as_ref().and_then(|found| found.as_ref().ok())) {
+                say!("  featuregrid {}", escaped(&command));
+            }
+            if let Some(Err(why)) = newest {
+                remark!(
+                    "if the events are old, give `get` the newest time that `import` prints, as --as-of; it is unknown here: {why:#}"
+                );
+            }
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -125,6 +140,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
 fn next_commands(
     arguments: &InitArguments,
     InferredDefinitions { source, view, .. }: &InferredDefinitions,
+    newest: Option<&NewestEvent>,
 ) -> Vec<String> {
     let definitions = shell_word(&arguments.output.to_string_lossy());
     let input = shell_word(&arguments.input);
@@ -132,8 +148,7 @@ fn next_commands(
         flags.iter().map(|(name, value)| format!(" --{name} {}", shell_word(value))).collect::<Vec<_>>().concat()
     };
     let mut serve = format!("serve --definitions {definitions} --data ./grid");
-    let keys: Vec<String> = view.keys.iter().map(|(name, value)| shell_word(&format!("{name}={value}"))).collect();
-    let get = format!("get {} {}", view.name, keys.join(" "));
+    let get = get_command(view, newest, clock::wall());
     if let Some(brokers) = &arguments.brokers {
         serve += &flags([("brokers", brokers.clone())].into_iter().chain(arguments.format.registry_flag()).collect());
         return vec![format!("{serve} &"), get];
@@ -155,6 +170,17 @@ fn next_commands(
         format!("import {source} {input}{notation} --complete --until $(date -u +%FT%TZ)"),
         get,
     ]
+}
+
+/// Reads the entity of the newest event, at a time when its windows have that event.
+fn get_command(view: &InferredView, newest: Option<&NewestEvent>, now: Timestamp) -> String {
+    let key = |(at, (name, example)): (usize, &(String, String))| {
+        shell_word(&format!("{name}={}", newest.and_then(|event| event.keys.get(at)).unwrap_or(example)))
+    };
+    let keys: Vec<String> = view.keys.iter().enumerate().map(key).collect();
+    let old = newest.filter(|event| now - event.time > RECENT_AGE_MAX);
+    let as_of = old.map(|event| format!(" --as-of {}", event.time.floor(Span::seconds(1)) + Span::seconds(1)));
+    format!("get {} {}{}", view.name, keys.join(" "), as_of.unwrap_or_default())
 }
 
 fn shell_word(text: &str) -> String {

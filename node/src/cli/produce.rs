@@ -1,6 +1,5 @@
 //! `featuregrid produce`: appends simulated records to a Kafka topic, at full speed or at a fixed rate.
 
-use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,6 +14,7 @@ use featuregrid_lab::load::workload::{GeneratorSettings, SimulatedWorkload, UNLI
 use serde_json::json;
 
 use super::output::OutputFormat;
+use super::progress::ProgressLine;
 use super::{duration, shutdown_signal};
 
 /// Default number of records if no count, rate or duration is given.
@@ -103,14 +103,14 @@ pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode>
     };
     let begin = Instant::now();
     let producer = WorkloadProducer::start(workload.records(generator), pace, log)?;
-    let mut progress = ProgressLine::new(count);
+    let mut progress = ProgressLine::default();
     while !producer.is_done() {
         tokio::select! {
             () = &mut stop => break,
-            () = tokio::time::sleep(TICK) => progress.show(producer.records(), begin.elapsed()),
+            () = tokio::time::sleep(TICK) => progress.show(|| progress_text(producer.records(), count, begin.elapsed())),
         }
     }
-    progress.clear();
+    drop(progress);
     let ended = producer.stop().await;
     let took = begin.elapsed();
     report(arguments.output, topic, ended.records, ended.bytes, took);
@@ -158,34 +158,10 @@ fn report(output: OutputFormat, topic: &str, records: u64, bytes: u64, took: Dur
     }
 }
 
-/// A progress line on stderr, updated in place. Disabled unless stderr is a terminal.
-struct ProgressLine {
-    total: u64,
-    terminal: bool,
-}
-
-impl ProgressLine {
-    fn new(total: u64) -> Self {
-        Self { total, terminal: std::io::stderr().is_terminal() }
-    }
-
-    fn show(&mut self, records: u64, took: Duration) {
-        let per_second = (records as f64 / took.as_secs_f64().max(1e-3)) as u64;
-        let of = if self.total == UNLIMITED_RECORDS { String::new() } else { format!(" of {}", thousands(self.total)) };
-        self.write(&format!("{}{of} records, {} per second", thousands(records), thousands(per_second)));
-    }
-
-    fn clear(&mut self) {
-        self.write("");
-    }
-
-    fn write(&mut self, text: &str) {
-        if self.terminal {
-            let mut stderr = std::io::stderr();
-            // Ignore errors: the terminal may have been closed.
-            let _ = write!(stderr, "\r\x1b[K{text}").and_then(|()| stderr.flush());
-        }
-    }
+fn progress_text(records: u64, total: u64, took: Duration) -> String {
+    let per_second = (records as f64 / took.as_secs_f64().max(1e-3)) as u64;
+    let of = if total == UNLIMITED_RECORDS { String::new() } else { format!(" of {}", thousands(total)) };
+    format!("{}{of} records, {} per second", thousands(records), thousands(per_second))
 }
 
 #[cfg(test)]

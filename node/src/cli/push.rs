@@ -1,5 +1,8 @@
 //! `featuregrid push`: appends one event and prints its entity's features before and after it.
 
+mod many;
+mod tally;
+
 use std::fs::File;
 use std::io::Read;
 use std::path::PathBuf;
@@ -27,7 +30,7 @@ pub(super) struct PushArguments {
     /// Source of the event or table of the row, as in the definitions.
     source: String,
     /// The event in the format of the source; `-` reads it from standard input.
-    #[arg(required_unless_present_any = ["file", "delete"])]
+    #[arg(required_unless_present_any = ["file", "delete", "events"])]
     event: Option<String>,
     /// File whose bytes are the event.
     #[arg(long, conflicts_with = "event")]
@@ -50,6 +53,8 @@ pub(super) struct PushArguments {
     /// Header of the record; may be repeated.
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     headers: Vec<Header>,
+    #[command(flatten)]
+    many: many::ManyEventsArguments,
     /// Address of the node.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
@@ -70,7 +75,7 @@ fn read_event(input: impl Read) -> anyhow::Result<Vec<u8>> {
     if payload.len() > RECORD_BYTES_MAX {
         bail!(
             "the event was not appended: it is larger than {} MiB, the limit of a record. `push` takes one event; \
-             write many events to the source's Kafka topic, or compute their features with `featuregrid eval`",
+             append many events with --events, or compute their features with `featuregrid eval`",
             RECORD_BYTES_MAX >> 20
         );
     }
@@ -78,6 +83,9 @@ fn read_event(input: impl Read) -> anyhow::Result<Vec<u8>> {
 }
 
 pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
+    if !arguments.many.events.is_empty() {
+        return many::run(&arguments).await;
+    }
     let payload = match (arguments.file, arguments.event.unwrap_or_default()) {
         (Some(file), _) if file.as_os_str() != "-" => {
             let name = || file.display().to_string();

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
-use featuregrid_base::clock;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::tasks::{self, TaskKind};
+use featuregrid_base::{clock, say};
 use featuregrid_lab::chaos::node_faults::NodeFaults;
 use featuregrid_lab::processes::{exit_with_parent, is_launched};
 use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
@@ -16,12 +16,13 @@ use featuregrid_server::node::offset_commit::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
 use featuregrid_server::serve::{ConsoleServer, FeastServer, GrpcServer, PortSecurity, ServeError};
 use featuregrid_server::telemetry::traces::TraceExporter;
+use serde_json::json;
 
 use super::huge_pages::HugePages;
 use super::node::{NodeArguments, PreparedNode};
 use super::setting_flags::{HasFlagGroup, SettingFlags};
 use super::store::StoreArguments;
-use super::{enable_mutation, shutdown_signal, warn_if_unoptimized};
+use super::{child_process, enable_mutation, shutdown_signal, warn_if_unoptimized};
 
 /// Far below the period of a readiness probe.
 const LEAVING_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -38,6 +39,9 @@ pub(super) struct ServeArguments {
     /// Enable a fault, to test that it is handled; needs a build with `--features plants`.
     #[arg(long = "plant", hide = true)]
     mutation: Option<String>,
+    /// For the Python package: print the addresses as JSON when the node answers, and end when stdin is closed.
+    #[arg(long, hide = true)]
+    child: bool,
 }
 
 impl HasFlagGroup for ServeArguments {
@@ -58,6 +62,9 @@ pub(super) async fn run(
     enable_mutation(arguments.mutation.as_deref())?;
     if faults.is_none() {
         exit_with_parent()?;
+    }
+    if arguments.child {
+        child_process::end_with_stdin()?;
     }
     let effective = arguments.effective()?;
     let config = NodeConfig::of(&effective)?;
@@ -89,7 +96,7 @@ pub(super) async fn run(
     let _huge_pages = tasks::spawn(TaskKind::HugePages, router, move |router| {
         huge_pages.enable_when_large(move || router.upgrade().map_or(0, |router| router.bytes()))
     });
-    let served = serve(&config, &node, &security, monitoring.as_ref()).await;
+    let served = serve(&config, &node, &security, monitoring.as_ref(), arguments.child).await;
     if let Some(monitoring) = monitoring {
         monitoring.stop().await;
     }
@@ -108,9 +115,10 @@ async fn serve(
     node: &Arc<Node>,
     security: &PortSecurity,
     monitoring: Option<&MonitoringServer>,
+    prints_addresses: bool,
 ) -> anyhow::Result<ExitCode> {
     let server = GrpcServer::start_secured(Arc::clone(node), &config.listen, security).await?;
-    let mut servers = ClientServers { server, feast: None, console: None };
+    let mut servers = ClientServers { server, feast: None, console: None, prints_addresses };
     let served = match servers.start_optional(config, node, security).await {
         Ok(()) => serve_until_stopped(node, &servers, security, monitoring).await,
         Err(error) => Err(error.into()),
@@ -124,6 +132,7 @@ struct ClientServers {
     server: GrpcServer,
     feast: Option<FeastServer>,
     console: Option<ConsoleServer>,
+    prints_addresses: bool,
 }
 
 impl ClientServers {
@@ -160,7 +169,7 @@ impl ClientServers {
 
 async fn serve_until_stopped(
     node: &Arc<Node>,
-    ClientServers { server, feast, .. }: &ClientServers,
+    ClientServers { server, feast, console, prints_addresses }: &ClientServers,
     security: &PortSecurity,
     monitoring: Option<&MonitoringServer>,
 ) -> anyhow::Result<ExitCode> {
@@ -200,6 +209,11 @@ async fn serve_until_stopped(
         }
         if let Some(monitoring) = monitoring {
             monitoring.set_serving(true);
+        }
+        if *prints_addresses {
+            let feast = feast.as_ref().map(FeastServer::address);
+            let console = console.as_ref().map(ConsoleServer::address);
+            say!("{}", json!({"address": server.address(), "feast": feast, "console": console}));
         }
         let Some(cluster_members) = &node.cluster_members else {
             return std::future::pending::<anyhow::Result<()>>().await;

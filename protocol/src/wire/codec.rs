@@ -60,6 +60,11 @@ impl<Sent, Received: Message + Default + 'static> Decoder for SliceCodec<Sent, R
         {
             return Err(Status::invalid_argument(why));
         }
+        if TypeId::of::<Received>() == TypeId::of::<v1::PushManyRequest>()
+            && let Some(why) = request_size::batch_refusal(&bytes)
+        {
+            return Err(Status::invalid_argument(why));
+        }
         // gRPC prescribes this code for a message that cannot be parsed.
         Received::decode(&bytes[..]).map(Some).map_err(|error| Status::internal(error.to_string()))
     }

@@ -2,7 +2,7 @@
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-use crate::limits::{READ_ENTITIES_MAX, REQUEST_PARTS_MAX};
+use crate::limits::{PUSHED_EVENTS_MAX, READ_ENTITIES_MAX, REQUEST_PARTS_MAX};
 
 /// A smaller request takes little memory whatever it holds, and its handler gives a more precise message.
 const COUNTED_BYTES_MIN: usize = 256 << 10;
@@ -10,6 +10,8 @@ const COUNTED_BYTES_MIN: usize = 256 << 10;
 const ENTITIES: u32 = 1;
 const REQUEST_VALUES: u32 = 6;
 const KEYS: u32 = 8;
+/// In `PushManyRequest`.
+const EVENTS: u32 = 2;
 
 /// Why a `GetFeaturesRequest`, or else a `PushRequest`, is refused.
 pub(super) fn refusal(request: &[u8], is_read: bool) -> Option<String> {
@@ -35,6 +37,19 @@ pub(super) fn refusal(request: &[u8], is_read: bool) -> Option<String> {
     })
 }
 
+/// Why a `PushManyRequest` is refused.
+pub(super) fn batch_refusal(request: &[u8]) -> Option<String> {
+    let each_event = || delimited(request).filter(|(tag, _)| *tag == EVENTS);
+    let events = each_event().count();
+    if events > PUSHED_EVENTS_MAX {
+        return Some(format!("the request has {events} events; the limit is {PUSHED_EVENTS_MAX}: split it"));
+    }
+    let parts: usize = each_event().map(|(_, event)| delimited(event).count()).sum();
+    (parts > REQUEST_PARTS_MAX).then(|| {
+        format!("the request has {parts} payloads, keys and headers; the limit is {REQUEST_PARTS_MAX}: split it")
+    })
+}
+
 /// The fields with a length, up to the first error, which decoding will report.
 fn delimited(mut message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     std::iter::from_fn(move || {
@@ -55,7 +70,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::wire::v1::{EntityKey, GetFeaturesRequest, KeyColumn};
+    use crate::wire::v1::{EntityKey, GetFeaturesRequest, KeyColumn, PushManyRequest, PushedEvent};
 
     #[test]
     fn entities_and_keys_are_counted_on_the_wire() {
@@ -70,5 +85,16 @@ mod tests {
             vec![KeyColumn { name: "user_id".to_owned(), values: vec![String::new(); 1_000_000], nulls: Vec::new() }];
         let request = GetFeaturesRequest { keys, ..Default::default() };
         assert!(refusal(&request.encode_to_vec(), true).unwrap().contains("has 1000002 keys"));
+    }
+
+    #[test]
+    fn events_and_their_headers_are_counted() {
+        let is_refused = |events, headers| {
+            let event = PushedEvent { headers: vec![Default::default(); headers], ..PushedEvent::default() };
+            batch_refusal(&PushManyRequest { source: "s".to_owned(), events: vec![event; events] }.encode_to_vec())
+                .is_some()
+        };
+        assert!(!is_refused(PUSHED_EVENTS_MAX, 1));
+        assert!(is_refused(PUSHED_EVENTS_MAX + 1, 0) && is_refused(1, REQUEST_PARTS_MAX + 1));
     }
 }

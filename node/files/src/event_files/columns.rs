@@ -107,7 +107,7 @@ pub(super) struct FieldColumn<'p> {
     pub(super) field: &'p FieldPlan,
     /// The path inside the cell.
     pub(super) rest: &'p [PathStep],
-    usage: FieldUse,
+    pub(super) usage: FieldUse,
 }
 
 impl<'p> FieldColumn<'p> {

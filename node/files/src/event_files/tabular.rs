@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use arrow_array::{ArrayRef, NullArray, StringArray};
+use featuregrid_actors::decode::DecodedField;
 use featuregrid_protocol::import::ImportTable;
 use parquet::file::reader::ChunkReader;
 
@@ -15,6 +16,7 @@ use super::EventFile;
 use super::block::BlockRows;
 use super::feed::EventFeed;
 use super::log_record::FileRecord;
+use super::row_payload;
 use super::tabular_layout::TableLayout;
 use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::cell::TableCell;
@@ -88,6 +90,11 @@ impl TableBlock<'_> {
 
     pub fn cells(&self, row: usize) -> Vec<TableCell<'_>> {
         self.columns.get_or_init(|| self.all_columns()).iter().map(|column| column.cell(row)).collect()
+    }
+
+    /// `fields` are those that a visitor has got for the row.
+    pub(crate) fn payload(&self, row: usize, fields: &[DecodedField<'_>]) -> anyhow::Result<String> {
+        row_payload::write(&self.reader.layout, self.cells(row), fields)
     }
 
     fn all_columns(&self) -> Vec<TableColumn> {

@@ -1,6 +1,5 @@
 //! Turns files of events into the files of an import, on the local disk.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -8,7 +7,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use featuregrid_actors::training::{EventOrder, TrainingMode};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
@@ -20,8 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::holes::HoleFinder;
 use super::rows::{ImportCounts, ImportOptions, NO_SPACE, RowChecker};
-use crate::event_files::{EventFeed, EventFile, InputPiece, SharedSchemas, write_frame};
-use crate::input::{InputFile, list_files};
+use crate::event_files::{SharedSchemas, SourceFiles, write_frame};
 use crate::schemas::OfflineSchemas;
 
 #[derive(Debug)]
@@ -50,35 +47,13 @@ impl PreparedImport {
     ) -> anyhow::Result<Self> {
         let schemas = SharedSchemas::offline(OfflineSchemas::new(None, options.registry.clone()));
         let mut checker = RowChecker::new(plan, source, options, schemas.clone())?;
-        let mut about_files = BTreeMap::new();
-        let send = &mut |piece: InputPiece<'_>| {
-            match piece {
-                InputPiece::Records(block) => checker.add_block(&block)?,
-                InputPiece::Warning { path, text } => _ = about_files.entry(text).or_insert(path),
-                InputPiece::Order(_) | InputPiece::Partition(..) | InputPiece::Missing(..) => {}
-            }
-            progress(checker.counts.rows);
-            Ok(())
-        };
-        let feed = &mut EventFeed {
-            plan,
-            mode: TrainingMode::AsHappened,
-            reads_all_columns: true,
-            order: Some(EventOrder::Time),
-            notation: &options.notation,
-            schemas,
-            send,
-        };
         paths.sort();
-        let mut seen = BTreeSet::new();
-        for path in paths {
-            // A pipe has no canonical path.
-            let is_new = |file: &InputFile| seen.insert(file.path.canonicalize().unwrap_or_else(|_| file.path.clone()));
-            let mut files = list_files(&path)?.into_iter().filter(is_new);
-            files.try_for_each(|file| EventFile::new(plan, source, file).read(feed))?;
-        }
-        let mut warnings: Vec<String> =
-            about_files.iter().map(|(text, path)| format!("{}: {text}", path.display())).collect();
+        let mut warnings =
+            SourceFiles { plan, source, notation: &options.notation, schemas }.read(&paths, |block| {
+                checker.add_block(block)?;
+                progress(checker.counts.rows);
+                Ok(())
+            })?;
         warnings.extend(checker.report().lines());
         warnings.extend(checker.take_rounding());
         if let Some(failure) = checker.report().failure().or_else(|| nothing_to_import(&checker.counts, options)) {
@@ -132,6 +107,11 @@ impl PreparedImport {
 /// The source with this name, if a cluster at `level` can import into it.
 pub fn find_source(plan: &Plan, level: FormatLevel, name: &str) -> Result<SourceId, ClassifiedError> {
     level.require(FormatLevel::THREE, "an import")?;
+    find_event_source(plan, name)
+}
+
+/// The source with this name, unless it is a table.
+pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
     if plan.source_id(name).is_some_and(|source| plan.is_table(source)) {
         return Err(ClassifiedError::invalid(format!(
             "`{name}` is a table, which gets its rows from its topic or its files"

@@ -178,7 +178,7 @@ impl<'p> RowChecker<'p> {
     }
 }
 
-pub(super) const NO_SPACE: &str = "cannot write a temporary file; set TMPDIR to a folder with space for the events";
+pub(crate) const NO_SPACE: &str = "cannot write a temporary file; set TMPDIR to a folder with space for the events";
 
 struct BlockChecker<'a, 'p, 'b> {
     checker: &'a mut RowChecker<'p>,

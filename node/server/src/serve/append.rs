@@ -1,4 +1,4 @@
-//! Appends a pushed event within the deadline of its call. The status tells the client whether a retry is safe:
+//! Appends pushed events within the deadline of their call. The status tells the client whether a retry is safe:
 //! after `UNAVAILABLE` the event is not in the log, after `DEADLINE_EXCEEDED` it may be.
 
 use std::sync::{Arc, LazyLock};
@@ -20,14 +20,18 @@ static APPENDS: Semaphore = Semaphore::const_new(256);
 const OBSTACLE_LIFETIME: Span = Span::seconds(120);
 static OBSTACLE: LazyLock<ObstacleReporter> = LazyLock::new(|| ObstacleReporter::new(ObstacleCause::Append));
 
-pub(super) async fn append(log: Arc<dyn EventLog>, record: NewRecord, deadline: Instant) -> Result<Position, Status> {
+pub(super) async fn append(
+    log: Arc<dyn EventLog>,
+    records: Vec<NewRecord>,
+    deadline: Instant,
+) -> Result<Vec<Position>, Status> {
     let Ok(Ok(permit)) = timeout_at(deadline.into(), APPENDS.acquire()).await else {
         return Err(Status::unavailable(
             "the event was not appended: too many appends wait for the log; try again later",
         ));
     };
     let appending = tokio::task::spawn_blocking(move || {
-        let appended = log.append(&[record]);
+        let appended = log.append(&records);
         drop(permit);
         update_obstacle(appended.as_ref().err());
         appended
@@ -36,7 +40,7 @@ pub(super) async fn append(log: Arc<dyn EventLog>, record: NewRecord, deadline: 
         return Err(unknown_outcome("the log did not acknowledge it within the deadline"));
     };
     match appended.map_err(|_| Status::internal("the append panicked"))? {
-        Ok(positions) => positions.first().copied().ok_or_else(|| Status::internal("the log returned no offset")),
+        Ok(positions) => Ok(positions),
         Err(LogError::Unconfirmed(cause)) => Err(unknown_outcome(&cause.to_string())),
         Err(error) => Err(ClassifiedError::from(error).context("the event was not appended").into()),
     }

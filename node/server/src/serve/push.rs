@@ -1,8 +1,10 @@
 //! The `Push` call: appends an event to its source's log and returns the features before and after it. The event is
 //! decoded first and rejected if it would become a dead letter for a reason other than lateness, or if its time is
-//! before 1980. `lateness` finds out afterwards whether it was late. `table` pushes a row. `stage` tells a
-//! caller whether a failed push was appended.
+//! before 1980. `lateness` finds out afterwards whether it was late. `table` pushes a row, and `many` a batch. `stage`
+//! tells a caller whether a failed push was appended.
 
+mod check;
+mod many;
 mod table;
 mod lateness;
 mod stage;
@@ -11,27 +13,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use featuregrid_actors::decode::{DeadReason, DecodedField, RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
+use featuregrid_actors::decode::DecodedField;
 use featuregrid_actors::joins::JoinedRead;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
-use featuregrid_base::clock;
 use featuregrid_base::convert::encode;
-use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::NewRecord;
-use featuregrid_kafka::ADMIT_HEADER;
-use featuregrid_protocol::diagnostics::quotation::InputQuotation;
-use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{FieldPlan, Plan, RecordPart};
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
+use featuregrid_protocol::plan::{FieldPlan, Plan};
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
+use self::check::{CheckedEvent, EventChecker, new_record};
 use self::lateness::PushLateness;
+pub(super) use self::many::push_many;
+pub use self::stage::OUTCOME_TRAILER;
 use self::stage::PushStage;
 use super::requested::RequestedResults;
 use super::response::with_plain_vectors;
@@ -90,32 +90,13 @@ async fn push_in_stages(
     let sent =
         views.iter().zip(sent(&plan, &views, 1, &request.request)?).map(|(view, sent)| (*view, sent.repeated(2)));
     let sent: BTreeMap<usize, TypedRequestColumns> = sent.collect();
-    if !request.headers.is_empty() {
-        node.plans.format_level().require(FormatLevel::TWO, "a record with headers").map_err(ClassifiedError::from)?;
-    }
-    let reads = |part| plan.source(source).is_some_and(|source| source.slots().any(|field| field.from == part));
-    let now = clock::wall();
-    let mut record = NewRecord {
-        source,
-        key: request.key,
-        // Kafka stores milliseconds, and the timestamp may be the event time.
-        timestamp: if reads(RecordPart::Record) { now.floor(Span::millis(1)) } else { now },
-        payload: Some(request.payload),
-        headers: request.headers.into_iter().map(|header| (header.name, header.value)).collect(),
-        ..NewRecord::default()
-    };
-    record.admit = record.headers.extract_if(.., |(name, _)| name == ADMIT_HEADER).count() > 0;
-    let decoded = decode_event(decoder_for(node, &plan, &record, deadline).await?, &record)?;
-    // A default key would become the value of the fields that read the key.
-    if record.key.is_none() && !reads(RecordPart::Key) {
-        record.key = producer_key(&decoded);
-    }
+    let event = v1::PushedEvent { payload: request.payload, key: request.key, headers: request.headers };
+    let mut record = new_record(node, &plan, source, event)?;
+    let decoded = decode_event(node, &plan, &mut record, deadline).await?;
     let times = (!record.admit).then_some((decoded.oldest, record.timestamp));
     let positions_before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let at = stage.append(Arc::clone(&node.log), record, deadline).await?;
-    if let Some(why) = node.progress.halted(at.partition) {
-        return Err(Status::aborted(format!("does not count, because its partition is halted: {why}")));
-    }
+    require_running(node, at.partition)?;
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
     let (before, after) = read(node, &plan, &requested, &sent, &decoded, &token, deadline).await?;
@@ -148,80 +129,41 @@ fn find_source(plan: &Plan, name: &str) -> Result<SourceId, Status> {
         .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))
 }
 
-fn as_raw(new: &NewRecord) -> RawRecord<'_> {
-    RawRecord {
-        offset: 0,
-        log_timestamp: new.timestamp,
-        admit: true,
-        payload: new.payload.as_deref(),
-        key: new.key.as_deref(),
-        headers: RecordHeaders::new(&new.headers),
-        leader_epoch: None,
-    }
+/// For the partition of an appended event.
+fn require_running(node: &Node, partition: PartitionId) -> Result<(), Status> {
+    let halted = |why| Err(Status::aborted(format!("does not count, because its partition is halted: {why}")));
+    node.progress.halted(partition).map_or(Ok(()), halted)
 }
 
-/// A decoder with the schemas that the record needs.
-async fn decoder_for(
+/// Checks the event as if it were the first of a partition, and finds its entities.
+async fn decode_event(
     node: &Node,
     plan: &Arc<Plan>,
-    new: &NewRecord,
+    new: &mut NewRecord,
     deadline: Instant,
-) -> Result<RecordDecoder, Status> {
-    let partition = PartitionId::of(new.source, 0).unwrap_or_default();
-    let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-    loop {
-        let Some(needed) = decoder.missing_schema(&as_raw(new)) else { return Ok(decoder) };
-        let schema = node.schemas.wait_for(&needed, deadline).await;
-        let schema = schema.map_err(|error| error.context(format!("schema {}", needed.id)))?;
-        decoder.add_schema(needed.id, schema);
-    }
-}
-
-/// Decodes the event as if it were the first of a partition. Lateness is not checked: it depends on the partition at
-/// the time of the append.
-fn decode_event(mut reader: RecordDecoder, new: &NewRecord) -> Result<DecodedEvent, Status> {
-    let record = as_raw(new);
-    let declared = reader.source_plan().fields.clone();
+) -> Result<DecodedEvent, Status> {
+    let mut checker = EventChecker::new(plan, new.source);
+    checker.load_schemas(node, new, deadline).await?;
+    let declared = &plan.sources[usize::from(new.source.0)].fields;
     let mut fields = None;
-    let outcome = reader.record_and_inspect(&record, |event| {
+    let checked = checker.check(new, |event| {
         let key = |(field, value): (&FieldPlan, &DecodedField<'_>)| {
             Some((field.name.clone(), value.key(field)?.into_owned()))
         };
         fields.get_or_insert_with(|| declared.iter().zip(event.fields).filter_map(key).collect());
     });
-    let warning = outcome.and_then(|outcome| reader.explain(&record, outcome)).map(InputQuotation::reveal);
-    if let Some(RecordOutcome::Dead(reason)) = outcome {
-        return Err(dead_letter_status(reason, &warning.unwrap_or_default()));
-    }
-    if let Some(why) = reader.explain_implausible_time() {
-        return Err(Status::invalid_argument(why));
-    }
-    let rows = reader.cut().map(|chunk| (chunk.max_after, chunk.rows));
-    let Some((ts, rows)) = rows else { return Err(Status::internal("the event has no offsets")) };
+    let CheckedEvent { chunk, warnings, .. } = checked.map_err(Status::invalid_argument)?;
+    let rows = chunk.rows;
     let keys: Vec<(usize, Arc<[u8]>)> =
         rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))).collect();
     let mut named_keys: BTreeMap<String, String> = fields.unwrap_or_default();
-    for (view, key) in keys.iter().rev().filter_map(|(view, key)| Some((reader.plan().views.get(*view)?, key))) {
+    for (view, key) in keys.iter().rev().filter_map(|(view, key)| Some((plan.views.get(*view)?, key))) {
         named_keys.extend(view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(key)));
     }
     // A record with an empty list has no event time.
-    let ts = if ts == Timestamp::MIN { new.timestamp } else { ts };
+    let ts = if chunk.max_after == Timestamp::MIN { new.timestamp } else { chunk.max_after };
     let oldest = rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
-    let warnings = warning.into_iter().chain(reader.take_rounding().lines(reader.source_plan())).collect();
     Ok(DecodedEvent { ts, oldest, keys, named_keys, warnings })
-}
-
-fn dead_letter_status(reason: DeadReason, why: &str) -> Status {
-    Status::invalid_argument(format!("it would become a dead letter ({}): {why}", reason.name()))
-}
-
-/// The join key as producers write it: the text of its only part, or the canonical bytes of several.
-fn producer_key(decoded: &DecodedEvent) -> Option<Vec<u8>> {
-    let (_, key) = decoded.keys.first()?;
-    match key::parts(key).as_slice() {
-        [only] => Some(only.as_bytes().to_vec()),
-        _ => Some(key.to_vec()),
-    }
 }
 
 /// For a read that failed after the event was appended. The advice of a [`ReadError`], to try again, does not hold here.

@@ -68,6 +68,14 @@ impl FeatureGrid for FeatureGridService {
         answer.map(Response::new)
     }
 
+    async fn push_many(&self, request: Request<v1::PushManyRequest>) -> Result<Response<v1::PushManyResponse>, Status> {
+        let deadline = deadline(&request);
+        let (metadata, _, request) = request.into_parts();
+        self.node.metrics.record_request(client(&metadata));
+        let _traced = traces::span("push", caller(&metadata));
+        push::push_many(&self.node, request, deadline).await.map(Response::new)
+    }
+
     async fn push(&self, request: Request<v1::PushRequest>) -> Result<Response<v1::PushResponse>, Status> {
         let begin = clock::monotonic();
         let deadline = deadline(&request);

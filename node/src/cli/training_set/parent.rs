@@ -11,7 +11,7 @@ use featuregrid_training::progress::TrainingProgress;
 use featuregrid_training::spine::SpineTooLarge;
 use serde_json::{Value as Json, json};
 
-use crate::cli::INTERRUPTED;
+use crate::cli::child_process::end_with_stdin;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -36,7 +36,7 @@ impl ParentProcessArguments {
     #[expect(clippy::disallowed_methods, reason = "helpers of one command, which runs no node")]
     pub(super) fn start(&self) -> std::io::Result<Arc<TrainingProgress>> {
         if self.end_with_stdin {
-            std::thread::Builder::new().name("stdin".to_owned()).spawn(end_with_stdin)?;
+            end_with_stdin()?;
         }
         let progress = Arc::default();
         if self.progress.is_some() {
@@ -55,12 +55,6 @@ impl ParentProcessArguments {
             None => |rows| remark!("waiting, because {rows}"),
         }
     }
-}
-
-fn end_with_stdin() {
-    // An error also means that the parent is gone.
-    let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-    std::process::exit(INTERRUPTED.into());
 }
 
 fn print_progress(progress: &Weak<TrainingProgress>) {

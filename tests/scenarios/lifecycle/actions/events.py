@@ -3,10 +3,12 @@
 import json
 from dataclasses import replace
 
+import pandas as pd
+
 from python_package import import_package
 from servers import json_lines
 
-from ..definitions import DAY, HOUR, MINUTE
+from ..definitions import DAY, HOUR, MINUTE, SOURCE
 from ..deployment import iso, payload, until
 from ..model import USERS
 from ..world import Fault, require, said
@@ -100,6 +102,34 @@ class Invalid(ViewAction):
         model.append(None, receipt.partition, "invalid")
 
 
+class PushMany(ViewAction):
+    """`push --events` with events of one user: a new one, an older one, a repeated one and one without a time."""
+
+    minutes: int = choice(180, 1, 26 * 60)
+    user: int = choice(0, 1, 2)
+    form: str = choice("jsonl", "csv")
+
+    def run(self, world):
+        deployment, model = world.deployment, world.model
+        events = [model.new_event(USERS[self.user], model.now - 1 - age * MINUTE) for age in (0, self.minutes)]
+        events.append(events[0])
+        if deployment.size > 1:
+            # There, the model chooses the partition and the timestamp of each record.
+            for event in events:
+                send(world, event)
+            return
+        rows = [*(json.loads(payload(event)) for event in events), {"user": USERS[self.user]}]
+        frame, file = pd.DataFrame(rows, dtype=object), deployment.folder / f"pushed.{self.form}"
+        file.write_text(frame.to_csv(index=False) if self.form == "csv" else "\n".join(map(json.dumps, rows)))
+        done = world.command("push", SOURCE, "--events", file, "-o", "json")
+        require(done.returncode == 0, "push many", said(done))
+        (report,) = json_lines(done.stdout)
+        (partition,) = map(int, report["token"])
+        late = sum(model.append(event, partition) in ("late", "before_import") for event in events)
+        expected = {"appended": 3, "late": late, "invalid": 1, "token": {str(partition): model.ends()[partition]}}
+        require(report == report | expected, "push many: counts", f"{report} in place of {expected}")
+
+
 class Replay(ViewAction):
     """`dlq replay` of the late events, and of those that arrived after their import."""
 
@@ -107,7 +137,7 @@ class Replay(ViewAction):
 
     @classmethod
     def is_useful_after(cls, steps):
-        return has_any(steps, Late)
+        return has_any(steps, Late, PushMany)
 
     def run(self, world):
         deployment, model = world.deployment, world.model

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from ..world import require
 from .action import Action, action_among, choice
 from .changes import Apply, Cancel, Import, Rebuild
-from .events import Late, OnTime, Replay
+from .events import Late, OnTime, PushMany, Replay
 from .operations import CopyStore, Split
 from .table_changes import AddTable, ChangeTable, RemoveTable, RenameTable
 from .table_sources import PushRows, ReplaceDay, SyncTable, WriteFile
@@ -72,7 +72,7 @@ class Detach(Action):
     weight = 3
     change: Action = action_among(Import, Import, Apply, Rebuild)
     then: Action = action_among(
-        OnTime, Late, Late, Replay, Cancel, Cancel, Apply, Apply, Import, Split, CopyStore, Crash
+        OnTime, Late, PushMany, Replay, Cancel, Cancel, Apply, Apply, Import, Split, CopyStore, Crash
     )
 
     def run(self, world):

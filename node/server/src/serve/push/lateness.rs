@@ -1,5 +1,6 @@
 //! Tells whether a pushed event was late, from the position of its partition before the append and after the event.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use featuregrid_protocol::plan::{LatePolicy, LatenessClock, Plan, SourcePlan};
@@ -20,6 +21,16 @@ pub(super) enum PushLateness {
         until: Timestamp,
         is_stored: bool,
     },
+}
+
+pub(super) struct AppendedEvent {
+    pub(super) at: Position,
+    pub(super) oldest: Timestamp,
+    pub(super) newest: Timestamp,
+    /// The time of its record; `None` if it bypasses the lateness check.
+    pub(super) logged: Option<Timestamp>,
+    /// [`PushLateness::of_import`]
+    pub(super) by_import: Option<PushLateness>,
 }
 
 /// The positions of one of the node's ranges, once it has reached `at_least`. Empty if the node has none.
@@ -73,6 +84,40 @@ impl PushLateness {
         }
     }
 
+    /// Each event also has those before it in the batch in its partition. An event is in doubt only if the partition
+    /// has counted more late ones than the batch explains.
+    pub(super) fn of_batch(
+        source: &SourcePlan,
+        events: &[AppendedEvent],
+        mut before: PartitionPositions,
+        after: &PartitionPositions,
+    ) -> Vec<Self> {
+        let mut explained = BTreeMap::new();
+        let mut verdicts = Vec::with_capacity(events.len());
+        for &AppendedEvent { at, oldest, newest, logged, by_import } in events {
+            let by_time =
+                logged.map_or(Self::InTime, |logged| match Self::of(source, oldest, logged, at, &before, after) {
+                    Self::InTime if !after.contains_key(&at.partition) => Self::Unknown,
+                    verdict => verdict,
+                });
+            let known = before.entry(at.partition).or_insert_with(|| PartitionPosition::start(0));
+            let late = explained.entry(at.partition).or_insert(known.counters.late);
+            match (by_import, by_time) {
+                (Some(Self::BeforeImport { is_stored: true, .. }), _) => {}
+                (_, Self::Late) => *late += 1,
+                _ => known.max = known.max.max(newest),
+            }
+            verdicts.push(by_import.unwrap_or(by_time));
+        }
+        for (verdict, AppendedEvent { at, .. }) in verdicts.iter_mut().zip(events) {
+            let counted = after.get(&at.partition).map(|position| &position.counters.late);
+            if *verdict == Self::Unknown && counted == explained.get(&at.partition) {
+                *verdict = Self::InTime;
+            }
+        }
+        verdicts
+    }
+
     pub(super) fn warning(self, source: &SourcePlan) -> Option<String> {
         let verb = match self {
             Self::InTime => return None,
@@ -97,5 +142,52 @@ impl PushLateness {
             "the event {verb} more than allowed_lateness ({}) behind its partition{remedy}",
             source.allowed_lateness
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::definition;
+    use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const DEFINITIONS: &str = "
+project: p
+entities: { user: { join_keys: [user] } }
+sources: { s: { kafka: { topic: t }, format: json, fields: { user: user }, event_timestamp: ts, allowed_lateness: 10s } }
+feature_views: { v: { entity: user, source: s, features: { n: { count: true, window: 1h } } } }
+";
+
+    proptest! {
+        #[test]
+        fn verdict_of_a_batch_is_right_and_only_other_producers_leave_a_doubt(
+            log in prop::collection::vec((0..2_u32, 0..40_i64, prop::bool::weighted(0.85)), 1..12),
+        ) {
+            let plan = definition::compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap();
+            let source = &plan.sources[0];
+            let mut after = PartitionPositions::default();
+            let mut events = Vec::new();
+            let mut truths = Vec::new();
+            for &(partition, second, is_own) in &log {
+                let partition = PartitionId(partition);
+                let time = Timestamp(second * 1_000_000);
+                let position = after.entry(partition).or_insert_with(|| PartitionPosition::start(0));
+                let is_late = time < position.max - source.allowed_lateness;
+                if is_own {
+                    let at = Position { partition, offset: position.next };
+                    events.push(AppendedEvent { at, oldest: time, newest: time, logged: Some(time), by_import: None });
+                    truths.push(if is_late { PushLateness::Late } else { PushLateness::InTime });
+                }
+                position.next += 1;
+                position.max = position.max.max(time);
+                position.counters.late += u64::from(is_late);
+            }
+            let verdicts = PushLateness::of_batch(source, &events, PartitionPositions::default(), &after);
+            for (verdict, truth) in verdicts.into_iter().zip(truths) {
+                prop_assert!(verdict == truth || verdict == PushLateness::Unknown && events.len() < log.len());
+            }
+        }
     }
 }

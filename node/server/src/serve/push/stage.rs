@@ -11,7 +11,7 @@ use tonic::metadata::MetadataValue;
 use crate::serve::append::append;
 
 /// The trailer by which a client knows that a failed push was appended.
-const OUTCOME_TRAILER: &str = "featuregrid-outcome";
+pub const OUTCOME_TRAILER: &str = "featuregrid-outcome";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PushStage {
@@ -28,8 +28,18 @@ impl PushStage {
         record: NewRecord,
         deadline: Instant,
     ) -> Result<Position, Status> {
+        let positions = self.append_all(log, vec![record], deadline).await?;
+        positions.first().copied().ok_or_else(|| Status::internal("the log returned no offset"))
+    }
+
+    pub(super) async fn append_all(
+        &mut self,
+        log: Arc<dyn EventLog>,
+        records: Vec<NewRecord>,
+        deadline: Instant,
+    ) -> Result<Vec<Position>, Status> {
         *self = Self::Appending;
-        append(log, record, deadline).await.inspect(|_| *self = Self::Appended)
+        append(log, records, deadline).await.inspect(|_| *self = Self::Appended)
     }
 
     /// Adds the outcome to an error of this stage.

@@ -7,12 +7,12 @@ use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{Plan, RecordPart};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
+use super::decode_event;
 use super::stage::PushStage;
-use super::{decode_event, decoder_for, producer_key};
 use crate::node::Node;
 
 pub(super) async fn push(
@@ -49,10 +49,7 @@ pub(super) async fn push(
         headers: request.headers.into_iter().map(|header| (header.name, header.value)).collect(),
         ..NewRecord::default()
     };
-    let decoded = decode_event(decoder_for(node, plan, &record, deadline).await?, &record)?;
-    if record.key.is_none() && source.slots().all(|field| field.from != RecordPart::Key) {
-        record.key = producer_key(&decoded);
-    }
+    let decoded = decode_event(node, plan, &mut record, deadline).await?;
     let producer = node.table_sources.producer(plan, table);
     let (log, source) = producer.map_err(ClassifiedError::from)?;
     let at = stage.append(log, NewRecord { source, ..record }, deadline).await?;

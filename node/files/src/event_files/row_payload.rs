@@ -1,0 +1,153 @@
+//! Writes a row of a table as the payload from which its source reads the same values.
+
+use std::borrow::Cow;
+
+use anyhow::{Context, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use featuregrid_actors::decode::{DecodedField, follow_json};
+use featuregrid_protocol::plan::{CsvFormat, FieldEncoding, PathStep, RecordFormat, RecordPart};
+
+use super::columns::{FieldColumn, FieldUse};
+use super::tabular_layout::TableLayout;
+use crate::input::cell::{TableCell, is_number, json_object};
+
+pub(crate) const USE_RECORDS: &str =
+    "push a file of records as their producer writes them, or add this file with `featuregrid import`";
+
+enum PayloadValue<'a> {
+    Cell(TableCell<'a>),
+    Object(PayloadObject<'a>),
+}
+
+#[derive(Default)]
+struct PayloadObject<'a>(Vec<(&'a str, PayloadValue<'a>)>);
+
+impl<'a> PayloadObject<'a> {
+    /// Returns false if the path is empty, or has another value on it.
+    fn insert(&mut self, path: &[&'a str], cell: TableCell<'a>) -> bool {
+        let Some((name, rest)) = path.split_first() else { return false };
+        match self.0.iter_mut().find(|(own, _)| own == name) {
+            Some((_, PayloadValue::Object(inner))) => inner.insert(rest, cell),
+            Some((_, PayloadValue::Cell(own))) => rest.is_empty() && own.clone().into_text() == cell.into_text(),
+            None => {
+                let nest = |value, name: &&'a str| PayloadValue::Object(Self(vec![(*name, value)]));
+                self.0.push((name, rest.iter().rev().fold(PayloadValue::Cell(cell), nest)));
+                true
+            }
+        }
+    }
+
+    fn into_cells(self) -> impl Iterator<Item = (&'a str, TableCell<'a>)> {
+        self.0.into_iter().map(|(name, value)| match value {
+            PayloadValue::Cell(cell) => (name, cell),
+            PayloadValue::Object(inner) => (name, TableCell::Nested(json_object(inner.into_cells()).into())),
+        })
+    }
+}
+
+/// `values` are those that the slots of the source have in `cells`.
+pub(super) fn write(
+    layout: &TableLayout<'_>,
+    cells: Vec<TableCell<'_>>,
+    values: &[DecodedField<'_>],
+) -> anyhow::Result<String> {
+    let mut payload = PayloadObject::default();
+    for (place, value) in layout.fields.iter().zip(values) {
+        let field = place.field;
+        let unwritable = || format!("a column cannot be written to {}; {USE_RECORDS}", field.location());
+        ensure!(field.from == RecordPart::Payload, unwritable());
+        let (path, cell) = match &cells[place.column] {
+            TableCell::Nested(json) | TableCell::Text(json)
+                if !place.rest.is_empty() && json.starts_with(['{', '[']) =>
+            {
+                // Unlike a payload, a table may spell the names of members in another way.
+                let is_found = follow_json(json, place.rest) != DecodedField::Missing;
+                ensure!(is_found || *value == DecodedField::Missing, unwritable());
+                (&field.path[..field.path.len() - place.rest.len()], TableCell::Nested(json.clone()))
+            }
+            TableCell::Null if !place.rest.is_empty() => continue,
+            _ => (&field.path[..], cell_of(place, value).with_context(unwritable)?),
+        };
+        let path: Vec<&str> = path.iter().map(PathStep::name).collect::<Option<_>>().with_context(unwritable)?;
+        ensure!(payload.insert(&path, cell), unwritable());
+    }
+    // Later definitions may declare the other columns.
+    for (column, (name, cell)) in layout.names.iter().zip(cells).enumerate() {
+        if layout.fields.iter().all(|place| place.column != column) {
+            payload.insert(&name.split('.').collect::<Vec<_>>(), cell);
+        }
+    }
+    match &layout.file.source.format {
+        RecordFormat::Json => Ok(json_object(payload.into_cells())),
+        RecordFormat::Csv(format) => csv_row(format, &payload.into_cells().collect::<Vec<_>>()),
+        RecordFormat::Text | RecordFormat::Binary(_) => {
+            bail!("rows can be written only as JSON or CSV, which is not the format of the source; {USE_RECORDS}")
+        }
+    }
+}
+
+fn cell_of<'a>(place: &FieldColumn<'_>, value: &'a DecodedField<'_>) -> Option<TableCell<'a>> {
+    Some(match value {
+        DecodedField::Missing | DecodedField::Null => TableCell::Null,
+        DecodedField::Bool(truth) => TableCell::Bool(*truth),
+        DecodedField::Int(int) => TableCell::Int(*int),
+        DecodedField::Float(_) | DecodedField::Number(_) | DecodedField::Decimal { .. } => {
+            TableCell::Number(value.text()?)
+        }
+        DecodedField::Text(text)
+            if place.usage == FieldUse::Number && place.notation(false).is_some() && is_number(text) =>
+        {
+            TableCell::Number(Cow::Borrowed(text))
+        }
+        DecodedField::Text(_) | DecodedField::Time { .. } => TableCell::Text(value.text()?),
+        DecodedField::Composite(json) => TableCell::Nested(Cow::Borrowed(json)),
+        DecodedField::Bytes(bytes) if place.field.rules.encoding == Some(FieldEncoding::Base64) => {
+            TableCell::Text(BASE64_STANDARD.encode(bytes).into())
+        }
+        DecodedField::Bytes(_) | DecodedField::Invalid(_) => return None,
+    })
+}
+
+fn csv_row(format: &CsvFormat, cells: &[(&str, TableCell<'_>)]) -> anyhow::Result<String> {
+    let written = |column: &String| {
+        let found = cells.iter().find(|(name, cell)| name == column && *cell != TableCell::Null);
+        let Some(text) = found.map(|(_, cell)| cell.clone().into_text()) else { return Ok(String::new()) };
+        let breaks_row = text.contains(&format.delimiter) || text.contains(['\r', '\n']);
+        if format.has_quotes && (breaks_row || text.is_empty() || text.contains('"')) {
+            return Ok(format!("\"{}\"", text.replace('"', "\"\"")));
+        }
+        ensure!(!breaks_row, "column `{column}` has the delimiter or a line break, and the source has `quote: none`");
+        Ok(text.into_owned())
+    };
+    Ok(format.columns.iter().map(written).collect::<anyhow::Result<Vec<_>>>()?.join(&format.delimiter))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_share_their_objects_and_no_value_replaces_another() {
+        let mut payload = PayloadObject::default();
+        let entries: [(&[&str], i64); 6] = [
+            (&["a", "b"], 1),
+            (&["a", "c"], 2),
+            (&["a", "b"], 1),
+            (&["a", "b"], 3),
+            (&["a"], 4),
+            (&["a", "b", "d"], 5),
+        ];
+        let inserted = entries.map(|(path, value)| payload.insert(path, TableCell::Int(value)));
+        assert_eq!(inserted, [true, true, true, false, false, false]);
+        assert_eq!(json_object(payload.into_cells()), r#"{"a":{"b":1,"c":2}}"#);
+    }
+
+    #[test]
+    fn csv_tells_null_from_an_empty_text() {
+        let columns = ["a", "b", "c"].map(str::to_owned).into();
+        let format = CsvFormat { columns, delimiter: ";".to_owned(), has_quotes: true };
+        let cells = [("c", TableCell::Text("x;\"y".into())), ("a", TableCell::Text("".into()))];
+        assert_eq!(csv_row(&format, &cells).unwrap(), r#""";;"x;""y""#);
+        assert!(csv_row(&CsvFormat { has_quotes: false, ..format }, &cells).is_err());
+    }
+}

@@ -1,0 +1,147 @@
+//! Turns files of events into the batches of a push. All are read before the first is sent, so that a mistake in a file
+//! leaves nothing half done.
+
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use anyhow::{Context, bail, ensure};
+use featuregrid_actors::decode::{DecodedField, RecordHeader};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::limits::{PUSHED_EVENTS_MAX, RECORD_BYTES_MAX};
+use featuregrid_protocol::plan::{Plan, RecordPart};
+use serde::{Deserialize, Serialize};
+
+use crate::event_files::{BlockRows, FileRecord, RecordVisitor, RowOfBlock, SharedSchemas, SourceFiles, USE_RECORDS};
+use crate::import::NO_SPACE;
+use crate::input::TableNotation;
+use crate::schemas::OfflineSchemas;
+
+/// A batch ends beyond this size. With one more record of the largest size, it still fits into a request.
+const BATCH_BYTES: usize = 2 << 20;
+const BATCH_NAME: &str = "a batch of events";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FileEvent {
+    /// Its file and line.
+    pub place: String,
+    pub payload: Vec<u8>,
+    pub key: Option<Vec<u8>>,
+    pub headers: Vec<RecordHeader>,
+}
+
+#[derive(Debug)]
+pub struct PreparedPush {
+    pub events: u64,
+    pub warnings: Vec<String>,
+    /// All batches, one after the other.
+    content: File,
+    /// Where each begins there, and where the last one ends.
+    bounds: Vec<u64>,
+    open: Vec<FileEvent>,
+    open_bytes: usize,
+}
+
+impl PreparedPush {
+    /// Keeps the order of the paths and of their rows. `progress` gets the number of rows so far.
+    ///
+    /// # Errors
+    /// A file cannot be read, or its rows cannot be written in the format of the source.
+    pub fn read(
+        plan: &Plan,
+        source: SourceId,
+        paths: &[PathBuf],
+        notation: &TableNotation,
+        mut progress: impl FnMut(u64),
+    ) -> anyhow::Result<Self> {
+        let content = tempfile::tempfile().context(NO_SPACE)?;
+        let mut push =
+            Self { events: 0, warnings: Vec::new(), content, bounds: vec![0], open: Vec::new(), open_bytes: 0 };
+        let schemas = SharedSchemas::offline(OfflineSchemas::new(None, None));
+        push.warnings = SourceFiles { plan, source, notation, schemas }.read(paths, |block| {
+            block.read(0..block.row_count(), &mut BlockWriter { push: &mut push, plan, rows: &block.rows })?;
+            progress(push.events);
+            Ok(())
+        })?;
+        push.end_batch()?;
+        Ok(push)
+    }
+
+    pub fn batches(&self) -> impl Iterator<Item = anyhow::Result<Vec<FileEvent>>> {
+        self.bounds.windows(2).map(|bounds| {
+            let mut bytes = vec![0; (bounds[1] - bounds[0]) as usize];
+            self.content.read_exact_at(&mut bytes, bounds[0])?;
+            Ok(codec::decode_unbounded(&bytes, BATCH_NAME)?)
+        })
+    }
+
+    fn add(&mut self, event: FileEvent) -> anyhow::Result<()> {
+        let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+        let headers: usize = event.headers.iter().map(|(name, value)| name.len() + length(value)).sum();
+        let bytes = event.payload.len() + length(&event.key) + headers;
+        ensure!(
+            bytes <= RECORD_BYTES_MAX,
+            "the event has {bytes} bytes, and the limit is {RECORD_BYTES_MAX}; remove it"
+        );
+        self.events += 1;
+        self.open_bytes += bytes;
+        self.open.push(event);
+        if self.open.len() == PUSHED_EVENTS_MAX || self.open_bytes >= BATCH_BYTES { self.end_batch() } else { Ok(()) }
+    }
+
+    fn end_batch(&mut self) -> anyhow::Result<()> {
+        let bytes = codec::encode_unbounded(&std::mem::take(&mut self.open), BATCH_NAME)?;
+        self.content.write_all(&bytes).context(NO_SPACE)?;
+        self.bounds.push(self.bounds[self.bounds.len() - 1] + bytes.len() as u64);
+        self.open_bytes = 0;
+        Ok(())
+    }
+}
+
+struct BlockWriter<'a, 'b> {
+    push: &'a mut PreparedPush,
+    plan: &'a Plan,
+    rows: &'a BlockRows<'b>,
+}
+
+impl RecordVisitor for BlockWriter<'_, '_> {
+    fn record(&mut self, source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        let declared = &self.plan.sources[usize::from(source.0)];
+        ensure!(
+            record.source(self.plan, source)? == source,
+            "the row is of another source; push the files of each source separately"
+        );
+        ensure!(
+            declared.format.is_json() || !record.is_json,
+            "the row is JSON, which is not the format of the source; {USE_RECORDS}"
+        );
+        ensure!(
+            record.log_timestamp.is_none() || declared.event_timestamp.from != RecordPart::Record,
+            "the event time is the timestamp of the record, which a push sets to now; add the file with `featuregrid import`"
+        );
+        self.push.add(FileEvent {
+            place: row.at.to_string(),
+            payload: record.payload.as_deref().unwrap_or_default().to_vec(),
+            key: record.key.as_deref().map(<[u8]>::to_vec),
+            headers: record.headers.clone(),
+        })
+    }
+
+    fn event(
+        &mut self,
+        source: SourceId,
+        _: &FileRecord<'_>,
+        fields: &[DecodedField<'_>],
+        row: RowOfBlock<'_>,
+    ) -> anyhow::Result<()> {
+        let BlockRows::Table(block) = self.rows else { bail!("the row has neither a payload nor columns") };
+        ensure!(
+            !self.plan.sources[usize::from(source.0)].rows_share_ids(),
+            "rows with the same event id would be duplicates; export one row for each record, with the list of `explode` in a column"
+        );
+        let payload = block.payload(row.index, fields)?.into_bytes();
+        self.push.add(FileEvent { place: row.at.to_string(), payload, key: None, headers: Vec::new() })
+    }
+}

@@ -1,0 +1,135 @@
+//! Decodes pushed events before their append. Lateness is not checked: it depends on the partition at the time of the
+//! append.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use featuregrid_actors::decode::{DecodedChunk, ParsedRecord, RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
+use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::log::NewRecord;
+use featuregrid_kafka::ADMIT_HEADER;
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::key;
+use featuregrid_protocol::plan::{Plan, RecordPart, SourcePlan};
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::wire::v1;
+use tonic::Status;
+
+use crate::node::Node;
+
+pub(super) fn new_record(
+    node: &Node,
+    plan: &Plan,
+    source: SourceId,
+    event: v1::PushedEvent,
+) -> Result<NewRecord, Status> {
+    if !event.headers.is_empty() {
+        node.plans.format_level().require(FormatLevel::TWO, "a record with headers").map_err(ClassifiedError::from)?;
+    }
+    let now = clock::wall();
+    let reads_record = plan.source(source).is_some_and(|source| reads(source, RecordPart::Record));
+    let mut record = NewRecord {
+        source,
+        key: event.key,
+        // Kafka stores milliseconds, and the timestamp may be the event time.
+        timestamp: if reads_record { now.floor(Span::millis(1)) } else { now },
+        payload: Some(event.payload),
+        headers: event.headers.into_iter().map(|header| (header.name, header.value)).collect(),
+        ..NewRecord::default()
+    };
+    record.admit = record.headers.extract_if(.., |(name, _)| name == ADMIT_HEADER).count() > 0;
+    Ok(record)
+}
+
+fn reads(source: &SourcePlan, part: RecordPart) -> bool {
+    source.slots().any(|field| field.from == part)
+}
+
+pub(super) struct CheckedEvent {
+    pub(super) chunk: DecodedChunk,
+    /// Those of its oldest and its newest row.
+    pub(super) times: Option<(Timestamp, Timestamp)>,
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) struct EventChecker(RecordDecoder);
+
+impl EventChecker {
+    pub(super) fn new(plan: &Arc<Plan>, source: SourceId) -> Self {
+        let partition = PartitionId::of(source, 0).unwrap_or_default();
+        Self(RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0)))
+    }
+
+    fn as_raw<'r>(&self, new: &'r NewRecord) -> RawRecord<'r> {
+        RawRecord {
+            offset: self.0.position().next,
+            log_timestamp: new.timestamp,
+            admit: true,
+            payload: new.payload.as_deref(),
+            key: new.key.as_deref(),
+            headers: RecordHeaders::new(&new.headers),
+            leader_epoch: None,
+        }
+    }
+
+    pub(super) async fn load_schemas(&mut self, node: &Node, new: &NewRecord, deadline: Instant) -> Result<(), Status> {
+        loop {
+            let Some(needed) = self.0.missing_schema(&self.as_raw(new)) else { return Ok(()) };
+            let schema = node.schemas.wait_for(&needed, deadline).await;
+            let schema = schema.map_err(|error| error.context(format!("schema {}", needed.id)))?;
+            self.0.add_schema(needed.id, schema);
+        }
+    }
+
+    /// Also gives the record its default key. The error says why it must not be appended.
+    pub(super) fn check(
+        &mut self,
+        new: &mut NewRecord,
+        mut inspect: impl FnMut(&ParsedRecord<'_>),
+    ) -> Result<CheckedEvent, String> {
+        let record = self.as_raw(new);
+        let decoder = &mut self.0;
+        let mut times: Option<(Timestamp, Timestamp)> = None;
+        let outcome = decoder.record_and_inspect(&record, |event| {
+            if let Some(time) = event.event_time {
+                times = Some(times.map_or((time, time), |(oldest, newest)| (oldest.min(time), newest.max(time))));
+            }
+            inspect(event);
+        });
+        let warning = outcome.and_then(|outcome| decoder.explain(&record, outcome)).map(InputQuotation::reveal);
+        // Nothing of this event may remain for the next one.
+        let rounding = decoder.take_rounding();
+        let chunk = decoder.cut().ok_or("it was not decoded")?;
+        if let Some(RecordOutcome::Dead(reason)) = outcome {
+            return Err(format!("it would become a dead letter ({}): {}", reason.name(), warning.unwrap_or_default()));
+        }
+        // An earlier event may have left its time in the decoder.
+        if let Some(why) = decoder.explain_implausible_time().filter(|_| times.is_some() || record.offset == 0) {
+            return Err(why);
+        }
+        // A default key would become the value of the fields that read the key.
+        if new.key.is_none() && !reads(decoder.source_plan(), RecordPart::Key) {
+            new.key = chunk.rows.iter().next().map(|row| producer_key(row.key));
+        }
+        let warnings = warning.into_iter().chain(rounding.lines(decoder.source_plan())).collect();
+        Ok(CheckedEvent { chunk, times, warnings })
+    }
+
+    /// The declared fields that none of the events so far had.
+    pub(super) fn missing_fields(&self) -> Vec<String> {
+        let fields = &self.0.source_plan().fields;
+        self.0.unseen_slots().iter().filter_map(|slot| Some(fields.get(*slot)?.name.clone())).collect()
+    }
+}
+
+/// The join key as producers write it: the text of its only part, or the canonical bytes of several.
+fn producer_key(canonical: &[u8]) -> Vec<u8> {
+    match key::parts(canonical).as_slice() {
+        [only] => only.as_bytes().to_vec(),
+        _ => canonical.to_vec(),
+    }
+}

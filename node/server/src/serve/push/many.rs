@@ -1,0 +1,131 @@
+//! The `PushMany` call: appends the valid events of a batch in their order, and tells what has become of each.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use featuregrid_base::convert::encode;
+use featuregrid_base::log::NewRecord;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1;
+use tonic::Status;
+
+use super::check::{EventChecker, new_record};
+use super::lateness::{self, AppendedEvent, PushLateness};
+use super::stage::PushStage;
+use super::{find_source, read_failure_status, require_running};
+use crate::node::Node;
+use crate::routing::ReadError;
+
+/// Reads share the threads, so checks yield after about a quarter of a millisecond.
+const CHECKS_PER_TURN: u32 = 64;
+
+/// What is needed of an event after its append.
+struct ValidEvent {
+    index: u32,
+    oldest: Timestamp,
+    newest: Timestamp,
+    /// `None` if it bypasses the lateness check.
+    logged: Option<Timestamp>,
+}
+
+#[derive(Default)]
+struct CheckedBatch {
+    records: Vec<NewRecord>,
+    events: Vec<ValidEvent>,
+    reply: v1::PushManyResponse,
+}
+
+pub(in crate::serve) async fn push_many(
+    node: &Node,
+    request: v1::PushManyRequest,
+    deadline: Instant,
+) -> Result<v1::PushManyResponse, Status> {
+    let mut stage = PushStage::Checking;
+    let pushed = push_in_stages(node, request, deadline, &mut stage).await;
+    pushed.map_err(|status| stage.explain(status))
+}
+
+async fn push_in_stages(
+    node: &Node,
+    request: v1::PushManyRequest,
+    deadline: Instant,
+    stage: &mut PushStage,
+) -> Result<v1::PushManyResponse, Status> {
+    node.clock.require_right()?;
+    // Lateness follows from the positions of the node, which a replay has yet to reach.
+    if tokio::time::timeout_at(deadline.into(), node.rebuilt()).await.is_err() {
+        return Err(read_failure_status(ReadError::Rebuilding));
+    }
+    let plan = node.router.plan();
+    let source = find_source(&plan, &request.source)?;
+    let CheckedBatch { records, events, mut reply } = check(node, &plan, source, request, deadline).await?;
+    if records.is_empty() {
+        return Ok(reply);
+    }
+    let before = lateness::positions(node, &OffsetVector::default(), deadline).await;
+    let positions = stage.append_all(Arc::clone(&node.log), records, deadline).await?;
+    let mut token = OffsetVector::default();
+    for at in &positions {
+        let next = token.0.entry(at.partition).or_default();
+        *next = (at.offset + 1).max(*next);
+    }
+    let is_visible = node.reaches(&token, deadline).await;
+    token.0.keys().try_for_each(|partition| require_running(node, *partition))?;
+    if !is_visible {
+        return Err(read_failure_status(ReadError::Behind));
+    }
+    let after = lateness::positions(node, &token, deadline).await;
+
+    let history = node.plans.history();
+    let appended = events.iter().zip(positions).map(|(&ValidEvent { oldest, newest, logged, .. }, at)| {
+        let plan = history.plan_at(at.partition, at.offset);
+        let by_import = PushLateness::of_import(plan, at, oldest, logged.is_none());
+        AppendedEvent { at, oldest, newest, logged, by_import }
+    });
+    let source = &plan.sources[usize::from(source.0)];
+    let verdicts = PushLateness::of_batch(source, &appended.collect::<Vec<_>>(), before, &after);
+    for (event, verdict) in events.iter().zip(verdicts) {
+        let list = if verdict == PushLateness::Unknown { &mut reply.maybe_late } else { &mut reply.late };
+        list.extend(verdict.warning(source).map(|message| v1::EventProblem { index: event.index, message }));
+    }
+    Ok(v1::PushManyResponse { appended: events.len() as u32, token: Some(encode::token(&token)), ..reply })
+}
+
+async fn check(
+    node: &Node,
+    plan: &Arc<Plan>,
+    source: SourceId,
+    request: v1::PushManyRequest,
+    deadline: Instant,
+) -> Result<CheckedBatch, Status> {
+    if plan.is_table(source) {
+        return Err(Status::invalid_argument(format!("`{}` is a table; push its rows one by one", request.source)));
+    }
+    let mut batch = CheckedBatch::default();
+    let mut checker = EventChecker::new(plan, source);
+    for (index, event) in (0..).zip(request.events) {
+        if index % CHECKS_PER_TURN == 0 {
+            tokio::task::yield_now().await;
+        }
+        let mut record = new_record(node, plan, source, event)?;
+        checker.load_schemas(node, &record, deadline).await?;
+        match checker.check(&mut record, |_| {}) {
+            Err(message) => batch.reply.invalid.push(v1::EventProblem { index, message }),
+            Ok(checked) => {
+                if !checked.warnings.is_empty() {
+                    batch.reply.warnings.push(v1::EventProblem { index, message: checked.warnings.join("; ") });
+                }
+                // A record with an empty list has no event time, and is never late.
+                let (oldest, newest) = checked.times.unwrap_or((Timestamp::MAX, Timestamp::MIN));
+                let logged = (!record.admit).then_some(record.timestamp);
+                batch.events.push(ValidEvent { index, oldest, newest, logged });
+                batch.records.push(record);
+            }
+        }
+    }
+    batch.reply.missing_fields = checker.missing_fields();
+    Ok(batch)
+}

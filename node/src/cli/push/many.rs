@@ -1,0 +1,175 @@
+//! `featuregrid push --events`: appends the events of files in batches.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::terminal::thousands;
+use featuregrid_base::{remark, say};
+use featuregrid_files::push::{FileEvent, PreparedPush};
+use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
+use featuregrid_protocol::wire::v1::{Header, PushManyRequest, PushManyResponse, PushedEvent};
+use featuregrid_server::client::{self, NodeChannel};
+use featuregrid_server::serve::OUTCOME_TRAILER;
+use serde_json::json;
+use tonic::{Code, Request, Status};
+
+use super::tally::PushTally;
+use super::{PushArguments, STARTUP_WAIT};
+use crate::cli::bucket_files::BucketFiles;
+use crate::cli::errors::needing;
+use crate::cli::event_files::NotationArguments;
+use crate::cli::output::{OutputFormat, print_warnings};
+use crate::cli::progress::ProgressLine;
+use crate::cli::{INTERRUPTED, child_process, definitions, shutdown_signal};
+
+/// Long enough for a change of definitions or of a Kafka leader.
+const BATCH_DEADLINE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ManyEventsArguments {
+    /// Files (JSON, CSV or Parquet) or folders of many events, local or as s3://BUCKET/PATH; `-` is standard input.
+    ///
+    /// The events are appended in their order. Invalid ones are left out and counted.
+    #[arg(long, value_name = "PATH", num_args = 1..)]
+    #[arg(conflicts_with_all = ["event", "file", "delete", "features", "service", "request", "key", "headers"])]
+    pub(super) events: Vec<String>,
+    /// Leave out the first N of those events, to continue a push that has stopped.
+    #[arg(long, value_name = "N", default_value_t = 0, conflicts_with_all = ["event", "file", "delete"])]
+    skip: u64,
+    #[command(flatten)]
+    notation: NotationArguments,
+    /// For the Python package: print the progress as JSON, and end when stdin is closed.
+    #[arg(long, hide = true)]
+    child: bool,
+}
+
+pub(super) async fn run(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
+    let PushArguments { source, address, output, many, .. } = arguments;
+    if many.child {
+        child_process::end_with_stdin()?;
+    }
+    let mut client = client::connect(address, STARTUP_WAIT).await?;
+    let prepared = prepare(arguments).await.context("no event was appended")?;
+    print_warnings(&prepared.warnings);
+    let mut tally = PushTally::default();
+    let mut line = ProgressLine::default();
+    let mut stop = std::pin::pin!(shutdown_signal());
+    let mut to_skip = many.skip as usize;
+    for batch in prepared.batches() {
+        let mut batch = batch?;
+        to_skip -= batch.drain(..to_skip.min(batch.len())).count();
+        if batch.is_empty() {
+            continue;
+        }
+        let done = many.skip + tally.events();
+        if many.child {
+            remark!("{}", json!({"progress": {"done": done, "events": prepared.events}}));
+        } else {
+            line.show(|| format!("{} of {} events are pushed", thousands(done), thousands(prepared.events)));
+        }
+        // Ctrl-C waits for the batch in flight, so that its outcome is known.
+        if tokio::select! { biased; () = &mut stop => true, () = async {} => false } {
+            drop(line);
+            tally.print(*output);
+            remark!("interrupted; the same command continues with --skip {done}");
+            return Ok(ExitCode::from(INTERRUPTED));
+        }
+        match send(&mut client, source, &batch).await {
+            Ok(reply) => tally.add(&batch, reply),
+            Err(status) => {
+                drop(line);
+                print_warnings(&tally.warnings());
+                return Err(failure(status, done, batch.len() as u64, *output).context(address.clone()));
+            }
+        }
+    }
+    drop(line);
+    tally.print(*output);
+    ensure!(tally.appended > 0 || tally.events() == 0, "no event was appended, because none is valid");
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn prepare(PushArguments { source: name, address, many, .. }: &PushArguments) -> anyhow::Result<PreparedPush> {
+    let (plan, _) = definitions::running(address).await?;
+    let source = featuregrid_files::import::find_event_source(&plan, name)?;
+    let read = |downloads: &BucketFiles| {
+        let files = many.events.iter().map(|file| if file == "-" { "/dev/stdin" } else { file });
+        let paths = files.map(|file| downloads.download(file, "--events")).collect::<Result<Vec<_>, _>>()?;
+        let mut line = ProgressLine::default();
+        let progress = |rows| line.show(|| format!("{} rows are read", thousands(rows)));
+        let mut prepared = PreparedPush::read(&plan, source, &paths, &many.notation.notation(), progress)?;
+        downloads.restore_urls(&mut prepared.warnings);
+        Ok(prepared)
+    };
+    let prepared = tokio::task::block_in_place(|| BucketFiles::with(read))?;
+    ensure!(
+        many.skip <= prepared.events,
+        "--skip {} is more than the {} events of the files",
+        many.skip,
+        prepared.events
+    );
+    Ok(prepared)
+}
+
+/// Only a batch that a limit of the caller has refused is sent again. After other errors it may be in the log.
+async fn send(
+    client: &mut FeatureGridClient<NodeChannel>,
+    source: &str,
+    batch: &[FileEvent],
+) -> Result<PushManyResponse, Status> {
+    let event = |FileEvent { payload, key, headers, .. }: &FileEvent| PushedEvent {
+        payload: payload.clone(),
+        key: key.clone(),
+        headers: headers.iter().cloned().map(|(name, value)| Header { name, value }).collect(),
+    };
+    loop {
+        let mut request =
+            Request::new(PushManyRequest { source: source.to_owned(), events: batch.iter().map(event).collect() });
+        request.set_timeout(BATCH_DEADLINE);
+        let status = match client.push_many(request).await {
+            Ok(reply) => return Ok(reply.into_inner()),
+            Err(status) => status,
+        };
+        let seconds = status.metadata().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
+        let pause = seconds.map(Duration::from_secs).filter(|pause| *pause <= BATCH_DEADLINE);
+        tokio::time::sleep(pause.ok_or(status)?).await;
+    }
+}
+
+/// Says how to continue after the `done` events before a failed batch.
+fn failure(status: Status, done: u64, batch: u64, output: OutputFormat) -> anyhow::Error {
+    use Code::{
+        FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted, Unauthenticated,
+        Unimplemented,
+    };
+    let is_appended = status.metadata().contains_key(OUTCOME_TRAILER);
+    let is_refused = !is_appended
+        && matches!(
+            status.code(),
+            InvalidArgument
+                | NotFound
+                | FailedPrecondition
+                | PermissionDenied
+                | Unauthenticated
+                | ResourceExhausted
+                | Unimplemented
+        );
+    let cause: ClassifiedError = needing("`push --events`")(status);
+    if is_refused && done == 0 {
+        return anyhow!(cause).context("no event was appended");
+    }
+    let done = if is_appended { done + batch } else { done };
+    let in_doubt = if is_appended || is_refused { 0 } else { batch };
+    if output == OutputFormat::Json {
+        say!("{}", json!({"error": {"reason": "partly_pushed", "done": done, "in_doubt": in_doubt}}));
+    }
+    let doubt = match in_doubt {
+        0 => String::new(),
+        _ => format!(", but the next {in_doubt} may be in the log too, and count twice unless they have an `event_id`"),
+    };
+    anyhow!(
+        "a batch has failed: {cause}\nthe first {done} events are done{doubt}; to continue, repeat the push with --skip {done}"
+    )
+}

@@ -19,6 +19,10 @@ def test_chapters_without_servers_run(servers):
     assert not (problems := Shell(servers).check(CHAPTERS[0], CHAPTERS[3])), "\n".join(problems)
 
 
+def test_python_chapter_needs_no_kafka(servers):
+    assert not (problems := Shell(servers).check(CHAPTERS[0], CHAPTERS[2])), "\n".join(problems)
+
+
 def test_other_output_is_named_with_file_and_line(servers):
     text = CHAPTERS[0].read_text().replace("34.99", "35.99")
     line = text[: text.index("```sh\ntail")].count("\n") + 1

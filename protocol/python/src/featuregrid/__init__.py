@@ -1,7 +1,8 @@
 """Features of a featuregrid cluster in services and notebooks.
 
 `Client` and `AsyncClient` read features and push events. `infer`, `training_set`, `evaluate`, `validate` and `plan` run
-the `featuregrid` program. `export_table` writes the files of a table. `featuregrid.testing` has clients for tests.
+the `featuregrid` program. `export_table` writes the files of a table. `LocalNode` starts a node, and
+`featuregrid.testing` has clients that need none.
 """
 
 import pkgutil
@@ -34,7 +35,8 @@ from .errors import (
     UnsupportedNode,
 )
 from .exports import export_table
-from .results import Identity, PushResult, Row, Rows, TableLoad
+from .local import LocalNode
+from .results import Identity, PushCounts, PushResult, Row, Rows, TableLoad
 from .training import evaluate, training_set
 
 # Stubs that users generate from the proto files are `featuregrid.v1`, which this package would otherwise hide.
@@ -53,12 +55,14 @@ __all__ = [
     "IncompleteHistory",
     "InvalidRequest",
     "LimitExceeded",
+    "LocalNode",
     "MissingValue",
     "Mistake",
     "NotFound",
     "PermissionDenied",
     "ProgramFailed",
     "ProgramNotFound",
+    "PushCounts",
     "PushResult",
     "RateLimited",
     "Refused",

@@ -13,6 +13,7 @@ from ._diagnostics import log
 from ._nodes import NodePool
 from ._program import JSON, run_program
 from ._progress import ShowProgress
+from ._push_many import PushManyOptions, push_many
 from ._requests import PushRequest, ReadRequest
 from ._waiting import CallContext, Steps
 from ._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, GET_IDENTITY, PUSH, SYNC_TABLE, WAIT_DURABLE, Message
@@ -27,7 +28,7 @@ from .errors import (
     Unavailable,
     UnsupportedNode,
 )
-from .results import Identity, PushResult, Row, TableLoad
+from .results import Identity, PushCounts, PushResult, Row, TableLoad
 
 # Errors that a node returns before it appends an event. Another LimitExceeded can concern the reply.
 _REFUSALS = (InvalidRequest, Refused, NotFound, Unauthenticated, PermissionDenied, RateLimited, UnsupportedNode)
@@ -52,6 +53,12 @@ class Backend(Protocol):
 
     def run_command(self, command: Sequence[str], arguments: Sequence[str]) -> dict[str, Any]:
         """Runs the program against a node, and blocks. The result is empty without `--output=json`."""
+        ...
+
+    def push_many(
+        self, catalog: Catalog, source: str, events: Any, options: PushManyOptions, show: ShowProgress
+    ) -> PushCounts:
+        """It blocks."""
         ...
 
     def close(self) -> None: ...
@@ -162,6 +169,11 @@ class ClusterBackend:
         return PushResult(
             before, after, dict(reply.token.offsets), reply.partition, reply.offset, reply.late, reply.warning
         )
+
+    def push_many(
+        self, catalog: Catalog, source: str, events: Any, options: PushManyOptions, show: ShowProgress
+    ) -> PushCounts:
+        return push_many(self._nodes, catalog, source, events, options, show)
 
     def _pushed_row(self, request: PushRequest, catalog: Catalog, reply: Message) -> Row:
         batch = request.empty_batch(catalog, self._exact)

@@ -15,13 +15,14 @@ from ._encoding import key_text, plain, request_texts
 from ._nodes import NodePool
 from ._program import JSON, flags
 from ._progress import progress_bar
+from ._push_many import PushManyOptions
 from ._requests import ReadRequest
 from ._scratch import scratch_folder
 from ._tables import InputTable, Table
 from ._times import Duration, Time, from_micros, to_micros, to_seconds
 from ._values import Decimals, is_exact
 from ._waiting import CallContext, Steps, run_blocking
-from .results import Row, Rows
+from .results import PushCounts, Row, Rows
 
 
 class ReadOptions(TypedDict, total=False):
@@ -125,6 +126,11 @@ class ClientBase:
 
         return operation
 
+    def _push_many(self, source: str, events: Any, progress: bool | None, options: PushManyOptions) -> PushCounts:
+        catalog = run_blocking(self._backend.fetch_catalog, self._timeout)
+        with progress_bar(progress, "reading the events", "events") as show:
+            return self._backend.push_many(catalog, source, events, options, show)
+
     def _import_events(
         self, source: str, events: Any, until: Time, timeout: Duration, progress: bool | None, options: ImportOptions
     ) -> dict[str, Any]:
@@ -141,7 +147,9 @@ class ClientBase:
                 values[flag] = from_micros(to_micros(plain(time), name, zone)).isoformat()
         catalog = run_blocking(self._backend.fetch_catalog, seconds)
         with scratch_folder() as folder, progress_bar(progress, "reading the events", "records") as show:
-            paths = import_paths(events, catalog.source(source), catalog, zone, folder, show)
+            paths = import_paths(
+                events, catalog.source(source), catalog, zone, folder, show, options.get("skip_invalid", False)
+            )
             arguments = [*flags(**values), "--", source, *paths]
             return run_blocking(partial(self._backend.import_files, arguments, show), seconds)
 

@@ -40,9 +40,9 @@ class Credentials:
         self._tls_variables = {f"FEATUREGRID_TLS__{name}": os.fspath(it) for name, it in settings.items() if it}
 
     def environment(self) -> dict[str, str]:
-        """The variables with which the program connects in the same way."""
+        """The whole environment with which the program connects in the same way."""
         token = self._current_token()
-        return self._tls_variables | ({"FEATUREGRID_ACCESS__TOKEN": token} if token else {})
+        return os.environ | self._tls_variables | ({"FEATUREGRID_ACCESS__TOKEN": token} if token else {})
 
     def allows(self, address: str) -> bool:
         """A token is sent only over TLS or to this machine."""

@@ -20,13 +20,17 @@ JSON = "--output=json"
 PROGRESS_LINES = ('{"progress"', '{"waiting"')
 """How the lines of `--progress json` begin."""
 
-_ADVICE = "install the platform wheel, run `cargo install --path node` in a clone, or set FEATUREGRID_PROGRAM"
+_ADVICE = (
+    "install the platform wheel; or, with Rust, run `pip install ./node` or `cargo install --path node` in a clone; "
+    "or set FEATUREGRID_PROGRAM"
+)
 _ARGUMENTS = {
     "--wait 10m": "wait=600",
     "--incomplete allow": 'incomplete="allow"',
     "--known as-happened": 'known="as-happened"',
     "--zone UTC": 'zone="UTC"',
     "--skip-invalid": "skip_invalid=True",
+    "--skip": "`skip`",
     "--allow-gap": "allow_gap=True",
     "--append": "append=True",
     "--from and --until": "`start` and `until`",
@@ -69,6 +73,7 @@ def run_program(
     on_line: Callable[[str], None] | None = None,
     environment: Mapping[str, str] | None = None,
     has_report: bool = True,
+    on_warning: Callable[[str], None] = warn,
 ) -> dict[str, Any]:
     """Returns the command's JSON report. One of mistakes in definitions, or of a failed check, is returned too."""
     process = _execute(find_program(), command, *arguments, on_line=on_line, environment=environment)
@@ -80,12 +85,16 @@ def run_program(
     if is_done or report.keys() & {"mistakes", "check", "accounting"}:
         for line in process.stderr.splitlines():
             if line.startswith("warning: "):
-                warn(line.removeprefix("warning: "))
+                on_warning(line.removeprefix("warning: "))
         return report
     if report.get("error", {}).get("code") == "incomplete_history":
         raise _incomplete_history(report["error"])
     if process.returncode < 0:
-        raise ProgramFailed(f"`featuregrid {command}` ended by signal {-process.returncode}; check for lack of memory")
+        killed = ProgramFailed(
+            f"`featuregrid {command}` ended by signal {-process.returncode}; check for lack of memory"
+        )
+        killed.reason = "killed"
+        raise killed
     failure = ProgramFailed(f"`featuregrid {command}` failed: {process.stderr.strip().removeprefix('error: ')}")
     failure.reason = report.get("error", {}).get("reason")
     raise failure
@@ -108,11 +117,12 @@ def _execute(
 ) -> subprocess.CompletedProcess[str]:
     pipe = subprocess.PIPE
     messages = []
-    variables = {**os.environ, **(environment or {})}
     with tempfile.TemporaryFile("w+", encoding="utf-8") as stdout:
         try:
             # Nothing is written to stdin. It closes if this process is killed, which `--end-with-stdin` waits for.
-            process = subprocess.Popen(command, stdin=pipe, stdout=stdout, stderr=pipe, encoding="utf-8", env=variables)
+            process = subprocess.Popen(
+                command, stdin=pipe, stdout=stdout, stderr=pipe, encoding="utf-8", env=environment
+            )
         except OSError as error:
             raise ProgramNotFound(f"cannot start {command[0]}: {error.strerror}; {_ADVICE}") from error
         with process:

@@ -15,10 +15,14 @@ ShowProgress: TypeAlias = Callable[[str, int, int], None]
 _DELAY_SECONDS = 1
 
 
+def is_watched() -> bool:
+    """Whether this is a notebook or a terminal."""
+    return "ipykernel" in sys.modules or (sys.stderr is not None and sys.stderr.isatty())
+
+
 @contextmanager
 def progress_bar(show: bool | None, first_step: str, unit: str) -> Iterator[ShowProgress]:
-    is_watched = "ipykernel" in sys.modules or (sys.stderr is not None and sys.stderr.isatty())
-    if not (is_watched and find_spec("tqdm") if show is None else show):
+    if not (is_watched() and find_spec("tqdm") if show is None else show):
         yield lambda *_: None
         return
 

@@ -115,7 +115,7 @@ class PushRequest:
         if library_of(self.event) is None:
             return event_json(self.event).encode()
         if getattr(self.event, "ndim", None) != 1:
-            advice = "push each row, such as `frame.iloc[0]`, or add past events with `import_events`"
+            advice = "use `push_many`, or add past events with `import_events`"
             raise InvalidRequest(f"a push takes one event, and this is a {type(self.event).__name__}; {advice}")
         return event_json(dict(self.event.items())).encode()
 

@@ -14,6 +14,7 @@ _SUFFIX = ".featuregrid-scratch"
 @contextmanager
 def scratch_folder() -> Iterator[Path]:
     _remove_abandoned()
+    owner = os.getpid()
     created = Path(tempfile.mkdtemp())
     with _locked(created):
         # Other processes recognize the folder only after it is locked.
@@ -21,7 +22,9 @@ def scratch_folder() -> Iterator[Path]:
         try:
             yield folder
         finally:
-            shutil.rmtree(folder, ignore_errors=True)
+            # A forked child that ends leaves the folder to its parent.
+            if os.getpid() == owner:
+                shutil.rmtree(folder, ignore_errors=True)
 
 
 def without_scratch_paths(message: str) -> str:

@@ -13,11 +13,12 @@ from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ExplainOptions, I
 from ._credentials import FilePath
 from ._definitions_text import WrittenDefinitions, read
 from ._progress import progress_bar
+from ._push_many import PushManyOptions
 from ._requests import Event, PushRequest
 from ._tables import Table
 from ._times import Duration, Time
 from ._waiting import run_async
-from .results import Identity, PushResult, Row, Rows, TableLoad
+from .results import Identity, PushCounts, PushResult, Row, Rows, TableLoad
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -49,6 +50,12 @@ class AsyncClient(ClientBase):
         """See `Client.push`. A cancelled push may have appended its event."""
         operation = partial(self._backend.push, PushRequest(source, event, features, request, key, headers))
         return await run_async(operation, self._seconds(timeout))
+
+    async def push_many(
+        self, source: str, events: Any, *, progress: bool | None = None, **options: Unpack[PushManyOptions]
+    ) -> PushCounts:
+        """See `Client.push_many`. It runs in a thread, which cancelling does not end."""
+        return await asyncio.to_thread(self._push_many, source, events, progress, options)
 
     async def delete_row(self, table: str, key: str | bytes, *, timeout: Duration | None = None) -> None:
         """See `Client.delete_row`."""

@@ -12,11 +12,12 @@ from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ExplainOptions, I
 from ._credentials import FilePath
 from ._definitions_text import WrittenDefinitions, read
 from ._progress import progress_bar
+from ._push_many import PushManyOptions
 from ._requests import Event, PushRequest
 from ._tables import Table
 from ._times import Duration, Time
 from ._waiting import run_blocking
-from .results import Identity, PushResult, Row, Rows, TableLoad
+from .results import Identity, PushCounts, PushResult, Row, Rows, TableLoad
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -70,6 +71,22 @@ class Client(ClientBase):
         """
         operation = partial(self._backend.push, PushRequest(source, event, features, request, key, headers))
         return run_blocking(operation, self._seconds(timeout))
+
+    def push_many(
+        self, source: str, events: Any, *, progress: bool | None = None, **options: Unpack[PushManyOptions]
+    ) -> PushCounts:
+        """Appends events in their order with `featuregrid push --events`, and returns when reads include them.
+
+        Invalid events are left out and counted. If the push stops halfway, the error says which `skip` continues it.
+
+        Args:
+            source: Its name.
+            events: A frame, a list of dicts, an Arrow stream, or one or several files or folders, also as `s3://` URLs.
+            progress: As in `apply`.
+            skip: The number of events to leave out at the beginning.
+            zone, decimal_mark, date_order: As in `training_set`.
+        """
+        return self._push_many(source, events, progress, options)
 
     def delete_row(self, table: str, key: str | bytes, *, timeout: Duration | None = None) -> None:
         """Appends a tombstone with this record key to the topic of a table. `push` appends a row."""

@@ -73,7 +73,7 @@ class ProgramFailed(Error):
     """The `featuregrid` program refused its input or was killed."""
 
     reason: str | None = None
-    """The `error.reason` of its report in JSON, if that has one."""
+    """The `error.reason` of its report in JSON, if that has one; "killed" after a signal."""
 
 
 class IncompleteHistory(Error):

@@ -182,3 +182,20 @@ class TableLoad:
     stale_rows: int = 0
     """Those of the whole table that stay although their file is gone or their new row is rejected."""
     warnings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class PushCounts:
+    """What has become of the events of `push_many`."""
+
+    appended: int
+    """All but the invalid ones."""
+    late: int
+    """The appended events that are in no feature."""
+    invalid: int
+    maybe_late: int
+    """The appended events whose lateness depends on their place among those of another producer."""
+    token: Token
+    """A read with it as `at_least` includes the events."""
+    warnings: tuple[str, ...] = ()
+    """The first problems of each kind."""

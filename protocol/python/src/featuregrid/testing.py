@@ -11,7 +11,9 @@ from ._catalog import Catalog, View
 from ._changes import ApplyRequest
 from ._client_base import ClientBase
 from ._diagnostics import suggest
+from ._encoding import event_json
 from ._progress import ShowProgress
+from ._push_many import PushManyOptions
 from ._requests import PushRequest, ReadRequest
 from ._schema import ResultType
 from ._tables import InputTable
@@ -22,7 +24,7 @@ from .aio import AsyncClient
 from .client import Client
 from .definitions import Definitions, catalog_in, catalog_of, load, run_check
 from .errors import Error, InvalidRequest, NotFound
-from .results import Identity, PushResult, Row, TableLoad
+from .results import Identity, PushCounts, PushResult, Row, TableLoad
 
 __all__ = ["AsyncFake", "Fake"]
 
@@ -99,6 +101,18 @@ class _FakeBackend:
             for read in (view.name, *view.sources):
                 batch.views[read] = ServedView(times, times, [{0: len(self.pushed)}] * batch.size)
         return batch
+
+    def push_many(
+        self, catalog: Catalog, source: str, events: Any, options: PushManyOptions, show: ShowProgress
+    ) -> PushCounts:
+        name = catalog.source(source).name
+        if not isinstance(events, list | tuple):
+            table = InputTable(events, "events")
+            rows = zip(*map(table.values, table.names), strict=True)
+            events = [dict(zip(table.names, row, strict=True)) for row in rows]
+        pushed = [(name, json.loads(event_json(event))) for event in events[options.get("skip", 0) :]]
+        self.pushed += pushed
+        return PushCounts(len(pushed), 0, 0, 0, {0: len(self.pushed)})
 
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]:
         catalog = yield from self.fetch_catalog(context)

@@ -45,11 +45,25 @@ def time_array(table: InputTable, name: str, nullable: bool = False) -> Any:
     return array
 
 
-def event_time_array(table: InputTable, name: str) -> Any:
+def event_time_array(table: InputTable, name: str, skips_invalid: bool) -> Any:
     """The unit of numbers depends on the `reading` of the source, so they are left to the program."""
     array = _uniform(table, name)
     is_number = array is not None and (pa.types.is_integer(array.type) or pa.types.is_floating(array.type))
-    return array if is_number else time_array(table, name)
+    if is_number:
+        return array
+    try:
+        return time_array(table, name, nullable=skips_invalid)
+    except InvalidRequest:
+        if not skips_invalid:
+            raise
+    micros = convert_column(name, table.values(name), lambda it: _micros_or_none(it, name, table.zone))
+    return pa.array(micros, TIMESTAMP)
+
+
+def _micros_or_none(value: Any, name: str, zone: str | None) -> int | None:
+    with suppress(InvalidRequest):
+        return to_micros(value, name, zone)
+    return None
 
 
 def field_array(table: InputTable, name: str) -> Any:

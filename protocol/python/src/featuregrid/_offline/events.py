@@ -79,22 +79,29 @@ def export_rows(rows: Any, zone: str | None, file: Any, show: ShowProgress) -> i
 
 
 def import_paths(
-    events: Any, source: Source, catalog: Catalog, zone: str | None, folder: Path, show: ShowProgress
+    events: Any,
+    source: Source,
+    catalog: Catalog,
+    zone: str | None,
+    folder: Path,
+    show: ShowProgress,
+    skips_invalid: bool,
 ) -> list[str]:
+    """With `skips_invalid`, a row without a usable time is left for the program to count."""
     if paths := paths_of(events):
         return paths
     path = folder / "events.parquet"
     with closing(read_chunks(events, "events", zone, show)) as chunks:
         first = next(chunks)
-        tables = (_for_import(chunk, source, catalog) for chunk in chain([first], chunks))
+        tables = (_for_import(chunk, source, catalog, skips_invalid) for chunk in chain([first], chunks))
         write_parquet(sort_tables(tables, ["offset"], folder) if has_records(first) else tables, path, "events")
     return [str(path)]
 
 
-def _for_import(table: InputTable, source: Source, catalog: Catalog) -> Any:
+def _for_import(table: InputTable, source: Source, catalog: Catalog, skips_invalid: bool) -> Any:
     if has_records(table):
         return _records(table)
-    converted = _fields(table, source, catalog, as_known=False)
+    converted = _fields(table, source, catalog, as_known=False, skips_invalid=skips_invalid)
     # Later definitions may declare the other columns.
     for name in table.names:
         if name not in converted.column_names:
@@ -169,7 +176,7 @@ def _records(table: InputTable) -> Any:
     return pa.table({name: field_array(table, name) for name in _RECORD_COLUMNS if name in table.names})
 
 
-def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool) -> Any:
+def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool, skips_invalid: bool = False) -> Any:
     """The columns that the source reads. Plain keys and times are converted as in reads; the program reads the rest."""
     keys = {key for view in catalog.views.values() if view.sources.get(view.name) is source for key in view.keys}
     is_by_name = _is_by_name(table, source)
@@ -179,7 +186,7 @@ def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool)
         if field.has_format or not (is_by_name or _holds_only(name, field)):
             columns[name] = unchanged_array(table, name)
         elif field is source.event_timestamp:
-            columns[name] = event_time_array(table, name)
+            columns[name] = event_time_array(table, name, skips_invalid)
         elif field is source.event_id or field.name in keys:
             columns[name] = key_array(table, name)
         elif name not in columns:

@@ -6,20 +6,8 @@ import shutil
 
 import pytest
 
-from servers import PROGRAM, PUSH, ROOT, featuregrid, free_address, run
-
-README = (ROOT / "README.md").read_text()
-
-
-def blocks(language):
-    section = README.split("\n## Quick start\n")[1].split("\n## ")[0]
-    return re.findall(rf"^```{language}\n(.*?)^```$", section, re.DOTALL | re.MULTILINE)
-
-
-def plain(text):
-    """Without the times and ages that differ between runs."""
-    text = re.sub(r"\d{4}-\d\d-\d\dT[\d:.]+Z", "TIME", text)
-    return [line.split() for line in re.sub(r"\b\d+(\.\d+)? ?(ns|us|ms|s|m)\b", "AGE", text).splitlines()]
+from quick_start import README, blocks, check_quick_start
+from servers import PROGRAM, PUSH, ROOT, featuregrid, run
 
 
 def test_readme_is_short_and_begins_with_the_two_commands():
@@ -29,16 +17,9 @@ def test_readme_is_short_and_begins_with_the_two_commands():
 
 @pytest.mark.quick
 def test_own_features_without_kafka_print_what_the_readme_shows(servers):
-    (servers.folder / "definitions.yaml").write_text(blocks("yaml")[0])
     (programs := servers.path("bin")).mkdir()
     (programs / "featuregrid").symlink_to(PROGRAM)
-    # The commands are those of the page, with free ports in place of the default ones.
-    address = free_address()
-    commands = blocks("sh")[1].replace(" serve ", f" serve --listen {address} --feast off --metrics off ")
-    commands = re.sub(r"featuregrid (push|get) ", rf"featuregrid \1 --address {address} ", commands)
-    script = f"trap 'kill %1; wait' EXIT\n{commands}"
-    done = run("bash", "-euc", script, cwd=servers.folder, env={"PATH": f"{programs}:{os.environ['PATH']}"})
-    assert plain(done.stdout) == plain(blocks("text")[0])
+    check_quick_start(servers, programs)
 
 
 @pytest.mark.quick

@@ -11,7 +11,7 @@ use featuregrid_actors::decode::{DecodedField, RecordHeader};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::{PUSHED_EVENTS_MAX, RECORD_BYTES_MAX};
-use featuregrid_protocol::plan::{Plan, RecordPart};
+use featuregrid_protocol::plan::{Plan, RecordFormat, RecordPart};
 use serde::{Deserialize, Serialize};
 
 use crate::event_files::{BlockRows, FileRecord, RecordVisitor, RowOfBlock, SharedSchemas, SourceFiles, USE_RECORDS};
@@ -30,6 +30,8 @@ pub struct FileEvent {
     pub payload: Vec<u8>,
     pub key: Option<Vec<u8>>,
     pub headers: Vec<RecordHeader>,
+    /// Whether it bypasses the lateness check, as a replayed dead letter does.
+    pub admit: bool,
 }
 
 #[derive(Debug)]
@@ -113,9 +115,11 @@ impl RecordVisitor for BlockWriter<'_, '_> {
             record.source(self.plan, source)? == source,
             "the row is of another source; push the files of each source separately"
         );
+        let advice =
+            if matches!(declared.format, RecordFormat::Csv(_)) { "push CSV, Parquet or a frame" } else { USE_RECORDS };
         ensure!(
             declared.format.is_json() || !record.is_json,
-            "the row is JSON, which is not the format of the source; {USE_RECORDS}"
+            "the row is JSON, which is not the format of the source; {advice}"
         );
         ensure!(
             record.log_timestamp.is_none() || declared.event_timestamp.from != RecordPart::Record,
@@ -126,6 +130,7 @@ impl RecordVisitor for BlockWriter<'_, '_> {
             payload: record.payload.as_deref().unwrap_or_default().to_vec(),
             key: record.key.as_deref().map(<[u8]>::to_vec),
             headers: record.headers.clone(),
+            admit: record.admit,
         })
     }
 
@@ -142,6 +147,6 @@ impl RecordVisitor for BlockWriter<'_, '_> {
             "rows with the same event id would be duplicates; export one row for each record, with the list of `explode` in a column"
         );
         let payload = block.payload(row.index, fields)?.into_bytes();
-        self.push.add(FileEvent { place: row.at.to_string(), payload, key: None, headers: Vec::new() })
+        self.push.add(FileEvent { place: row.at.to_string(), payload, key: None, headers: Vec::new(), admit: false })
     }
 }

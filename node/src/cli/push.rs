@@ -5,7 +5,7 @@ mod tally;
 
 use std::fs::File;
 use std::io::Read;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{Header, PushRequest};
 use featuregrid_server::client;
 use serde_json::json;
+use tonic::{Code, Status};
 
 use super::errors::at;
 use super::get::request_values;
@@ -94,6 +95,8 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         (None, event) if event != "-" => event.into_bytes(),
         _ => read_event(std::io::stdin()).context("standard input")?,
     };
+    let looks_like_many =
+        str::from_utf8(&payload).is_ok_and(|text| text.trim().contains('\n') || Path::new(text).exists());
     let values = request_values(&arguments.request)?;
     let mut client = client::connect(&arguments.address, STARTUP_WAIT).await?;
     let request = PushRequest {
@@ -106,7 +109,14 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         headers: arguments.headers,
         delete: arguments.delete,
     };
-    let reply = client.push(request).await.map_err(at(&arguments.address))?.into_inner();
+    let reply = client.push(request).await;
+    let advised = |status: Status| match status.code() {
+        Code::InvalidArgument if looks_like_many => {
+            Status::invalid_argument(format!("{}\nfor a file of many events, use --events", status.message()))
+        }
+        _ => status,
+    };
+    let reply = reply.map_err(advised).map_err(at(&arguments.address))?.into_inner();
     if !reply.warning.is_empty() {
         remark!("warning: {}", reply.warning);
     }

@@ -91,3 +91,9 @@ def test_import_gives_the_token_to_the_program(connect: Connect) -> None:
     with pytest.warns(fg.DataWarning, match="allowed_lateness is 1m"):
         definer.import_events("payments", past, until=until, allow_gap=True, complete=True)
     assert connect(token=TOKENS["reader"]).get("user_spend", past[0])["spend_1h"] == 12.5
+
+
+@pytest.mark.parametrize("name", ["reader", "pusher"])
+def test_push_many_needs_both_roles(connect: Connect, name: str) -> None:
+    with pytest.raises(fg.PermissionDenied, match="no event was appended"):
+        connect(token=TOKENS[name]).push_many("payments", [{"id": "e1"}])

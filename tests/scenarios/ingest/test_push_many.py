@@ -7,6 +7,7 @@ import signal
 import subprocess
 import time
 from collections import Counter
+from contextlib import nullcontext
 from datetime import UTC, datetime
 
 import pandas as pd
@@ -126,3 +127,52 @@ def test_node_of_the_last_release_is_named_as_too_old(servers, released):
     file = Payments(10).save(servers, "jsonl")
     done = start(servers, program=released).command("push", "payments", "--events", file, check=False)
     assert "no event was appended" in done.stderr and "a release without" in done.stderr
+
+
+def test_interrupt_in_python_waits_for_the_batch_and_names_the_skip(servers, package, monkeypatch):
+    def interrupt(_step, done, _total):
+        if done:
+            raise KeyboardInterrupt
+
+    payments, node = Payments(100_000), start(servers)
+    file, grid = payments.save(servers, "jsonl"), package.Client(node.address, timeout=30)
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt, match="`skip`") as raised:
+        patch.setattr("featuregrid._client_base.progress_bar", lambda *_: nullcontext(interrupt))
+        grid.push_many("payments", file)
+    grid.push_many("payments", file, skip=int(str(raised.value).split()[-1]))
+    payments.check(node, payments.counts)
+
+
+def test_column_that_cannot_be_kept_is_a_warning(servers, package):
+    frame = pd.DataFrame(Payments(2).events).assign(tip=[2, "3"])
+    with pytest.warns(package.DataWarning, match="`tip`.*left out"):
+        package.Client(start(servers).address, timeout=30).push_many("payments", frame)
+
+
+def test_admitted_record_counts_and_its_repetition_warns_of_a_replay(servers):
+    node, now = start(servers), int(time.time())
+    events = [{"id": age, "user_id": "u1", "amount": 1, "ts": (now - age) * 1000} for age in (1, 7200)]
+    records = [{"offset": at, "admit": True, "payload": event} for at, event in enumerate(events)]
+    assert node.json("push", "payments", "--events", servers.write_lines("log.jsonl", records))[0]["late"] == 0
+    file = servers.write_lines("events.jsonl", events)
+    assert "do not replay" in node.command("push", "payments", "--events", file).stderr
+    assert node.online_features(["spend:count_24h"], {"user_id": ["u1"]}) == [[2]]
+    for mistake in ([file], ["--file", file]):
+        assert "use --events" in node.command("push", "payments", *mistake, check=False).stderr
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "form", "advice"),
+    [
+        (
+            "timestamp: ts",
+            'timestamp: { path: ts, pattern: "%d.%m.%Y", zone: UTC }',
+            "parquet",
+            "texts in that pattern",
+        ),
+        ("format: json", "format: { csv: { columns: [id, user_id, amount, ts] } }", "jsonl", "push CSV, Parquet"),
+    ],
+)
+def test_rows_that_the_source_could_not_read_are_refused_with_their_cause(servers, old, new, form, advice):
+    node = start(servers, definitions=servers.write("definitions.yaml", PUSH.read_text().replace(old, new)))
+    assert advice in node.command("push", "payments", "--events", Payments(3).save(servers, form), check=False).stderr

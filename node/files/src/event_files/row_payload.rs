@@ -56,13 +56,23 @@ pub(super) fn write(
         let field = place.field;
         let unwritable = || format!("a column cannot be written to {}; {USE_RECORDS}", field.location());
         ensure!(field.from == RecordPart::Payload, unwritable());
+        // A pattern may lack the seconds or the offset of a time.
+        ensure!(
+            field.rules.pattern.is_none() || !matches!(value, DecodedField::Time { .. }),
+            "{} has a `pattern`, but its column has timestamps; write them as texts in that pattern, or use `featuregrid import`",
+            field.location()
+        );
         let (path, cell) = match &cells[place.column] {
             TableCell::Nested(json) | TableCell::Text(json)
                 if !place.rest.is_empty() && json.starts_with(['{', '[']) =>
             {
                 // Unlike a payload, a table may spell the names of members in another way.
                 let is_found = follow_json(json, place.rest) != DecodedField::Missing;
-                ensure!(is_found || *value == DecodedField::Missing, unwritable());
+                ensure!(
+                    is_found || *value == DecodedField::Missing,
+                    "the column spells {} in another way; rename its members",
+                    field.location()
+                );
                 (&field.path[..field.path.len() - place.rest.len()], TableCell::Nested(json.clone()))
             }
             TableCell::Null if !place.rest.is_empty() => continue,

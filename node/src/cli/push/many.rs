@@ -8,6 +8,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{remark, say};
 use featuregrid_files::push::{FileEvent, PreparedPush};
+use featuregrid_kafka::ADMIT_HEADER;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{Header, PushManyRequest, PushManyResponse, PushedEvent};
 use featuregrid_server::client::{self, NodeChannel};
@@ -46,6 +47,14 @@ pub(super) struct ManyEventsArguments {
 }
 
 pub(super) async fn run(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
+    push(arguments).await.inspect_err(|error| {
+        if arguments.output == OutputFormat::Json && ClassifiedError::of(error).code() == Code::PermissionDenied {
+            say!("{}", json!({"error": {"reason": "permission_denied"}}));
+        }
+    })
+}
+
+async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
     let PushArguments { source, address, output, many, .. } = arguments;
     if many.child {
         child_process::end_with_stdin()?;
@@ -73,7 +82,7 @@ pub(super) async fn run(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
         if tokio::select! { biased; () = &mut stop => true, () = async {} => false } {
             drop(line);
             tally.print(*output);
-            remark!("interrupted; the same command continues with --skip {done}");
+            remark!("interrupted; to continue, repeat the push with --skip {done}");
             return Ok(ExitCode::from(INTERRUPTED));
         }
         match send(&mut client, source, &batch).await {
@@ -93,6 +102,10 @@ pub(super) async fn run(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
 
 async fn prepare(PushArguments { source: name, address, many, .. }: &PushArguments) -> anyhow::Result<PreparedPush> {
     let (plan, _) = definitions::running(address).await?;
+    ensure!(
+        !plan.source_id(name).is_some_and(|source| plan.is_table(source)),
+        "`{name}` is a table; push its rows one by one, or let it read files"
+    );
     let source = featuregrid_files::import::find_event_source(&plan, name)?;
     let read = |downloads: &BucketFiles| {
         let files = many.events.iter().map(|file| if file == "-" { "/dev/stdin" } else { file });
@@ -119,10 +132,15 @@ async fn send(
     source: &str,
     batch: &[FileEvent],
 ) -> Result<PushManyResponse, Status> {
-    let event = |FileEvent { payload, key, headers, .. }: &FileEvent| PushedEvent {
+    let event = |FileEvent { payload, key, headers, admit, .. }: &FileEvent| PushedEvent {
         payload: payload.clone(),
         key: key.clone(),
-        headers: headers.iter().cloned().map(|(name, value)| Header { name, value }).collect(),
+        headers: headers
+            .iter()
+            .cloned()
+            .chain(admit.then(|| (ADMIT_HEADER.to_owned(), None)))
+            .map(|(name, value)| Header { name, value })
+            .collect(),
     };
     loop {
         let mut request =
@@ -167,7 +185,9 @@ fn failure(status: Status, done: u64, batch: u64, output: OutputFormat) -> anyho
     }
     let doubt = match in_doubt {
         0 => String::new(),
-        _ => format!(", but the next {in_doubt} may be in the log too, and count twice unless they have an `event_id`"),
+        _ => format!(
+            ", but the next {in_doubt} may be in the log too, and count twice if they have no `event_id`, or are late then and replayed"
+        ),
     };
     anyhow!(
         "a batch has failed: {cause}\nthe first {done} events are done{doubt}; to continue, repeat the push with --skip {done}"

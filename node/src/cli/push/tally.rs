@@ -12,6 +12,9 @@ use crate::cli::output::{OutputFormat, print_warnings};
 
 /// Of each kind of problem.
 const EXAMPLES_MAX: usize = 5;
+/// An id is remembered only while its event would be in time.
+const REPEATED_EVENTS: &str =
+    "do not replay late events that were pushed before: they would count twice, also with an `event_id`";
 
 #[derive(Default)]
 struct ProblemTally {
@@ -67,6 +70,7 @@ impl PushTally {
         [
             self.invalid.lines("are invalid, and were not appended"),
             self.late.lines("are late; sort events by time before a push, or add past ones with an import"),
+            Vec::from_iter((self.late.count > 0).then(|| REPEATED_EVENTS.to_owned())),
             self.maybe_late.lines("may be late; `featuregrid dlq ls --reason late` lists those that are"),
             self.partly_used.lines("have values that were rounded or could not be used"),
             missing.map(|field| format!("no event has the field `{field}`; check its path")).collect(),

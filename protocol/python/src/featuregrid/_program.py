@@ -14,7 +14,7 @@ from typing import Any
 from ._diagnostics import log, warn
 from ._scratch import without_scratch_paths
 from ._times import from_micros, to_micros
-from .errors import IncompleteHistory, ProgramFailed, ProgramNotFound
+from .errors import IncompleteHistory, PermissionDenied, ProgramFailed, ProgramNotFound
 
 JSON = "--output=json"
 PROGRESS_LINES = ('{"progress"', '{"waiting"')
@@ -74,9 +74,15 @@ def run_program(
     environment: Mapping[str, str] | None = None,
     has_report: bool = True,
     on_warning: Callable[[str], None] = warn,
+    ends_gracefully: bool = False,
 ) -> dict[str, Any]:
-    """Returns the command's JSON report. One of mistakes in definitions, or of a failed check, is returned too."""
-    process = _execute(find_program(), command, *arguments, on_line=on_line, environment=environment)
+    """Returns the command's JSON report. One of mistakes in definitions, or of a failed check, is returned too.
+
+    With `ends_gracefully`, a `KeyboardInterrupt` waits for the program, and has its last message.
+    """
+    process = _execute(
+        find_program(), command, *arguments, on_line=on_line, environment=environment, ends_gracefully=ends_gracefully
+    )
     try:
         report: dict[str, Any] = json.loads(process.stdout)
     except ValueError:
@@ -95,6 +101,8 @@ def run_program(
         )
         killed.reason = "killed"
         raise killed
+    if report.get("error", {}).get("reason") == "permission_denied":
+        raise PermissionDenied(process.stderr.strip())
     failure = ProgramFailed(f"`featuregrid {command}` failed: {process.stderr.strip().removeprefix('error: ')}")
     failure.reason = report.get("error", {}).get("reason")
     raise failure
@@ -113,7 +121,10 @@ def _incomplete_history(error: dict[str, Any]) -> IncompleteHistory:
 
 
 def _execute(
-    *command: str, on_line: Callable[[str], None] | None = None, environment: Mapping[str, str] | None = None
+    *command: str,
+    on_line: Callable[[str], None] | None = None,
+    environment: Mapping[str, str] | None = None,
+    ends_gracefully: bool = False,
 ) -> subprocess.CompletedProcess[str]:
     pipe = subprocess.PIPE
     messages = []
@@ -134,6 +145,13 @@ def _execute(
                         log.info("%s", line.rstrip())
                         messages.append(_in_python_terms(line))
                 process.wait()
+            except KeyboardInterrupt:
+                if not ends_gracefully:
+                    raise
+                process.terminate()
+                last = [line.strip() for line in process.stderr or () if not line.startswith(PROGRESS_LINES)][-1:]
+                said = last if process.wait() else ["the call was completed before the interrupt"]
+                raise KeyboardInterrupt(*map(_in_python_terms, said)) from None
             finally:
                 # After an interrupt, the program must have ended before its folder is removed.
                 process.kill()

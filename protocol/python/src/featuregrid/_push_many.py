@@ -28,13 +28,13 @@ def push_many(
     nodes: NodePool, catalog: Catalog, name: str, events: Any, options: PushManyOptions, show: ShowProgress
 ) -> PushCounts:
     warnings: list[str] = []
-    done: int | None = None
+    has_begun = False
 
     def on_line(line: str) -> None:
-        nonlocal done
+        nonlocal has_begun
         if line.startswith(PROGRESS_LINES):
             counts = json.loads(line)["progress"]
-            done = counts["done"]
+            has_begun = True
             show("pushing the events", counts["done"], counts["events"])
 
     def on_warning(warning: str) -> None:
@@ -48,14 +48,17 @@ def push_many(
         arguments += [*(f"--events={path}" for path in paths), "--", name]
         environment = nodes.credentials.environment()
         try:
-            report = run_program("push", *arguments, environment=environment, on_line=on_line, on_warning=on_warning)
+            report = run_program(
+                "push",
+                *arguments,
+                environment=environment,
+                on_line=on_line,
+                on_warning=on_warning,
+                ends_gracefully=True,
+            )
         except ProgramFailed as error:
-            if done is not None and error.reason in ("partly_pushed", "killed"):
+            if has_begun and error.reason in ("partly_pushed", "killed"):
                 error.outcome = "unknown"
-            raise
-        except KeyboardInterrupt:
-            if done is not None:
-                on_warning(f"interrupted; the first {done} events are done, and later ones may be in the log too")
             raise
     token = {int(partition): offset for partition, offset in report["token"].items()}
     return PushCounts(

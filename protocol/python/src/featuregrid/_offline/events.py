@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Iterator, Mapping
-from contextlib import closing, suppress
+from contextlib import closing
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -10,6 +10,7 @@ from typing import Any
 import pyarrow as pa
 
 from .._catalog import Catalog, Field, Source
+from .._diagnostics import warn
 from .._progress import ShowProgress
 from .._streams import library_of
 from .._tables import InputTable
@@ -105,8 +106,10 @@ def _for_import(table: InputTable, source: Source, catalog: Catalog, skips_inval
     # Later definitions may declare the other columns.
     for name in table.names:
         if name not in converted.column_names:
-            with suppress(InvalidRequest):
+            try:
                 converted = converted.append_column(name, unchanged_array(table, name))
+            except InvalidRequest as error:
+                warn(f"{error}; it is left out, so features that are added later will not have it")
     return converted
 
 

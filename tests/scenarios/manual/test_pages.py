@@ -39,8 +39,8 @@ def test_generated_text_is_current():
 
 def test_each_command_setting_metric_key_and_call_is_described(servers):
     def commands(*parent):
-        listed = featuregrid(*parent, "-h").stdout.partition("Commands:\n")[2].split("\n\n")[0]
-        names = [name for name in re.findall(r"^  (\S+)", listed, re.MULTILINE) if name != "help"]
+        listed = featuregrid(*parent, "-h").stdout
+        names = [name for name in re.findall(r"^  ([a-z][a-z0-9-]*) ", listed, re.MULTILINE) if name != "help"]
         return [command for name in names for command in commands(*parent, name)] or [" ".join(parent)]
 
     explained = set(re.findall(r"^#+ (.+)\n\n\w", reference("commands"), re.MULTILINE))

@@ -59,7 +59,7 @@ def test_the_29_contracts_are_collected_under_descriptive_names():
 def test_every_topic_is_offered_and_unless_it_needs_kubernetes_or_a_release_has_a_quick_scenario():
     topics = set(run(RUN, "none", check=False).stderr.partition("the topics are:")[2].split())
     assert {topic for topic, _ in collected()} == topics
-    assert {topic for topic, _ in collected("--quick")} == topics - {"kubernetes", "upgrade"}
+    assert {topic for topic, _ in collected("--quick")} == topics - {"kubernetes", "packages", "upgrade"}
 
 
 @pytest.mark.parametrize("topic", ["kafka", "store"])

@@ -1,6 +1,7 @@
 //! Creates every librdkafka handle and keeps a list of the live ones. `events` serves their queues, `diagnosis`
-//! explains their errors, and `credentials` signs them in.
+//! explains their errors, `credentials` signs them in, and `bootstrap` reconnects them.
 
+mod bootstrap;
 mod credentials;
 mod diagnosis;
 mod events;
@@ -80,8 +81,7 @@ impl<H: ClientHandle + FromClientConfigAndContext<ClientDiagnosis>> KafkaClient<
         let mut handle: H = config.create_with_context(ClientDiagnosis::default())?;
         prepare(&mut handle);
         let handle = Arc::new(handle);
-        let credentials = credentials::CredentialFeed::new(cluster);
-        let registration = ClientRegistration::new(Arc::clone(&handle) as Arc<dyn ClientHandle>, server, credentials)?;
+        let registration = ClientRegistration::new(Arc::clone(&handle) as Arc<dyn ClientHandle>, server, cluster)?;
         Ok(Self { _registration: registration, handle })
     }
 

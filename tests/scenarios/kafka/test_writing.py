@@ -159,3 +159,17 @@ def test_reply_to_a_push_includes_an_event_acknowledged_without_its_offset(serve
     proxy.append_replies.append((0, -1))
     (reply,) = node.json("push", "payments", payment("u1", seconds_ahead=0), "--features", "spend")
     assert (reply["offset"], *reply["after"].values()) == (6, 7) and not proxy.append_replies, reply
+
+
+def test_clients_connect_again_after_metadata_without_brokers(servers, broker):
+    """A fenced broker sends that. librdkafka's own recovery fails only in a race, so it is turned off."""
+    topic, proxy = Topic(broker), KafkaProxy(servers, broker)
+    settings = kafka_settings("metadata.recovery.strategy=none", "topic.metadata.refresh.interval.ms=500")
+    node = topic.node(servers, *settings, brokers=proxy.address).ready()
+    assert push(node) == "OK"
+    proxy.lists_no_brokers = True
+    until("the clients have lost the broker", lambda: "brokers are down" in node.log() and obstacles(node, "log"))
+    proxy.lists_no_brokers = False
+    topic.produce([payment("u1")])
+    wait_for_records(node, 2)
+    until("a push succeeds", lambda: push(node) == "OK")

@@ -40,6 +40,7 @@ class KafkaProxy:
         self.loses_appends = False
         self.lost_appends = 0
         self.loses_settings = False
+        self.lists_no_brokers = False
         self.loses_acknowledgements = False
         # Error code and offset of the next replies to appends.
         self.append_replies = []
@@ -85,6 +86,9 @@ class KafkaProxy:
         shut_down(client)
 
     def alter(self, kind, reply):
+        if kind == METADATA and self.lists_no_brokers:
+            # Correlation id, tags, throttle time, count + 1, then id, host, port, rack and tags of the only broker.
+            return reply[:9] + b"\x01" + reply[14 + reply[14] + 6 :]
         if kind in (METADATA, FIND_COORDINATOR):
             return reply.replace(*(b"127.0.0.1" + struct.pack(">i", port) for port in (self.broker_port, self.port)))
         if kind == API_VERSIONS:

@@ -11,6 +11,8 @@ use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 
+use super::bootstrap::BrokerLoss;
+
 /// librdkafka repeats the line of a lasting failure every 30 s.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(60);
 
@@ -20,6 +22,7 @@ pub(crate) struct ClientDiagnosis {
     connection_failure: Mutex<Option<(Instant, String)>>,
     /// Only an event reports this; a commit then fails as if the group had no coordinator.
     is_group_denied: AtomicBool,
+    pub(super) broker_loss: BrokerLoss,
 }
 
 impl ClientDiagnosis {
@@ -30,6 +33,10 @@ impl ClientDiagnosis {
             tracing::warn!(line, "librdkafka");
         } else {
             tracing::debug!(line, "librdkafka");
+        }
+        // A consumer of batches gets the errors of its client only as such lines, without their code.
+        if facility == "ERROR" {
+            self.broker_loss.record();
         }
         if facility == "FAIL" && level < RDKafkaLogLevel::Debug as i32 {
             let without_thread = line.split_once("]: ").map_or(line, |(_, rest)| rest);
@@ -109,6 +116,9 @@ impl ClientContext for ClientDiagnosis {
     fn error(&self, error: KafkaError, reason: &str) {
         let is_group_denied = error.rdkafka_error_code() == Some(Code::GroupAuthorizationFailed);
         self.is_group_denied.store(is_group_denied, Ordering::Relaxed);
+        if error.rdkafka_error_code() == Some(Code::AllBrokersDown) {
+            self.broker_loss.record();
+        }
         tracing::debug!(%error, reason, "librdkafka");
     }
 }

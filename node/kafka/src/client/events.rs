@@ -5,7 +5,7 @@
 #![expect(unsafe_code, reason = "the safe binding cannot poll an admin client, or tell when a queue is empty")]
 
 use std::collections::BTreeMap;
-use std::ffi::CStr;
+use std::ffi::{CStr, CString};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -17,7 +17,8 @@ use rdkafka::error::KafkaError;
 use rdkafka::{ClientContext, bindings as sys};
 
 use super::credentials::CredentialFeed;
-use super::{ClientDiagnosis, ClientHandle, QueueServer};
+use super::{ClientDiagnosis, ClientHandle, QueueServer, bootstrap};
+use crate::KafkaCluster;
 
 const VISIT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -30,6 +31,7 @@ struct LiveClient {
     handle: Arc<dyn ClientHandle>,
     server: QueueServer,
     credentials: CredentialFeed,
+    bootstrap_servers: CString,
 }
 
 /// An entry of the list, removed on drop.
@@ -39,12 +41,17 @@ impl ClientRegistration {
     pub(super) fn new(
         handle: Arc<dyn ClientHandle>,
         server: QueueServer,
-        credentials: CredentialFeed,
+        cluster: &KafkaCluster,
     ) -> Result<Self, KafkaError> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         THREAD.as_ref().map_err(|error| KafkaError::ClientCreation(format!("cannot start a thread: {error}")))?;
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        let mut client = LiveClient { handle, server, credentials };
+        let mut client = LiveClient {
+            handle,
+            server,
+            credentials: CredentialFeed::new(cluster),
+            bootstrap_servers: CString::new(cluster.brokers())?,
+        };
         client.visit();
         CLIENTS.lock().insert(id, client);
         Ok(Self(id))
@@ -67,6 +74,7 @@ impl LiveClient {
     /// Must not block: the list is locked.
     fn visit(&mut self) {
         self.credentials.update(&*self.handle);
+        bootstrap::repeat_after_loss(&*self.handle, &self.bootstrap_servers);
         if self.server == QueueServer::Owner {
             return;
         }

@@ -2,7 +2,7 @@
 //!
 //! Offsets are sparse (transaction markers, compaction), so the log reports the end of a partition explicitly. Offsets
 //! are never reset: an offset that the log no longer holds is an error and halts the partition. Every other `error` is
-//! retried ([`backoff`]).
+//! retried ([`crate::retry`]).
 
 pub mod outage;
 mod error;

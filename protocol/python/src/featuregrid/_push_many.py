@@ -1,7 +1,6 @@
 """Appends many events with `featuregrid push --events`."""
 
 import json
-import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Literal, TypedDict
@@ -13,6 +12,7 @@ from ._nodes import NodePool
 from ._program import JSON, PROGRESS_LINES, flags, run_program
 from ._progress import ShowProgress
 from ._scratch import scratch_folder
+from ._tables import paths_of
 from .errors import InvalidRequest, ProgramFailed
 from .results import PushCounts
 
@@ -77,8 +77,8 @@ def _paths(
         with (path := folder / "events.jsonl").open("w", encoding="utf-8") as file:
             file.writelines(event_json(item) + "\n" for item in items)
         return [str(path)]
-    if items and all(isinstance(item, str | os.PathLike) for item in items):
-        return [os.fspath(item) for item in items]
+    if paths := paths_of(events):
+        return paths
     optional_import("pyarrow")
     from ._offline.events import import_paths
 

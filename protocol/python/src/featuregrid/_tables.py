@@ -1,5 +1,6 @@
 """Reads columns of the caller's frames and dicts. Columns that are not requested are never converted."""
 
+import os
 from collections.abc import Mapping, Sequence
 from itertools import chain
 from typing import Any, Protocol, TypeAlias
@@ -17,6 +18,11 @@ class Frame(Protocol):
 
 
 Table: TypeAlias = Frame | Sequence[Mapping[str, Any]]
+
+
+def paths_of(events: Any) -> list[str]:
+    items = events if isinstance(events, list | tuple) else [events]
+    return [os.fspath(item) for item in items] if all(isinstance(item, str | os.PathLike) for item in items) else []
 
 
 class InputTable:

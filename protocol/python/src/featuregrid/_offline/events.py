@@ -13,7 +13,7 @@ from .._catalog import Catalog, Field, Source
 from .._diagnostics import warn
 from .._progress import ShowProgress
 from .._streams import library_of
-from .._tables import InputTable
+from .._tables import InputTable, paths_of
 from ..errors import InvalidRequest
 from .arrays import event_time_array, field_array, key_array, time_array, unchanged_array
 from .chunks import read_chunks, write_parquet
@@ -136,11 +136,6 @@ def has_records(table: InputTable) -> bool:
 
 def _all_columns(table: InputTable) -> Any:
     return pa.table({column: field_array(table, column) for column in table.names})
-
-
-def paths_of(events: Any) -> list[str]:
-    items = events if isinstance(events, list | tuple) else [events]
-    return [os.fspath(item) for item in items] if all(isinstance(item, str | os.PathLike) for item in items) else []
 
 
 def absolute_path(path: str) -> str:

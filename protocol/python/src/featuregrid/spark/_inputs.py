@@ -14,10 +14,10 @@ from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_type, to_arrow_schema
 from pyspark.sql.types import StructType
 
-from .._offline.events import absolute_path, convert_events, events_by_source, has_records, paths_of
+from .._offline.events import absolute_path, convert_events, events_by_source, has_records
 from .._offline.output import AddedColumns
 from .._offline.spine import FrameSpine, SpineOptions
-from .._tables import InputTable
+from .._tables import InputTable, paths_of
 from ..errors import InvalidRequest
 from ._tasks import RowConversion, pack_spine
 

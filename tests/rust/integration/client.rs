@@ -14,6 +14,6 @@ async fn read_waits_for_a_silent_node_until_its_deadline() {
     // Keep-alive pings close each connection after two seconds.
     let timeouts = ClientTimeouts { deadline: Duration::from_secs(5), ..ClientTimeouts::default() };
     let client = Client::connect(&[address], timeouts).expect("a valid address");
-    let failure = client.get_features(GetFeaturesRequest::default()).await.expect_err("nobody answers");
+    let failure = client.get_features(GetFeaturesRequest::default()).await.expect_err("a timeout");
     assert_eq!(failure.code(), Code::DeadlineExceeded, "{failure}");
 }

@@ -46,6 +46,23 @@ pub struct PreparedPush {
     open_bytes: usize,
 }
 
+/// Records of the files that the user must hear of.
+#[derive(Default)]
+struct UnusualRecords {
+    tombstones: u64,
+    admitted: u64,
+}
+
+impl UnusualRecords {
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let kinds = [
+            (self.tombstones, "tombstones, which are no events and are left out"),
+            (self.admitted, "records with `admit`, which may count again in a second push, also with an `event_id`"),
+        ];
+        kinds.into_iter().filter(|(count, _)| *count > 0).map(|(count, kind)| format!("{kind}: {count}"))
+    }
+}
+
 impl PreparedPush {
     /// Keeps the order of the paths and of their rows. `progress` gets the number of rows so far.
     ///
@@ -62,11 +79,14 @@ impl PreparedPush {
         let mut push =
             Self { events: 0, warnings: Vec::new(), content, bounds: vec![0], open: Vec::new(), open_bytes: 0 };
         let schemas = SharedSchemas::offline(OfflineSchemas::new(None, None));
+        let mut unusual = UnusualRecords::default();
         push.warnings = SourceFiles { plan, source, notation, schemas }.read(paths, |block| {
-            block.read(0..block.row_count(), &mut BlockWriter { push: &mut push, plan, rows: &block.rows })?;
+            let mut writer = BlockWriter { push: &mut push, unusual: &mut unusual, plan, rows: &block.rows };
+            block.read(0..block.row_count(), &mut writer)?;
             progress(push.events);
             Ok(())
         })?;
+        push.warnings.extend(unusual.warnings());
         push.end_batch()?;
         Ok(push)
     }
@@ -104,6 +124,7 @@ impl PreparedPush {
 
 struct BlockWriter<'a, 'b> {
     push: &'a mut PreparedPush,
+    unusual: &'a mut UnusualRecords,
     plan: &'a Plan,
     rows: &'a BlockRows<'b>,
 }
@@ -115,6 +136,11 @@ impl RecordVisitor for BlockWriter<'_, '_> {
             record.source(self.plan, source)? == source,
             "the row is of another source; push the files of each source separately"
         );
+        let Some(payload) = &record.payload else {
+            self.unusual.tombstones += 1;
+            return Ok(());
+        };
+        self.unusual.admitted += u64::from(record.admit);
         let advice =
             if matches!(declared.format, RecordFormat::Csv(_)) { "push CSV, Parquet or a frame" } else { USE_RECORDS };
         ensure!(
@@ -127,7 +153,7 @@ impl RecordVisitor for BlockWriter<'_, '_> {
         );
         self.push.add(FileEvent {
             place: row.at.to_string(),
-            payload: record.payload.as_deref().unwrap_or_default().to_vec(),
+            payload: payload.to_vec(),
             key: record.key.as_deref().map(<[u8]>::to_vec),
             headers: record.headers.clone(),
             admit: record.admit,

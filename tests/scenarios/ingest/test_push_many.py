@@ -176,3 +176,16 @@ def test_admitted_record_counts_and_its_repetition_warns_of_a_replay(servers):
 def test_rows_that_the_source_could_not_read_are_refused_with_their_cause(servers, old, new, form, advice):
     node = start(servers, definitions=servers.write("definitions.yaml", PUSH.read_text().replace(old, new)))
     assert advice in node.command("push", "payments", "--events", Payments(3).save(servers, form), check=False).stderr
+
+
+def test_nothing_in_a_file_or_a_flag_is_passed_over_in_silence(servers):
+    node, now = start(servers), int(time.time()) * 1000
+    event = {"id": 1, "user_id": "u1", "amount": 1, "ts": now}
+    records = [{"offset": 0, "admit": True, "payload": event}, {"offset": 1, "payload": None}]
+    (done,) = node.json("push", "payments", "--events", log := servers.write_lines("log.jsonl", records))
+    assert (done["appended"], done["invalid"]) == (1, 0)
+    said = node.command("push", "payments", "--events", log).stderr
+    assert "tombstones" in said and "may count again" in said
+    file = servers.write("clash.csv", f"id,user_id,amount,ts,shop,shop.city\n2,u1,1,{now},s1,Bonn\n")
+    assert "`shop.city` has the place" in node.command("push", "payments", "--events", file, check=False).stderr
+    assert node.command("push", "payments", json.dumps(event), "--zone", "UTC", check=False).returncode == 2

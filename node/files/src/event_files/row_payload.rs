@@ -84,7 +84,11 @@ pub(super) fn write(
     // Later definitions may declare the other columns.
     for (column, (name, cell)) in layout.names.iter().zip(cells).enumerate() {
         if layout.fields.iter().all(|place| place.column != column) {
-            payload.insert(&name.split('.').collect::<Vec<_>>(), cell);
+            // An empty cell loses nothing, as where pandas has flattened an object that some rows lack.
+            ensure!(
+                cell == TableCell::Null || payload.insert(&name.split('.').collect::<Vec<_>>(), cell),
+                "column `{name}` has the place of another column in the event; rename or remove one of them"
+            );
         }
     }
     match &layout.file.source.format {

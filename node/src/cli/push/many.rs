@@ -29,6 +29,10 @@ use crate::cli::{INTERRUPTED, child_process, definitions, shutdown_signal};
 const BATCH_DEADLINE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("of_files")
+    .args(["skip", "zone", "decimal_mark", "date_order"])
+    .multiple(true)
+    .conflicts_with_all(["event", "file", "delete"]))]
 pub(super) struct ManyEventsArguments {
     /// Files (JSON, CSV or Parquet) or folders of many events, local or as s3://BUCKET/PATH; `-` is standard input.
     ///
@@ -37,7 +41,7 @@ pub(super) struct ManyEventsArguments {
     #[arg(conflicts_with_all = ["event", "file", "delete", "features", "service", "request", "key", "headers"])]
     pub(super) events: Vec<String>,
     /// Leave out the first N of those events, to continue a push that has stopped.
-    #[arg(long, value_name = "N", default_value_t = 0, conflicts_with_all = ["event", "file", "delete"])]
+    #[arg(long, value_name = "N", default_value_t = 0)]
     skip: u64,
     #[command(flatten)]
     notation: NotationArguments,

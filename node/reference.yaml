@@ -164,6 +164,11 @@ serve:
   # Range: HOST:PORT, or off. Default: 127.0.0.1:9464. Flag: --metrics.
   metrics: 127.0.0.1:9464
 
+  # How many reads may run or wait on this node. It refuses further ones at once, and their clients try another node. A large
+  # request counts as several.
+  # Range: 1 to 65536. Default: 4096. Flag: --max-reads.
+  max_reads: 4096
+
   # After a start without brokers, how old the state may be that answers reads without `max_staleness`. The node is ready while
   # its state is within this limit.
   # Range: 1s to 36500d, or off. Default: off. Flag: --outage-staleness.

@@ -7,7 +7,7 @@
 //!
 //! - `page`, `raw`, `tiles`, `rows`, `heap`: the memory layout.
 //! - `append`, `apply_row`, `fold`, `weight`: adding rows, coarsening tiles, preventing overflow.
-//! - `read`, `merge_cache`, `inspect`: window evaluation and diagnostics.
+//! - `read`, `decayed`, `merge_cache`, `cell_cache`, `inspect`: window evaluation, its caches, and diagnostics.
 //! - `canonical`, `cell`: the canonical encoding.
 //! - `versions`: the page of a table.
 //! - `remap`, `absorb`: conversion to a new plan, and the union of two pages.
@@ -16,6 +16,8 @@ mod absorb;
 mod append;
 mod canonical;
 mod cell;
+mod cell_cache;
+mod decayed;
 mod fold;
 mod heap;
 mod inspect;

@@ -1,5 +1,5 @@
 //! Runs shards as ractor actors. This is the only module of the crate that uses an async runtime. Its parts are the
-//! actor (`shard`), its `handle` and `mailbox`, its `message` types and the `supervisor`.
+//! actor (`shard`), its `handle` and `mailbox`, its `message` types, the `meter` of answers and the `supervisor`.
 //!
 //! ```text
 //!   reader thread --(permit, batch)--> [shard actor] <--(permit, read)-- a request
@@ -14,6 +14,7 @@
 //! [`SHARD_READ_BATCHES_MAX`]: featuregrid_protocol::limits::SHARD_READ_BATCHES_MAX
 
 mod mailbox;
+mod meter;
 pub mod message;
 pub mod handle;
 pub mod shard;
@@ -24,5 +25,6 @@ pub use message::{
     EntityLookup, OwnedPage, RangeActivity, RangePages, ShardRead, ShardReadItem, ShardReadOutcome, ShardReadReply,
     ShardStatus,
 };
+pub use meter::{AnswerCharge, AnswerMeter};
 pub use shard::{ApplyHook, ShardActor, ShardArguments, SliceHook};
 pub use supervisor::{ActorSupervisor, SupervisedChild};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::plan::Plan;
 
+use self::evaluator::JoinFormulas;
 pub use self::evaluator::{JoinedEvaluator, JoinedRow};
 use crate::shard::ResultSelection;
 
@@ -59,6 +60,33 @@ impl<'p> JoinedRead<'p> {
     pub fn views(&self) -> Vec<usize> {
         let joined = self.joined.iter().map(|(selection, _)| selection);
         self.direct.iter().chain(&self.keyed).chain(joined).map(|selection| selection.view).collect()
+    }
+}
+
+/// A [`JoinedRead`] that does not borrow its plan, and can be kept for later requests.
+#[derive(Debug)]
+pub struct PreparedRead {
+    direct: Vec<ResultSelection>,
+    keyed: Vec<ResultSelection>,
+    joined: Vec<(ResultSelection, Arc<JoinFormulas>)>,
+}
+
+impl From<JoinedRead<'_>> for PreparedRead {
+    fn from(JoinedRead { direct, keyed, joined }: JoinedRead<'_>) -> Self {
+        let joined = joined.into_iter().map(|(selection, evaluator)| (selection, evaluator.formulas)).collect();
+        Self { direct, keyed, joined }
+    }
+}
+
+impl PreparedRead {
+    /// `plan` is the one for which it was prepared.
+    #[must_use]
+    pub fn bind<'p>(&self, plan: &'p Plan) -> JoinedRead<'p> {
+        let joined = self.joined.iter().filter_map(|(selection, formulas)| {
+            let view = plan.joined_view(selection.view)?;
+            Some((selection.clone(), JoinedEvaluator::with_formulas(plan, view, Arc::clone(formulas))))
+        });
+        JoinedRead { direct: self.direct.clone(), keyed: self.keyed.clone(), joined: joined.collect() }
     }
 }
 

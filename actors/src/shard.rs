@@ -44,7 +44,7 @@ mod scan;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use answers::{AnswerTable, ViewAnswer};
+pub use answers::{AnswerTable, PackedAnswers, ViewAnswer};
 pub use assignment::{GroupedRows, ShardAssignment};
 pub use bounded::{BoundedShard, EvictionStore, MemoryBound, MemoryEvictionStore, NoEvictionStore};
 pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
@@ -200,10 +200,10 @@ impl Shard {
         Some(self.frontiers.positions(state.frontier))
     }
 
-    /// A number that two ranges share only while they have the same positions.
+    /// A number that the ranges of two keys share only while they have the same positions.
     #[must_use]
-    pub fn frontier_of(&self, range: RangeId) -> Option<usize> {
-        self.find_range(range).map(|at| self.ranges[at].frontier)
+    pub fn frontier_of(&self, hash: KeyHash) -> Option<usize> {
+        self.find(hash).map(|at| self.ranges[at].frontier)
     }
 
     /// The control index whose plan a range's pages follow.

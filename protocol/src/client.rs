@@ -2,7 +2,7 @@
 //! and sends a hedged request if it is slow.
 //!
 //! - `routes`: the order in which nodes are tried, from members and ranges that are refreshed every second.
-//! - [`hedged`]: tries them; `budget` limits the share of hedged requests.
+//! - [`hedged`]: tries them; `budget` limits the share of requests that are hedged, or repeated after an overload.
 //! - [`ClientCredential`]: the API token or JWT of the calls.
 //! - [`UnresponsiveNodes`]: tracks unresponsive nodes, which are tried last.
 
@@ -14,6 +14,7 @@ mod routes;
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
+use std::hash::{Hash as _, Hasher as _};
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,8 +28,9 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
+use xxhash_rust::xxh3::Xxh3Default;
 
-use self::budget::HedgingBudget;
+use self::budget::RetryBudget;
 pub use self::credential::{AuthorizedChannel, ClientCredential, TOKEN_WITHHELD, is_loopback};
 pub use self::hedging::{HEDGE_AFTER, RetryCause, hedged};
 use self::routes::RoutingTable;
@@ -36,8 +38,10 @@ pub use self::unresponsive_nodes::UnresponsiveNodes;
 use crate::wire::codec::EncodedCodec;
 use crate::wire::v1::admin_client::AdminClient;
 use crate::wire::v1::{GetFeaturesRequest, GetFeaturesResponse, GetMembersRequest, GetRangesRequest};
+use crate::wire::{FeatureMatrix, GET_FEATURES, KnownLayout, OVERLOADED_TRAILER};
 
-const GET_FEATURES: &str = "/featuregrid.v1.FeatureGrid/GetFeatures";
+/// The lists of features whose names a client remembers.
+const LAYOUTS_MAX: usize = 1024;
 /// Maximum reply size; enough for a full read of a wide view.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 /// How often members and ranges are fetched.
@@ -83,9 +87,11 @@ struct ClientState {
     channel_factory: ChannelFactory,
     routes: ArcSwap<RoutingTable>,
     channels: Mutex<BTreeMap<String, AuthorizedChannel>>,
-    budget: Mutex<HedgingBudget>,
+    budget: Mutex<RetryBudget>,
     unresponsive_nodes: Mutex<UnresponsiveNodes<String>>,
     stats: Mutex<ClientStats>,
+    /// By the hash of a request's names. The node checks each, so a collision only costs bytes.
+    layouts: Mutex<BTreeMap<u64, KnownLayout>>,
     is_closed: AtomicBool,
 }
 
@@ -133,6 +139,7 @@ impl Client {
             budget: Mutex::default(),
             unresponsive_nodes: Mutex::default(),
             stats: Mutex::default(),
+            layouts: Mutex::default(),
             is_closed: AtomicBool::new(false),
         });
         let refreshed = Arc::downgrade(&shared);
@@ -152,7 +159,30 @@ impl Client {
         *self.0.stats.lock()
     }
 
-    /// Reads features.
+    /// Reads features in a packed reply, which costs less than [`Self::get_features`]. It also works with nodes of earlier
+    /// releases.
+    ///
+    /// # Errors
+    /// As [`Self::get_features`].
+    pub async fn read(&self, request: GetFeaturesRequest) -> Result<FeatureMatrix, Status> {
+        let mut names = Xxh3Default::new();
+        (&request.views, &request.service, &request.features).hash(&mut names);
+        let known = self.0.layouts.lock().get(&names.finish()).cloned().unwrap_or_default();
+        let known_layout = known.id;
+        let request = GetFeaturesRequest { packed: true, packed_vectors: true, known_layout, ..request };
+        let matrix = FeatureMatrix::new(self.get_features(request).await?, known)
+            .ok_or_else(|| Status::internal("cannot read the packed reply; use the client of the node's release"))?;
+        if matrix.layout().id != known_layout {
+            let mut layouts = self.0.layouts.lock();
+            if layouts.len() == LAYOUTS_MAX {
+                layouts.pop_first();
+            }
+            layouts.insert(names.finish(), matrix.layout().clone());
+        }
+        Ok(matrix)
+    }
+
+    /// Reads features, and returns the message of the reply.
     ///
     /// # Errors
     /// The status from the last node tried, or [`Code::DeadlineExceeded`] if no node replied in time.
@@ -226,9 +256,8 @@ impl ClientState {
                 result => Some(result),
             }
         };
-        let result =
-            hedged(order, &self.unresponsive_nodes, self.timeouts.hedge_after, send, |cause| self.may_retry(cause))
-                .await;
+        let may_retry = |cause| self.may_retry(cause, last_error.lock().as_ref());
+        let result = hedged(order, &self.unresponsive_nodes, self.timeouts.hedge_after, send, may_retry).await;
         let unavailable = || Status::unavailable("no node of the cluster answers; run `featuregrid members`");
         result.unwrap_or_else(|| Err(last_error.into_inner().unwrap_or_else(unavailable)))
     }
@@ -248,8 +277,10 @@ impl ClientState {
         Ok(reply.into_inner())
     }
 
-    fn may_retry(&self, cause: RetryCause) -> bool {
+    fn may_retry(&self, cause: RetryCause, last_error: Option<&Status>) -> bool {
+        let is_overloaded = last_error.is_some_and(|status| status.metadata().contains_key(OVERLOADED_TRAILER));
         match cause {
+            RetryCause::Failover if is_overloaded && !self.budget.lock().spend() => return false,
             RetryCause::Failover => self.count(|stats| stats.failovers += 1),
             RetryCause::Hedge if self.budget.lock().spend() => self.count(|stats| stats.hedged += 1),
             RetryCause::Hedge => return false,

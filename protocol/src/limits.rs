@@ -90,7 +90,7 @@ pub const SHARD_BATCH_ROWS_MAX: usize = 256;
 pub const SHARD_BATCH_BYTES_MAX: usize = 256 << 10;
 /// Frames at which it goes, not counting those that were merged into others.
 pub const SHARD_BATCH_FRAMES_MAX: usize = 64;
-/// Read batches in flight to one shard.
+/// Read batches in flight to one shard. Its other queries have as many again.
 pub const SHARD_READ_BATCHES_MAX: usize = 64;
 /// How often an idle log reader sends an empty frame, which proves that no frame was lost.
 pub const IDLE_FRAME_EVERY: Span = Span::millis(100);
@@ -294,6 +294,8 @@ pub const DURATION_MAX: Span = Span::seconds(36_500 * 86_400);
 pub const CHILD_RESTARTS_MAX: u32 = 5;
 /// Entities of one read: with thirty features each, a reply of a few megabytes.
 pub const READ_ENTITIES_MAX: usize = 4096;
+/// Features of one read, with those of whole views and with repetitions.
+pub const READ_FEATURES_MAX: usize = 1 << 16;
 /// One gRPC request, bytes: room for a push of the largest record, with its key and headers, and for a file of an import.
 pub const GRPC_REQUEST_BYTES_MAX: usize = 16 << 20;
 /// Events in one `PushMany`. Checking them takes a few dozen milliseconds.
@@ -302,8 +304,6 @@ pub const PUSHED_EVENTS_MAX: usize = 8192;
 pub const FEAST_BODY_BYTES_MAX: usize = 4 << 20;
 /// Values (entities times features) of one reply of Feast's HTTP API: each takes about 50 bytes of JSON, so 13 MB.
 pub const FEAST_VALUES_MAX: usize = 1 << 18;
-/// Concurrent requests to Feast's HTTP API. Each buffers its body and reply; further requests are queued.
-pub const FEAST_REQUESTS_MAX: usize = 32;
 /// Timeout of a request to Feast's HTTP API, from its headers to the reply, including queueing and reading the body.
 pub const FEAST_REQUEST_TIME_MAX: Span = Span::seconds(5);
 /// Longest line of a file: the largest payload with each byte escaped as six characters, plus metadata.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::time::Timestamp;
 
 pub use self::compact::CompactValue;
-pub use self::packed::{CompactReading, PackedReadings, PackedSlice};
+pub use self::packed::{CompactReading, PackedKind, PackedReading, PackedReadings, PackedSlice};
 
 /// The value of one feature.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,6 +37,22 @@ pub enum Value {
     Timestamp(Timestamp),
     /// Finite numbers.
     Vector(Box<[f32]>),
+}
+
+impl Value {
+    /// Its bytes in memory, without the numbers of a vector, whose size follows from the definitions.
+    #[must_use]
+    pub fn variable_bytes(&self) -> usize {
+        size_of::<Self>()
+            + match self {
+                Self::Text(text) => text.len(),
+                Self::List(items) => items.iter().map(Self::variable_bytes).sum(),
+                Self::Counts(counts) => {
+                    counts.values.iter().map(|(it, _)| it.variable_bytes() + size_of::<u128>()).sum()
+                }
+                _ => 0,
+            }
+    }
 }
 
 /// A histogram: the number of rows per value.

@@ -1,12 +1,30 @@
 //! The gRPC messages, clients and server traits generated from `proto/`. `column` converts feature values, `request`
-//! request values, and `description` plans. `codec` turns messages into bytes.
+//! request values, and `description` plans. `codec` turns messages into bytes. `read_request` and `matrix` decode a read and
+//! its reply in place.
 
 pub(crate) mod codec;
 mod request_size;
 mod table_load;
 mod column;
 mod description;
+mod fields;
+mod matrix;
+mod read_request;
 mod request;
+
+pub use self::matrix::{FeatureMatrix, KnownLayout};
+pub use self::read_request::{BorrowedRequest, RequestedEntity};
+
+/// The path of the call `GetFeatures`.
+pub const GET_FEATURES: &str = "/featuregrid.v1.FeatureGrid/GetFeatures";
+/// The trailer of a read that a node has refused because it is overloaded. Its value is the reason.
+pub const OVERLOADED_TRAILER: &str = "featuregrid-overloaded";
+
+/// gRPC prescribes this code for a message that cannot be parsed.
+#[must_use]
+pub fn malformed(error: prost::DecodeError) -> tonic::Status {
+    tonic::Status::internal(error.to_string())
+}
 
 /// The public API.
 #[allow(unreachable_pub, clippy::all, reason = "generated")]

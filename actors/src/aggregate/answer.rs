@@ -5,7 +5,7 @@ use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{ConstantValue, ExponentialDecay, MeasureType, Operator, SECONDS, VarianceKind};
 use featuregrid_protocol::plan::{FeaturePlan, ResultType, ViewPlan};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
+use featuregrid_protocol::value::{FeatureReading, PackedReading, Value, ValueStatus};
 
 use super::CollectionKind;
 use super::collected::{self, ValueOverflow};
@@ -81,13 +81,29 @@ pub(crate) fn answer(
     }
 }
 
-/// Like [`answer`], for the operators of [`AnswerSpec::is_basic`].
+/// Like [`answer`] without flags, for the operators of [`AnswerSpec::is_basic`]. `None` if the value is a default, or does
+/// not fit into a word.
 #[inline(always)]
-pub(crate) fn basic_answer(answer: &AnswerSpec, rows: BasicStatistics) -> FeatureReading {
-    read(answer, basic_value(answer.operator, answer.items, rows), rows.bad > 0)
+pub(crate) fn basic_answer(answer: &AnswerSpec, rows: BasicStatistics) -> Option<PackedReading> {
+    let number = |unscaled| match answer.items.domain() {
+        NumericDomain::Int => PackedReading::int(unscaled),
+        NumericDomain::Decimal(scale) => PackedReading::decimal(unscaled, scale),
+    };
+    let extreme = match answer.operator {
+        Operator::Count => return rows.n.try_into().ok().map(PackedReading::int),
+        Operator::Sum => return rows.sum.try_into().ok().map(number),
+        _ if rows.n == 0 => return answer.default.is_none().then_some(PackedReading::NULL),
+        Operator::Mean => return Some(PackedReading::float(mean(rows.sum, rows.n, answer.items.domain()))),
+        Operator::Min | Operator::All => rows.min,
+        _ => rows.max,
+    };
+    match answer.items {
+        MeasureType::Numbers(_) => Some(number(extreme)),
+        MeasureType::Bools => Some(PackedReading::bool(extreme != 0)),
+        MeasureType::Texts | MeasureType::WideDecimals(_) => None,
+    }
 }
 
-#[inline(always)]
 fn basic_value(operator: Operator, items: MeasureType, rows: BasicStatistics) -> Value {
     match (operator, rows.n) {
         (Operator::Count, n) => Value::Int(i128::from(n)),

@@ -90,7 +90,7 @@ impl CellShape {
         self.layout(form).places[column].n.read(cells)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn load_basic(&self, cells: &[u64], form: CellForm, column: usize) -> BasicStatistics {
         let place = &self.layout(form).places[column];
         let sum = |at: usize| match form {

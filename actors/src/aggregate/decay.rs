@@ -65,6 +65,19 @@ pub(crate) fn weight(ExponentialDecay { half_life }: ExponentialDecay, ts: Times
     power(step as u64) >> (POWER_BITS - WEIGHT_BITS)
 }
 
+/// A column's total over half-life periods, each weighted by its age.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DecayedColumn {
+    pub(crate) column: usize,
+    pub(crate) total: MeasureAccumulator,
+}
+
+impl DecayedColumn {
+    pub(crate) fn empty(column: usize) -> Self {
+        Self { column, total: MeasureAccumulator::default() }
+    }
+}
+
 /// Adds the sums of the period `halvings` half-lives before the current one to `total`.
 pub(crate) fn add(total: &mut MeasureAccumulator, cell: &MeasureAccumulator, halvings: u32) {
     // A weight has 25 bits and a number 64: 200 bits with 2^64 rows and all halvings. A square has 127, which leaves

@@ -52,7 +52,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let form = self.form();
         let gathers = !shape.collection_specs.is_empty();
         let gathered = other.memory.heap();
-        if gathers {
+        if self.memory.heap().has_cache() {
             self.memory.heap_mut().drop_cache();
         }
         if shape.lifetime {

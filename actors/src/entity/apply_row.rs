@@ -138,11 +138,12 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
         let Some(TargetTile { index, .. }) = open else { return };
         rows.add_to(form, self.tile_mut(index));
-        if gathers {
+        if self.memory.heap().has_cache() {
             let start = self.tile(index).0;
-            let heap = self.memory.heap_mut();
-            heap.cache.invalidate(start);
-            heap.add_to_tile(index, gather);
+            self.memory.heap_mut().cache.invalidate(start);
+        }
+        if gathers {
+            self.memory.heap_mut().add_to_tile(index, gather);
         }
         if shape.exact {
             with_texts().for_each(|(row, texts)| self.memory.heap_mut().add_row(index, shape, row, texts));

@@ -47,6 +47,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let words = self.tile_words();
         let at = self.tiles_at();
         let has_heap = !shape.collection_specs.is_empty() || shape.exact;
+        let has_cache = self.memory.heap().has_cache();
         // (level, start) of the tile written last, and how many were written.
         let mut last: Option<(usize, Timestamp)> = None;
         let mut written = 0;
@@ -66,8 +67,11 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 if shape.lifetime && from == 0 {
                     self.merge_into_lifetime(source + 1);
                 }
+                if has_cache {
+                    self.memory.heap_mut().move_cached(heap_at, start, place.map(|it| it.1));
+                }
                 if has_heap {
-                    self.fold_heap(heap_at, from, start, place.map(|it| (it.1, written, last == place)));
+                    self.fold_heap(heap_at, from, place.map(|_| (written, last == place)));
                 }
                 read += 1;
                 heap_at += 1;
@@ -106,15 +110,13 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Does with the heap data at `index` what the fold does with the cells of a tile that leaves its level. `target` has
-    /// its new start, the number of tiles written so far, and whether it joins the last of them.
-    fn fold_heap(&mut self, index: usize, level: usize, start: Timestamp, target: Option<(Timestamp, usize, bool)>) {
+    /// the number of tiles written so far, and whether it joins the last of them.
+    fn fold_heap(&mut self, index: usize, level: usize, target: Option<(usize, bool)>) {
         let heap = self.memory.heap_mut();
-        heap.cache.invalidate(start);
         if self.shape.lifetime && level == 0 {
             heap.merge_into_lifetime(index);
         }
-        let Some((start, written, joins_last)) = target else { return };
-        heap.cache.invalidate(start);
+        let Some((written, joins_last)) = target else { return };
         if joins_last { heap.merge_tiles(self.shape, written - 1, index) } else { heap.swap_tiles(written, index) }
     }
 

@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use featuregrid_protocol::time::Timestamp;
+
 use super::merge_cache::MergeCache;
 use super::raw::RawRow;
 use super::rows::TileRows;
@@ -48,6 +50,16 @@ impl PageHeap {
     pub(crate) fn bytes(&self) -> usize {
         let lists = (self.tiles.capacity() + self.texts.capacity()) * size_of::<TileCollections>();
         self.bytes + lists + self.rows.capacity() * size_of::<TileRows>() + self.cache.bytes()
+    }
+
+    #[inline]
+    pub(super) fn has_cache(&self) -> bool {
+        self.cache.bytes() > 0
+    }
+
+    /// Tells the cache that a fold moves the tile at `index` to the start `to`, or prunes it.
+    pub(super) fn move_cached(&mut self, index: usize, from: Timestamp, to: Option<Timestamp>) {
+        self.cache.follow(from, to, self.tiles.get(index).map_or(&[], |tile| tile));
     }
 
     /// Returns the bytes that this frees.

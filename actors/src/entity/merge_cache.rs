@@ -4,25 +4,27 @@
 //! whole, which serves reads until the next hop, and a core without the oldest √n tiles. The core outlasts as many
 //! hops, and grows at its new end. A hop thus costs about √n merges instead of n.
 //!
-//! Invariant: a run equals the merge of the tiles whose starts it spans. A change of one of them drops the run.
+//! Invariant: a run equals the merge of the tiles whose starts it spans. A new row in one of them drops the run, and so
+//! does a tile that leaves. A fold within the span changes nothing.
 
 use std::ops::{Range, RangeInclusive};
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::time::Timestamp;
 
+use super::cell_cache::CellCache;
 use super::tiles::TileSlice;
 use crate::aggregate::{TileCollections, ValueCollection, merge};
 
 /// Fewer tiles are not worth the memory of two more.
 pub(super) const CACHED_TILES_MIN: usize = 8;
 
-/// Names the tiles of one level that a pass adds before it closes a window. The plan thus bounds their number.
+/// Names the tiles of the finest level, or of all others, that a pass adds before it closes a window. The plan thus bounds their number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentId {
     pub(super) group: usize,
     pub(super) window: usize,
-    pub(super) level: usize,
+    pub(super) is_finest: bool,
 }
 
 #[derive(Debug)]
@@ -42,14 +44,15 @@ struct CachedSegment {
 pub(super) struct MergeCache {
     segments: Vec<CachedSegment>,
     bytes: usize,
+    pub(super) cells: CellCache,
 }
 
 impl MergeCache {
-    pub(super) const EMPTY: Self = Self { segments: Vec::new(), bytes: 0 };
+    pub(super) const EMPTY: Self = Self { segments: Vec::new(), bytes: 0, cells: CellCache::EMPTY };
 
     /// Heap bytes in use.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes + self.segments.capacity() * size_of::<CachedSegment>()
+        self.bytes + self.segments.capacity() * size_of::<CachedSegment>() + self.cells.bytes()
     }
 
     /// Merges the tiles in `range` into `running`. Returns how many of them were not cached.
@@ -68,7 +71,7 @@ impl MergeCache {
         });
         let segment = &mut self.segments[at];
         let mut merged = 0;
-        if segment.whole.as_ref().is_none_or(|whole| whole.starts != starts(tiles, &range)) {
+        if segment.whole.as_ref().is_none_or(|whole| whole.starts != tiles.starts(&range)) {
             self.bytes -= segment.bytes();
             merged = segment.update(tiles, collections, range);
             self.bytes += segment.bytes();
@@ -78,19 +81,37 @@ impl MergeCache {
     }
 
     /// Drops the runs that span the tile at `start`.
-    #[inline]
     pub(super) fn invalidate(&mut self, start: Timestamp) {
-        if self.segments.is_empty() || enabled(Mutation::StaleMergeCache) {
+        self.drop_runs(|starts| starts.contains(&start));
+    }
+
+    /// Follows a tile that a fold moves to the start `to`, or prunes.
+    pub(super) fn follow(&mut self, from: Timestamp, to: Option<Timestamp>, collections: &[ValueCollection]) {
+        let has_target = |starts: &RangeInclusive<Timestamp>| to.is_some_and(|to| starts.contains(&to));
+        let enters = |starts: &RangeInclusive<Timestamp>| has_target(starts) && !starts.contains(&from);
+        self.drop_runs(|starts| starts.contains(&from) && !has_target(starts));
+        self.cells.invalidate(enters);
+        let runs = self.segments.iter_mut().flat_map(|segment| segment.whole.iter_mut().chain(&mut segment.core));
+        for run in runs.filter(|run| enters(&run.starts)) {
+            self.bytes -= run.collections.bytes();
+            merge(&mut run.collections, collections);
+            self.bytes += run.collections.bytes();
+        }
+    }
+
+    fn drop_runs(&mut self, is_outdated: impl Fn(&RangeInclusive<Timestamp>) -> bool) {
+        if enabled(Mutation::StaleMergeCache) {
             return;
         }
+        self.cells.invalidate(&is_outdated);
         self.segments.retain_mut(|segment| {
             for run in [&mut segment.whole, &mut segment.core] {
-                self.bytes -= run.take_if(|run| run.starts.contains(&start)).map_or(0, |run| run.collections.bytes());
+                self.bytes -= run.take_if(|run| is_outdated(&run.starts)).map_or(0, |run| run.collections.bytes());
             }
             segment.whole.is_some() || segment.core.is_some()
         });
         if self.segments.is_empty() {
-            *self = Self::EMPTY;
+            self.segments = Vec::new();
         }
     }
 }
@@ -102,25 +123,26 @@ impl CachedSegment {
 
     /// Makes `range` the whole. Returns the number of tiles that it had to merge.
     fn update(&mut self, tiles: TileSlice<'_>, collections: &[TileCollections], range: Range<usize>) -> usize {
-        let wanted = starts(tiles, &range);
-        let is_within = |core: &MergedRun| wanted.contains(core.starts.start()) && wanted.contains(core.starts.end());
-        let index = |start: Timestamp| tiles.first_from(start, range.clone());
-        let (mut core, known, cloned) = match self.core.take().filter(is_within) {
-            Some(core) => (core.collections, index(*core.starts.start())..index(*core.starts.end() + Span::TICK), 0),
-            None => {
-                let first = range.start + range.len().isqrt();
-                (collections[first].clone(), first..first + 1, 1)
-            }
+        let reuse = |run: Option<MergedRun>| {
+            run.and_then(|run| Some((tiles.spanned_within(&run.starts, &range)?, run.collections)))
         };
-        collections[known.end..range.end].iter().for_each(|tile| merge(&mut core, tile));
-        let mut whole = core.clone();
-        collections[range.start..known.start].iter().for_each(|tile| merge(&mut whole, tile));
-        self.core = Some(MergedRun { starts: starts(tiles, &(known.start..range.end)), collections: core });
-        self.whole = Some(MergedRun { starts: wanted, collections: whole });
-        range.len() - known.len() + cloned
+        let [mut merged, mut cloned] = [0, 0];
+        let mut complete = |first: usize, known: Range<usize>, mut run: TileCollections| {
+            for tile in collections[first..known.start].iter().chain(&collections[known.end..range.end]) {
+                merge(&mut run, tile);
+                merged += 1;
+            }
+            MergedRun { starts: tiles.starts(&(first..range.end)), collections: run }
+        };
+        let (known, whole) = reuse(self.whole.take()).unwrap_or_else(|| {
+            let first = range.start + range.len().isqrt();
+            let (known, core) = reuse(self.core.take()).unwrap_or_else(|| {
+                cloned = 1;
+                (first..first + 1, collections[first].clone())
+            });
+            (known.start..range.end, self.core.insert(complete(known.start, known, core)).collections.clone())
+        });
+        self.whole = Some(complete(range.start, known, whole));
+        merged + cloned
     }
-}
-
-fn starts(tiles: TileSlice<'_>, range: &Range<usize>) -> RangeInclusive<Timestamp> {
-    tiles.start(range.start)..=tiles.start(range.end - 1)
 }

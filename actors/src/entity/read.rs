@@ -13,11 +13,14 @@ use crate::window::{
     LadderShape, PassInterval, SessionExtent, SessionPiece, WindowGroup, WindowPass, WindowResults, WindowTail,
 };
 
+/// Fewer tiles of cells are merged faster than their run is found.
+const CACHED_CELLS_MIN: usize = 32;
+
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Evaluates all windows of the ladder's `group` at `at` into `out`. With `may_cache`, the page may grow.
     #[inline]
     pub(crate) fn read(&mut self, group: usize, at: Timestamp, may_cache: bool, out: &mut WindowResults) {
-        if self.shape.collection_specs.is_empty() || !may_cache || self.tiles_len() <= CACHED_TILES_MIN {
+        if !may_cache || !self.gains_by_cache(&self.shape.groups[group]) {
             return self.run_pass(group, at, None, out);
         }
         let mut cache = std::mem::take(&mut self.memory.heap_mut().cache);
@@ -25,9 +28,21 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.memory.heap_mut().cache = cache;
     }
 
+    /// The cells of plain windows merge so fast that a cache is not worth its memory.
+    #[inline]
+    fn gains_by_cache(&self, WindowGroup { anchor, .. }: &WindowGroup) -> bool {
+        match !self.shape.collection_specs.is_empty() || anchor.is_decaying() {
+            true => self.tiles_len() > CACHED_TILES_MIN,
+            false => anchor.session().is_some() && self.tiles_len() > CACHED_CELLS_MIN,
+        }
+    }
+
     fn run_pass(&self, number: usize, at: Timestamp, mut cache: Option<&mut MergeCache>, out: &mut WindowResults) {
         let shape: &LadderShape = self.shape;
         let group = &shape.groups[number];
+        if let Some(half_life) = group.anchor.half_life() {
+            return self.read_decayed(number, half_life, at, cache, out);
+        }
         let form = self.form();
         let gathers = !shape.collection_specs.is_empty();
         let gathered = self.memory.heap();
@@ -38,11 +53,14 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.read_rows(&mut pass);
         let tiles = self.tiles();
         let mut end = self.tiles_len();
-        for level in 0..shape.levels.len() {
-            let level_end = end;
-            let first = end - self.level_len(level);
+        // The collections of the tiles from here on are merged. They can be ahead of the cells.
+        let mut gathered_from = end;
+        // Late rows mostly change the finest level, so it has cached runs of its own.
+        for (is_finest, first) in [(true, end - self.level_len(0)), (false, 0)] {
+            // The newest tile is open: it still gets rows, or tiles of the finest level.
+            let open = end.saturating_sub(1);
             // The lifetime aggregate needs all of level 0.
-            let is_whole = level == 0 && shape.lifetime;
+            let is_whole = is_finest && shape.lifetime;
             while first < end {
                 // A tile without stored rows contains no edge, because edges in crowded intervals are rounded.
                 let cut =
@@ -58,13 +76,21 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 }
                 let from = tiles.first_from(down_to, first..end);
                 if is_within {
-                    shape.cells.merge_tiles(pass.running(), form, tiles.words(from..end));
-                    if gathers {
-                        // The newest tile of a level is open: it still gets rows, or tiles of the finer level.
-                        let closed = end.min(level_end - 1);
+                    let id = SegmentId { group: number, window: pass.closed_windows(), is_finest };
+                    let closed = end.min(open);
+                    let mut uncached = from..end;
+                    if let Some(cache) = cache.as_deref_mut().filter(|_| uncached.len() > CACHED_CELLS_MIN) {
+                        cache.cells.merge_into(pass.running(), id, &shape.cells, form, tiles, from..closed);
+                        uncached.start = closed;
+                    }
+                    shape.cells.merge_tiles(pass.running(), form, tiles.words(uncached));
+                    if gathers
+                        && end <= gathered_from
+                        && let Some(edge) = pass.gathering_edge()
+                    {
+                        gathered_from = tiles.first_from(edge, first..end);
                         (closed..end).for_each(|open| merge(pass.collected(), gathered.tile(open)));
-                        let id = SegmentId { group: number, window: pass.closed_windows(), level };
-                        self.merge_closed(id, from..closed, cache.as_deref_mut(), &mut pass);
+                        self.merge_closed(id, gathered_from..closed, cache.as_deref_mut(), &mut pass);
                     }
                 }
                 end = from;
@@ -157,17 +183,17 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// The extent of the group's session, found from the times of rows and tiles. `None` for other windows.
     fn session(&self, group: &WindowGroup, at: Timestamp) -> Option<SessionExtent> {
         let (session, is_last) = group.anchor.session()?;
-        let rows = (0..self.raw_len()).rev().map(|index| {
-            let ts = self.raw(index).ts();
-            SessionPiece { place: ts, first: ts, last: ts }
-        });
-        let all = self.tiles();
+        let tiles = self.tiles();
+        let tiled = self.tiles_len();
         let times_of = self.shape.cells.times(self.form(), 0);
-        let tiles = (0..self.tiles_len()).rev().map(|index| {
-            let (first, last) = times_of(all.cells(index));
-            SessionPiece { place: all.start(index), first, last }
-        });
-        Some(SessionExtent::find(session, is_last, at, rows.chain(tiles)))
+        let piece = |index: usize| match index.checked_sub(tiled).map(|row| self.raw(row).ts()) {
+            Some(ts) => SessionPiece { place: ts, first: ts, last: ts },
+            None => {
+                let (first, last) = times_of(tiles.cells(index));
+                SessionPiece { place: tiles.start(index), first, last }
+            }
+        };
+        Some(SessionExtent::find(session, is_last, at, tiled + self.raw_len(), piece))
     }
 }
 

@@ -1,8 +1,8 @@
 //! A borrowed view of the contiguous tiles of a page, oldest first.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 
 /// Each tile is its start time followed by its cells.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +31,23 @@ impl<'a> TileSlice<'a> {
     #[inline]
     pub(super) fn words(self, range: Range<usize>) -> &'a [u64] {
         &self.words[range.start * self.stride..range.end * self.stride]
+    }
+
+    /// From the start of the first tile in `range` to that of the last.
+    pub(super) fn starts(self, range: &Range<usize>) -> RangeInclusive<Timestamp> {
+        self.start(range.start)..=self.start(range.end - 1)
+    }
+
+    /// The tiles that start in `starts`; `None` if there are none, or some are outside of `range`.
+    pub(super) fn spanned_within(
+        self,
+        starts: &RangeInclusive<Timestamp>,
+        range: &Range<usize>,
+    ) -> Option<Range<usize>> {
+        let all = self.words.len() / self.stride;
+        let first = self.first_from(*starts.start(), 0..all);
+        let end = self.first_from(*starts.end() + Span::TICK, first..all);
+        (range.start <= first && first < end && end <= range.end).then_some(first..end)
     }
 
     /// The first tile in `range` that starts at or after `ts`, or `range.end`.

@@ -33,6 +33,8 @@ pub struct ShardHandle {
     mailbox: Arc<ShardMailbox>,
     rows: Arc<Semaphore>,
     reads: Arc<Semaphore>,
+    /// For all other requests with a permit, so that they do not wait in line with reads.
+    queries: Arc<Semaphore>,
     bytes: Arc<AtomicUsize>,
 }
 
@@ -42,6 +44,7 @@ impl ShardHandle {
             mailbox: Arc::new(ShardMailbox::new(actor)),
             rows: Arc::new(Semaphore::new(SHARD_ROW_BATCHES_MAX)),
             reads: Arc::new(Semaphore::new(SHARD_READ_BATCHES_MAX)),
+            queries: Arc::new(Semaphore::new(SHARD_READ_BATCHES_MAX)),
             bytes,
         }
     }
@@ -50,7 +53,11 @@ impl ShardHandle {
     /// requests do not see what is still in that buffer: use it only for ranges that serve no reads.
     #[must_use]
     pub fn with_own_buffer(&self) -> Self {
-        Self { reads: Arc::clone(&self.reads), ..Self::new(self.actor().clone(), Arc::clone(&self.bytes)) }
+        Self {
+            reads: Arc::clone(&self.reads),
+            queries: Arc::clone(&self.queries),
+            ..Self::new(self.actor().clone(), Arc::clone(&self.bytes))
+        }
     }
 
     /// Enqueues the share of a frame, after waiting for a permit if it needs one. It is applied before any later
@@ -81,9 +88,15 @@ impl ShardHandle {
         Arc::clone(&self.rows).acquire_many_owned(SHARD_ROW_BATCHES_MAX as u32).await.map_err(|_| ShardStopped)
     }
 
-    /// Waits for a permit, then for the results.
+    /// Like [`Self::stall`], for reads.
+    pub async fn stall_reads(&self) -> Result<OwnedSemaphorePermit, ShardStopped> {
+        Arc::clone(&self.reads).acquire_many_owned(SHARD_READ_BATCHES_MAX as u32).await.map_err(|_| ShardStopped)
+    }
+
+    /// Waits for a permit, then for the results. The shard skips a read whose future has been dropped.
     pub async fn read(&self, read: ShardRead) -> Result<ShardReadReply, ShardStopped> {
-        self.call_with_permit(|permit, reply| ShardMessage::Read(read, permit, reply)).await
+        let permit = permit(&self.reads).await?;
+        self.call(|reply| ShardMessage::Read(read, permit, reply)).await
     }
 
     /// Omits ranges that are absent, behind or under other definitions. A sink has one request per shard in flight, so
@@ -236,7 +249,7 @@ impl ShardHandle {
         &self,
         message: impl FnOnce(OwnedSemaphorePermit, oneshot::Sender<T>) -> ShardMessage,
     ) -> Result<T, ShardStopped> {
-        let permit = permit(&self.reads).await?;
+        let permit = permit(&self.queries).await?;
         self.call(|reply| message(permit, reply)).await
     }
 

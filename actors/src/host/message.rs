@@ -12,6 +12,7 @@ use featuregrid_protocol::request::TypedRequestColumns;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::meter::{AnswerCharge, AnswerMeter};
 use crate::shard::{
     ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, ResultSelection, RowCounts,
     ScannedRange,
@@ -54,13 +55,15 @@ pub struct ShardRead {
     pub items: Arc<[ShardReadItem]>,
     /// The offsets that the state must have reached.
     pub at_least: Arc<OffsetVector>,
+    pub meter: Option<Arc<dyn AnswerMeter>>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug, Default)]
 pub struct ShardReadReply {
     /// One for each item.
     pub outcomes: Vec<ShardReadOutcome>,
     pub answers: AnswerTable,
+    pub charge: AnswerCharge,
 }
 
 /// The outcome of one item.
@@ -74,6 +77,8 @@ pub enum ShardReadOutcome {
     NotLocal,
     /// The shard uses another plan, so the request's indexes are invalid.
     Redefined,
+    /// The meter of the read has no room for the answers.
+    NoMemory,
 }
 
 /// A canonical page, copied.
@@ -116,6 +121,8 @@ pub struct ShardStatus {
     pub index_bytes: usize,
     /// How many times reads have merged the collections of a closed tile.
     pub merged_tiles: u64,
+    /// How many batches of reads it has worked on.
+    pub reads: u64,
     /// The recent hot keys of each range that has any.
     pub busy: BTreeMap<RangeId, Vec<HotKey>>,
 }

@@ -21,6 +21,7 @@ use super::message::{
     EntityLookup, OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadItem, ShardReadOutcome,
     ShardReadReply, ShardStatus,
 };
+use super::meter::AnswerCharge;
 use crate::shard::{
     ActorFacts, AnswerTable, BoundedShard, FrameBatch, HashedKey, MemoryBound, ResultSelection, ScanProgress,
     ScannedRange, Shard,
@@ -58,6 +59,7 @@ pub struct ShardState {
     slice_hook: SliceHook,
     scans: BTreeMap<RangeId, oneshot::Sender<Option<ScannedRange>>>,
     waiting: Vec<PositionsRequest>,
+    reads: u64,
     bytes: Arc<AtomicUsize>,
 }
 
@@ -94,7 +96,7 @@ impl Actor for ShardActor {
     ) -> Result<ShardState, ActorProcessingErr> {
         let ShardArguments { plan, bound, apply_hook, slice_hook } = arguments;
         let shard = BoundedShard::new(Shard::new(plan), bound);
-        Ok(ShardState { shard, apply_hook, slice_hook, scans: BTreeMap::new(), waiting: Vec::new(), bytes })
+        Ok(ShardState { shard, apply_hook, slice_hook, scans: BTreeMap::new(), waiting: Vec::new(), reads: 0, bytes })
     }
 
     async fn handle(
@@ -111,8 +113,9 @@ impl Actor for ShardActor {
                 state.report_positions();
                 drop(permit);
             }
+            ShardMessage::Read(_, _, reply) if reply.is_closed() => {}
             ShardMessage::Read(read, permit, reply) => {
-                let answered = state.read(&read)?;
+                let answered = state.read(read)?;
                 drop(permit);
                 let _ = reply.send(answered);
             }
@@ -271,48 +274,57 @@ impl ShardState {
         self.enforce_memory_limit()
     }
 
-    fn read(&mut self, read: &ShardRead) -> io::Result<ShardReadReply> {
+    fn read(&mut self, read: ShardRead) -> io::Result<ShardReadReply> {
+        self.reads += 1;
         if read.index != self.shard.shard().plan().index {
             let outcomes = vec![ShardReadOutcome::Redefined; read.items.len()];
-            return Ok(ShardReadReply { outcomes, answers: AnswerTable::default() });
+            return Ok(ShardReadReply { outcomes, ..ShardReadReply::default() });
         }
         let bytes = self.shard.shard().page_bytes();
         let shard = self.shard.with_entities(read.items.iter().map(|item| item.hash))?;
         let readings = read.items.iter().map(|item| read.selections[item.selection].results.len()).sum();
         let mut answers = AnswerTable::with_capacity(read.items.len(), readings);
         let mut outcomes = Vec::with_capacity(read.items.len());
+        let mut charge = AnswerCharge::new(read.meter);
+        let mut has_memory = true;
         // Most ranges share a frontier and callers sort by range, so its token is computed once per run.
-        let mut token: Option<(Option<usize>, Arc<OffsetVector>, bool)> = None;
-        let key_of = |item: &ShardReadItem| (read.selections[item.selection].view, item.hash);
-        shard.for_each_read(&read.items, key_of, |shard, item| {
-            let ResultSelection { view, results } = &read.selections[item.selection];
-            let EntityLookup { key, as_of } = &read.entities[item.entity];
-            let sent = read.sent.get(item.selection).map(|sent| sent.row(item.entity)).unwrap_or_default();
-            let first = answers.next_reading();
-            let Some(context) =
-                shard.read_into(*view, results, HashedKey { hash: item.hash, key }, *as_of, sent, &mut answers)
-            else {
-                return outcomes.push(ShardReadOutcome::NotLocal);
-            };
-            let frontier = shard.frontier_of(context.range);
+        let mut token: Option<(usize, Arc<OffsetVector>, bool)> = None;
+        let mut answer = |shard: &mut Shard, ShardReadItem { entity, selection, hash }| {
+            if !has_memory {
+                return Some(ShardReadOutcome::NoMemory);
+            }
+            let frontier = shard.frontier_of(hash)?;
             let (_, v, is_reached) = match &mut token {
                 Some(known) if known.0 == frontier => known,
                 other => {
-                    let v = shard.positions(context.range).map(offsets).unwrap_or_default();
+                    let v = offsets(shard.positions(shard.range_of(hash)?)?);
                     let is_reached = v.covers(&read.at_least);
                     other.insert((frontier, Arc::new(v), is_reached))
                 }
             };
-            outcomes.push(match is_reached {
+            if !*is_reached {
+                return Some(ShardReadOutcome::Behind);
+            }
+            let ResultSelection { view, results } = &read.selections[selection];
+            let EntityLookup { key, as_of } = &read.entities[entity];
+            let sent = read.sent.get(selection).map(|sent| sent.row(entity)).unwrap_or_default();
+            let first = answers.next_reading();
+            let context = shard.read_into(*view, results, HashedKey { hash, key }, *as_of, sent, &mut answers)?;
+            has_memory = charge.raise_to(answers.variable_bytes());
+            Some(match has_memory {
                 true => ShardReadOutcome::Answered(answers.end_row(first, context, v)),
-                false => ShardReadOutcome::Behind,
-            });
+                false => ShardReadOutcome::NoMemory,
+            })
+        };
+        let key_of = |item: &ShardReadItem| (read.selections[item.selection].view, item.hash);
+        shard.for_each_read(&read.items, key_of, |shard, item| {
+            outcomes.push(answer(shard, *item).unwrap_or(ShardReadOutcome::NotLocal));
         });
         // A read adds memory if it reloads evicted entities, or caches merged tiles.
         if self.shard.shard().page_bytes() > bytes {
             self.enforce_memory_limit()?;
         }
-        Ok(ShardReadReply { outcomes, answers })
+        Ok(ShardReadReply { outcomes, answers, charge })
     }
 
     fn inspect(&mut self, view: usize, key: &[u8]) -> io::Result<Option<ActorFacts>> {
@@ -355,6 +367,7 @@ impl ShardState {
             bytes: shard.bytes(),
             index_bytes: shard.index_bytes(),
             merged_tiles: shard.merged_tiles(),
+            reads: self.reads,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Computes the keys and the results of one joined view from the readings of its joins.
 
+use std::sync::Arc;
+
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{DerivedFeature, JoinInput, JoinedViewPlan, Plan};
@@ -32,6 +34,12 @@ pub struct JoinedRow<'r> {
 pub struct JoinedEvaluator<'p> {
     pub view: &'p JoinedViewPlan,
     plan: &'p Plan,
+    pub(super) formulas: Arc<JoinFormulas>,
+}
+
+/// The compiled part of a [`JoinedEvaluator`].
+#[derive(Debug)]
+pub(super) struct JoinFormulas {
     /// By input, what it is for an entity that is not found.
     without_events: Vec<FeatureReading>,
     /// By join; empty if it has no `key`.
@@ -48,20 +56,23 @@ impl<'p> JoinedEvaluator<'p> {
             let joined = &plan.views[view.joins[input.join].view];
             joined.features.get(input.result).map_or(NULL, |feature| AnswerSpec::of(joined, feature).without_events())
         });
-        Self {
-            view,
-            plan,
+        let formulas = JoinFormulas {
             without_events: without_events.collect(),
             keys: view.joins.iter().map(|join| compile(join.key.as_deref().unwrap_or_default())).collect(),
             results: compile(&view.derived),
-        }
+        };
+        Self::with_formulas(plan, view, Arc::new(formulas))
+    }
+
+    pub(super) fn with_formulas(plan: &'p Plan, view: &'p JoinedViewPlan, formulas: Arc<JoinFormulas>) -> Self {
+        Self { view, plan, formulas }
     }
 
     /// The canonical key of a join that has a `key`. `None` if a part is null, or longer than any key.
     #[must_use]
     pub fn key(&self, join: usize, row: JoinedRow<'_>) -> Option<Vec<u8>> {
         let inputs = self.inputs(row);
-        let parts = self.keys[join].iter().map(|part| match evaluate(part, &inputs, row).value {
+        let parts = self.formulas.keys[join].iter().map(|part| match evaluate(part, &inputs, row).value {
             Value::Null => None,
             Value::Text(text) => Some(text.into_string()).filter(|text| text.len() <= KEY_PART_BYTES_MAX),
             number => Some(number.to_string()),
@@ -77,12 +88,12 @@ impl<'p> JoinedEvaluator<'p> {
         let mut known = self.inputs(row);
         // A value is no more certain than the key under which it was read.
         for (at, JoinInput { join, .. }) in self.view.inputs.iter().enumerate() {
-            for part in self.keys[*join].iter() {
+            for part in self.formulas.keys[*join].iter() {
                 let part = evaluate(part, &known, row);
                 inherit(&mut known[at], &part);
             }
         }
-        for result in self.results.iter() {
+        for result in self.formulas.results.iter() {
             known.push(evaluate(result, &known, row));
         }
         known.split_off(self.view.inputs.len())
@@ -97,7 +108,7 @@ impl<'p> JoinedEvaluator<'p> {
                 _ => reading,
             }
         };
-        self.view.inputs.iter().zip(&self.without_events).map(input).collect()
+        self.view.inputs.iter().zip(&self.formulas.without_events).map(input).collect()
     }
 }
 

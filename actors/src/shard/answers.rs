@@ -6,8 +6,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::value::{CompactReading, FeatureReading, PackedReadings, PackedSlice};
+use featuregrid_protocol::value::{CompactReading, FeatureReading, PackedReading, PackedReadings, PackedSlice};
+use serde::{Deserialize, Serialize};
 
+pub use self::wire::PackedAnswers;
 use super::read::{ReadingContext, ReadingList, ViewReading};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,7 +20,7 @@ pub struct AnswerTable {
     tokens: Vec<Arc<OffsetVector>>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct AnswerRow {
     context: ReadingContext,
     readings: Range<u32>,
@@ -71,6 +73,12 @@ impl AnswerTable {
         self.rows.len()
     }
 
+    /// See [`PackedReadings::variable_bytes`].
+    #[must_use]
+    pub fn variable_bytes(&self) -> usize {
+        self.readings.variable_bytes()
+    }
+
     pub(crate) fn next_reading(&self) -> u32 {
         self.readings.len() as u32
     }
@@ -107,6 +115,11 @@ impl ReadingList for AnswerTable {
     #[inline(always)]
     fn append_reading(&mut self, reading: FeatureReading) {
         self.readings.push(reading);
+    }
+
+    #[inline(always)]
+    fn append_small(&mut self, reading: PackedReading) {
+        self.readings.push_small(reading);
     }
 }
 

@@ -12,7 +12,7 @@ use featuregrid_protocol::plan::{Plan, WindowShift};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, PackedReading, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
 
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
@@ -74,7 +74,7 @@ pub struct ViewReading {
 }
 
 /// The fields of a [`ViewReading`] apart from its readings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadingContext {
     pub evaluation_time: Timestamp,
     pub edge: EdgePrecision,
@@ -100,12 +100,18 @@ impl ReadingContext {
 /// Where a read puts its results.
 pub(crate) trait ReadingList {
     fn append_reading(&mut self, reading: FeatureReading);
+    fn append_small(&mut self, reading: PackedReading);
 }
 
 impl ReadingList for Vec<FeatureReading> {
     #[inline(always)]
     fn append_reading(&mut self, reading: FeatureReading) {
         self.push(reading);
+    }
+
+    #[inline(always)]
+    fn append_small(&mut self, reading: PackedReading) {
+        self.push(reading.unpack(&[]).to_reading());
     }
 }
 
@@ -198,9 +204,13 @@ impl Shard {
         for result in results {
             let is_too_old = too_old.is_some_and(|newest| plan.ages_with(*result, newest, time));
             let reading = match plan.features.get(*result) {
-                Some(feature) if feature.is_basic && found.is_some() => {
-                    // Appended at once: merged with the other cases, it would take a detour through memory.
-                    readings.append_reading(with_age(self.basic_reading(shapes, feature, time), is_too_old));
+                Some(feature)
+                    if feature.is_basic
+                        && found.is_some()
+                        && !is_too_old
+                        && let Some(reading) = self.basic_reading(shapes, feature, time) =>
+                {
+                    readings.append_small(reading);
                     continue;
                 }
                 Some(feature) => of_feature(self, feature),
@@ -402,15 +412,15 @@ impl Shard {
         shapes: &[LadderShape],
         feature: &FeatureLayout,
         evaluation_time: Timestamp,
-    ) -> FeatureReading {
+    ) -> Option<PackedReading> {
         let seen = &self.scratch.window_results[feature.own.group];
         let window = feature.own.target.window;
-        let mut reading = basic_answer(&feature.answer, seen.basic(&shapes[feature.ladder], window, feature.column));
-        reading.partial_coverage = seen.is_truncated() | (evaluation_time < feature.whole_from);
-        reading.rounded = seen.is_rounded(window);
-        reading
+        let rows = seen.basic(&shapes[feature.ladder], window, feature.column);
+        let partial_coverage = seen.is_truncated() | (evaluation_time < feature.whole_from);
+        Some(basic_answer(&feature.answer, rows)?.with_flags(rows.bad > 0, partial_coverage, seen.is_rounded(window)))
     }
 
+    #[inline(never)]
     fn reading(
         &self,
         layout: &PlanLayout,
@@ -481,7 +491,7 @@ fn window_aggregate<'s>(
     seen: &'s WindowResults,
 ) -> (MeasureAccumulator, Option<Cow<'s, ValueCollection>>) {
     let rows = match shape.groups[access.target.group].anchor.is_decaying() {
-        true => seen.decayed(shape, column),
+        true => seen.decayed(column),
         false => seen.cell(shape, access.target.window, column),
     };
     let collected = access.gather.and_then(|gather| seen.collection(access.target.window, gather));

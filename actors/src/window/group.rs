@@ -16,9 +16,25 @@ pub(crate) struct WindowGroup {
     pub(crate) anchor: WindowAnchor,
     /// Without duplicates.
     pub(crate) windows: Vec<WindowTail>,
+    /// By window: whether a pass computes its collections.
+    pub(crate) gathers: Vec<bool>,
 }
 
 impl WindowGroup {
+    pub(super) fn new(anchor: WindowAnchor) -> Self {
+        Self { anchor, windows: Vec::new(), gathers: Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, window: WindowTail, gathers: bool) {
+        match self.windows.iter().position(|known| *known == window) {
+            Some(at) => self.gathers[at] |= gathers,
+            None => {
+                self.windows.push(window);
+                self.gathers.push(gathers);
+            }
+        }
+    }
+
     /// The end of the windows (of the newest, for panes) at reference time `from`. A session's end is found from its
     /// rows instead.
     pub(crate) fn end(&self, from: Timestamp) -> Timestamp {
@@ -99,7 +115,7 @@ enum WindowHead {
     Calendar(CalendarWindow),
     /// The open or the last closed session. The group's tail is the lookback limit.
     Session { session: SessionWindow, is_last: bool },
-    /// Adjacent windows of one half-life each. The newest ends at the evaluation time.
+    /// At the evaluation time. The one window has all retained half-lives.
     HalfLives(Span),
 }
 
@@ -140,8 +156,9 @@ impl WindowAnchor {
                 (WindowHead::Session { session, is_last }, window.tail().map(WindowTail::Level))
             }
             (Window::Decay(ExponentialDecay { half_life }), _) => {
-                let current = LadderLevel { hop: half_life, span: Span(0) };
-                (WindowHead::HalfLives(half_life), Some(WindowTail::Level(current)))
+                let retained =
+                    LadderLevel { hop: half_life, span: Span(half_life.0.saturating_mul(DECAY_PERIODS_MAX - 1)) };
+                (WindowHead::HalfLives(half_life), Some(WindowTail::Level(retained)))
             }
             _ => (WindowHead::EvaluationTime, window.tail().map(WindowTail::Level)),
         };
@@ -170,21 +187,17 @@ impl WindowAnchor {
     /// The length of each window, if the windows are disjoint panes.
     pub(crate) fn panes(self) -> Option<Span> {
         match self.head {
-            WindowHead::Panes { hop, .. } | WindowHead::HalfLives(hop) => Some(hop),
+            WindowHead::Panes { hop, .. } => Some(hop),
             _ => None,
         }
     }
 
-    /// Whether the windows are half-life periods, which combine into one result.
-    pub(crate) fn is_decaying(self) -> bool {
-        matches!(self.head, WindowHead::HalfLives(_))
+    /// The half-life, if the rows of the window decay.
+    pub(crate) fn half_life(self) -> Option<Span> {
+        if let WindowHead::HalfLives(half_life) = self.head { Some(half_life) } else { None }
     }
 
-    /// The windows that the anchor implies: all retained half-lives, newest first.
-    pub(super) fn windows(self) -> Vec<WindowTail> {
-        let WindowHead::HalfLives(hop) = self.head else { return Vec::new() };
-        (0..DECAY_PERIODS_MAX)
-            .map(|ago| WindowTail::Level(LadderLevel { hop, span: Span(hop.0.saturating_mul(ago)) }))
-            .collect()
+    pub(crate) fn is_decaying(self) -> bool {
+        self.half_life().is_some()
     }
 }

@@ -11,7 +11,8 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::WindowGroup;
 use super::{LadderShape, SessionExtent};
-use crate::aggregate::{BasicStatistics, CellForm, MeasureAccumulator, TileCollections, ValueCollection, decay, merge};
+use crate::aggregate::decay::DecayedColumn;
+use crate::aggregate::{BasicStatistics, CellForm, MeasureAccumulator, TileCollections, ValueCollection, merge};
 
 /// The results of a pass, in buffers reused between reads: the cells of each window, the lifetime cells and the running
 /// cells. They use the page's form, since its weight bounds the sum of all its rows.
@@ -33,6 +34,8 @@ pub(crate) struct WindowResults {
     is_truncated: bool,
     /// The collections, in the same order as the cells. Empty if the ladder has none.
     collections: Vec<TileCollections>,
+    /// The result of a decaying group, for the columns with its half-life. Empty if the entity has no page.
+    pub(crate) decayed: Vec<DecayedColumn>,
     /// How many closed tiles had their collections merged, in all passes so far.
     pub(crate) merged_tiles: u64,
 }
@@ -49,6 +52,7 @@ impl Default for WindowResults {
             rounded: Vec::new(),
             is_truncated: false,
             collections: Vec::new(),
+            decayed: Vec::new(),
             merged_tiles: 0,
         }
     }
@@ -68,17 +72,15 @@ impl WindowResults {
     /// The exclusive end of a window; `None` selects the lifetime.
     pub(crate) fn head(&self, group: &WindowGroup, window: Option<usize>) -> Timestamp {
         match (group.anchor.panes(), window) {
-            (Some(length), Some(window)) if !group.anchor.is_decaying() => {
-                group.windows[window].edge(self.from) + length
-            }
+            (Some(length), Some(window)) => group.windows[window].edge(self.from) + length,
             _ => self.end,
         }
     }
 
-    /// The times of a window's rows; `None` selects the lifetime. Half-lives count as one window.
+    /// The times of a window's rows; `None` selects the lifetime.
     pub(crate) fn bounds(&self, group: &WindowGroup, window: Option<usize>) -> Range<Timestamp> {
-        let own = self.edges.iter().filter(|(_, index)| Some(*index) == window || group.anchor.is_decaying());
-        own.map(|(edge, _)| *edge).min().unwrap_or(Timestamp::MIN)..self.head(group, window)
+        let own = self.edges.iter().find(|(_, index)| Some(*index) == window);
+        own.map_or(Timestamp::MIN, |(edge, _)| *edge)..self.head(group, window)
     }
 
     /// Whether a window's start was rounded down. Never true for the lifetime.
@@ -92,22 +94,17 @@ impl WindowResults {
         shape.cells.load(&self.words[at..at + self.stride], self.form, column)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn basic(&self, shape: &LadderShape, window: Option<usize>, column: usize) -> BasicStatistics {
         let at = window.unwrap_or(self.edges.len()) * self.stride;
         shape.cells.load_basic(&self.words[at..], self.form, column)
     }
 
     /// A column's total over all half-life periods, each weighted by its age.
-    pub(crate) fn decayed(&self, shape: &LadderShape, column: usize) -> MeasureAccumulator {
-        let mut total = MeasureAccumulator::default();
-        for halvings in 0..self.edges.len() {
-            let BasicStatistics { n, bad, .. } = self.basic(shape, Some(halvings), column);
-            if n > 0 || bad > 0 {
-                decay::add(&mut total, &self.cell(shape, Some(halvings), column), halvings as u32);
-            }
-        }
-        total
+    pub(crate) fn decayed(&self, column: usize) -> MeasureAccumulator {
+        let own = self.decayed.iter().find(|it| it.column == column);
+        debug_assert!(own.is_some() || self.decayed.is_empty(), "a column has the half-life of its features");
+        own.map(|it| it.total).unwrap_or_default()
     }
 
     /// A collection of a window's result; `None` selects the lifetime.
@@ -134,6 +131,8 @@ pub(crate) struct WindowPass<'a> {
     head: Timestamp,
     next: usize,
     has_lifetime: bool,
+    /// See [`WindowGroup::gathers`].
+    gathers: &'a [bool],
 }
 
 impl<'a> WindowPass<'a> {
@@ -141,7 +140,7 @@ impl<'a> WindowPass<'a> {
     pub(crate) fn for_session(
         out: &'a mut WindowResults,
         shape: &LadderShape,
-        group: &WindowGroup,
+        group: &'a WindowGroup,
         form: CellForm,
         session: SessionExtent,
     ) -> Self {
@@ -159,7 +158,7 @@ impl<'a> WindowPass<'a> {
     pub(crate) fn start(
         out: &'a mut WindowResults,
         shape: &LadderShape,
-        group: &WindowGroup,
+        group: &'a WindowGroup,
         form: CellForm,
         at: Timestamp,
         is_crowded: impl Fn(&Range<Timestamp>) -> bool,
@@ -171,6 +170,7 @@ impl<'a> WindowPass<'a> {
         out.is_truncated = false;
         out.edges.clear();
         out.rounded.clear();
+        out.decayed.clear();
         out.edges.extend(group.windows.iter().enumerate().map(|(index, window)| {
             let crowded = window.edge_hop(from).filter(&is_crowded);
             out.rounded.push(crowded.is_some());
@@ -186,7 +186,7 @@ impl<'a> WindowPass<'a> {
         }
         out.end = group.end(from);
         let head = exclusive_end(out.end);
-        Self { out, panes: group.anchor.panes(), head, next: 0, has_lifetime: shape.lifetime }
+        Self { out, panes: group.anchor.panes(), head, next: 0, has_lifetime: shape.lifetime, gathers: &group.gathers }
     }
 
     /// Moves back to `ts`, closing the windows that start after it, and returns its interval.
@@ -202,7 +202,7 @@ impl<'a> WindowPass<'a> {
     }
 
     /// The next tail edge.
-    fn edge(&self) -> Timestamp {
+    pub(crate) fn edge(&self) -> Timestamp {
         self.out.edges.get(self.next).map_or(Timestamp::MIN, |(edge, _)| *edge)
     }
 
@@ -222,13 +222,21 @@ impl<'a> WindowPass<'a> {
         } else if self.is_past_all() && !self.has_lifetime {
             // Nothing needs the running state any more, which saves a copy of its collections.
             self.close_pane(window);
-        } else {
+        } else if self.gathers[window] {
             self.close(window);
+        } else {
+            self.close_words(window);
         }
     }
 
     pub(crate) fn closed_windows(&self) -> usize {
         self.next
+    }
+
+    /// The tail edge of the next result that needs collections, if there is one.
+    pub(crate) fn gathering_edge(&self) -> Option<Timestamp> {
+        let window = self.out.edges[self.next..].iter().find(|(_, window)| self.gathers[*window]);
+        window.map(|(edge, _)| *edge).or(self.has_lifetime.then_some(Timestamp::MIN))
     }
 
     pub(crate) fn count_merged(&mut self, tiles: usize) {

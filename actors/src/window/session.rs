@@ -35,22 +35,33 @@ impl SessionExtent {
         Self { tail: at, head: at, end: at, is_truncated: false }
     }
 
-    /// Finds the session open at `at`, or the last closed one. `pieces` must be newest first.
+    /// Finds the session open at `at`, or the last closed one. `piece` gives each of `count` pieces, oldest first.
     pub(crate) fn find(
         session: SessionWindow,
         is_last: bool,
         at: Timestamp,
-        pieces: impl Iterator<Item = SessionPiece>,
+        count: usize,
+        piece: impl Fn(usize) -> SessionPiece,
     ) -> Self {
         let furthest = session.lookback_start(at);
-        let before = pieces.skip_while(|piece| piece.place >= at);
-        let mut pieces = before.take_while(|piece| piece.place >= furthest).peekable();
+        let mut end = (0..count).rfind(|index| piece(*index).place < at).map_or(0, |newest| newest + 1);
+        let within = |index: Option<usize>| index.map(&piece).filter(|piece| piece.place >= furthest);
         let is_truncated = |oldest: &SessionPiece| oldest.first - session.gap < furthest;
         let mut head = at;
-        while let Some(newest) = pieces.next() {
+        while let Some(newest) = within(end.checked_sub(1)) {
             let mut oldest = newest;
-            while let Some(older) = pieces.next_if(|older| oldest.first - older.last <= session.gap) {
-                oldest = older;
+            end -= 1;
+            // No gap lies between two pieces that are at most a gap apart, so a busy session is crossed in long steps.
+            let mut step = 1;
+            while step > 0 {
+                match within(end.checked_sub(step)).filter(|older| oldest.first - older.last <= session.gap) {
+                    Some(older) => {
+                        oldest = older;
+                        end -= step;
+                        step += 1;
+                    }
+                    None => step = step * 3 / 4,
+                }
             }
             // Only the newest session can be open: each older one is followed by more than a gap.
             let is_closed = at - newest.last > session.gap;
@@ -105,7 +116,7 @@ mod tests {
             let pieces = pieces(&times, raw_from, hop);
             let furthest = (at - 300).div_euclid(10) * 10;
             times.retain(|ts| furthest <= *ts && *ts < at);
-            let found = SessionExtent::find(SESSION, is_last, Timestamp(at), pieces.iter().copied());
+            let found = SessionExtent::find(SESSION, is_last, Timestamp(at), pieces.len(), |at| pieces[pieces.len() - 1 - at]);
             let sessions: Vec<&[i64]> = times.chunk_by(|one, next| next - one <= 30).collect();
             let is_closed = |session: &&[i64]| at - session[session.len() - 1] > 30;
             let want = match sessions.split_last() {

@@ -10,7 +10,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::{WindowAnchor, WindowGroup, WindowTail};
 use super::units::CalendarUnits;
-use crate::aggregate::{CellShape, CellSpec, CollectionKind, TileCollections};
+use crate::aggregate::{AnswerSpec, CellShape, CellSpec, CollectionKind, TileCollections};
 
 /// Up to this many columns, the presence and bad bits share a word with the partition.
 const PACKED_COLUMNS_MAX: usize = 16;
@@ -140,11 +140,13 @@ impl LadderShape {
         };
         let summed = plan.columns.iter().filter(sums).fold(0, |bits, column| bits | 1 << column.measure);
         let texts = (0..view.measures.len()).filter(|measure| has_text(*measure));
-        let mut groups = vec![WindowGroup { anchor: WindowAnchor::EVALUATION_TIME, windows: Vec::new() }];
+        let mut groups = vec![WindowGroup::new(WindowAnchor::EVALUATION_TIME)];
         let own = view.features.iter().filter(|feature| feature.ladder == ladder);
         let own = own.flat_map(|feature| {
-            let baseline = feature.operator.baseline().map(|baseline| baseline.window);
-            [feature.window].into_iter().chain(baseline).map(|window| WindowAnchor::of(window, feature.shift))
+            let baseline = feature.operator.baseline().map(|baseline| (baseline.window, false));
+            let gathers = feature.window.last_n().is_some() || AnswerSpec::of(view, feature).collection().is_some();
+            let windows = [(feature.window, gathers)].into_iter().chain(baseline);
+            windows.map(|(window, gathers)| (WindowAnchor::of(window, feature.shift), gathers))
         });
         let quarters = plan.quarters.map(CalendarUnits::new);
         let longest = plan.longest().map(|level| match quarters.clone() {
@@ -152,13 +154,15 @@ impl LadderShape {
             None if plan.exact => WindowTail::Exact(level),
             None => WindowTail::Level(level),
         });
-        for (anchor, window) in own.chain([(WindowAnchor::EVALUATION_TIME, longest.clone())]) {
+        for ((anchor, window), gathers) in own.chain([((WindowAnchor::EVALUATION_TIME, longest.clone()), false)]) {
             let at = groups.iter().position(|group| group.anchor == anchor).unwrap_or(groups.len());
             if at == groups.len() {
-                groups.push(WindowGroup { anchor, windows: anchor.windows() });
+                groups.push(WindowGroup::new(anchor));
             }
-            let windows = &mut groups[at].windows;
-            windows.extend(window.filter(|window| !windows.contains(window)));
+            if let Some(window) = window {
+                // A pass gathers across the edge of any other window, which must neither cut a tile nor begin anew.
+                groups[at].add(window, gathers || plan.exact || anchor.panes().is_some());
+            }
         }
         let longest = longest.and_then(|longest| groups[0].windows.iter().position(|window| *window == longest));
         let value_bits = view.measures.iter().enumerate().filter(|(_, measure)| measure.value.is_some());

@@ -89,5 +89,6 @@ pub(crate) fn view_read(
         entities: entities.into_iter().collect(),
         at_least: OffsetVector::default(),
         deadline: Instant::now() + timeout,
+        ticket: None,
     }
 }

@@ -108,6 +108,8 @@ pub struct NodeConfig {
     pub feast: Option<ListenAddress>,
     /// `serve.metrics`; `None` is off.
     pub metrics: Option<ListenAddress>,
+    /// `serve.max_reads`
+    pub max_reads: usize,
     /// `serve.outage_staleness`; `None` is off.
     pub outage_staleness: Option<Span>,
     /// `console.listen`; `None` is off. With TLS, that is the default.
@@ -178,6 +180,10 @@ impl NodeConfig {
             listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
             feast: listen("serve.feast").filter(|listen| listen.is_explicit || !is_unprotected),
             metrics: listen("serve.metrics"),
+            max_reads: effective
+                .get("serve.max_reads")
+                .and_then(|text| text.parse().ok())
+                .ok_or_else(|| missing("serve.max_reads"))?,
             outage_staleness: effective.get("serve.outage_staleness").and_then(|text| Span::parse(text).ok()),
             console: listen("console.listen").filter(|listen| listen.is_explicit || text("tls.ca").is_none()),
             console_options: ConsoleOptions {

@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use featuregrid_actors::host::AnswerCharge;
 use featuregrid_actors::joins::{JoinedEvaluator, JoinedRead, JoinedRow};
 use featuregrid_actors::shard::{AnswerTable, ResultSelection, ViewAnswer, ViewReading};
 use featuregrid_actors::window::AsOf;
+use featuregrid_admission::ReadTicket;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
@@ -32,6 +34,8 @@ pub(crate) struct ReadConditions<'a> {
     pub(crate) at_least: &'a OffsetVector,
     pub(crate) max_staleness: Option<Span>,
     pub(crate) deadline: Instant,
+    /// See [`RoutedRead::ticket`].
+    pub(crate) ticket: Option<&'a Arc<ReadTicket>>,
 }
 
 /// The answers of both rounds, and the results of the joined views.
@@ -73,8 +77,9 @@ impl ReadConditions<'_> {
             self.read_keyed(selection, sent, joins, &answers)
         });
         answers.computed = try_join_all(keyed).await?.into_iter().flatten().collect();
+        let mut charge = AnswerCharge::new(self.ticket.map(|ticket| Arc::clone(ticket) as _));
         for ((selection, evaluator), sent) in read.joined.iter().zip(joined_sent) {
-            let table = self.evaluate(selection, evaluator, sent, &answers);
+            let table = self.evaluate(selection, evaluator, sent, &answers, &mut charge)?;
             answers.computed.push((selection.clone(), table));
         }
         Ok(answers)
@@ -94,6 +99,7 @@ impl ReadConditions<'_> {
             entities: keys.map(|(row, key)| EntityLookup { key, as_of: self.times[row] }).collect(),
             at_least: self.at_least.clone(),
             deadline: self.deadline,
+            ticket: self.ticket.cloned(),
         };
         route(self.router, self.metrics, read, self.max_staleness).await
     }
@@ -154,7 +160,9 @@ impl ReadConditions<'_> {
         evaluator: &JoinedEvaluator<'_>,
         sent: &TypedRequestColumns,
         answers: &RequestAnswers<'_>,
-    ) -> AnswerTable {
+        charge: &mut AnswerCharge,
+    ) -> Result<AnswerTable, ReadError> {
+        let earlier: usize = answers.computed.iter().map(|(_, table)| table.variable_bytes()).sum();
         let mut table = AnswerTable::default();
         let token = Arc::default();
         for row in 0..answers.rows {
@@ -170,8 +178,11 @@ impl ReadConditions<'_> {
                 ..self.nothing_read(row, answers)
             };
             table.push(reading, &token);
+            if !charge.raise_to(earlier + table.variable_bytes()) {
+                return Err(ReadError::Overloaded);
+            }
         }
-        table
+        Ok(table)
     }
 
     fn with_row<T>(
@@ -218,6 +229,12 @@ impl RequestAnswers<'_> {
             .iter()
             .map(|(selection, table)| (selection.clone(), (0..self.rows).map(|row| table.row(row)).collect()));
         direct.chain(computed).unzip()
+    }
+
+    /// The same answers, in no particular order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = ViewAnswer<'_>> {
+        let computed = self.computed.iter().flat_map(|(_, table)| (0..self.rows).map(|row| table.row(row)));
+        self.direct.iter().flat_map(ReadAnswers::iter).chain(computed)
     }
 
     /// The group and the column of a view of the first round.

@@ -1,8 +1,8 @@
 //! The featuregrid server: the I/O around the decisions of `featuregrid_actors`.
 //!
 //! Kafka is in `featuregrid_kafka`, object stores are in `featuregrid_object_store`, files are in `featuregrid_files`,
-//! the sources of tables are in `featuregrid_tables`, and access control is in `featuregrid_access`. All share
-//! `featuregrid_base` with this crate. Each folder imports only those below it.
+//! the sources of tables are in `featuregrid_tables`, access control is in `featuregrid_access`, and the admission of
+//! reads is in `featuregrid_admission`. Common parts are in `featuregrid_base`. Each folder imports only those below it.
 //!
 //! | folder | content |
 //! |---|---|

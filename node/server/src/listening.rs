@@ -1,4 +1,11 @@
 //! Binds a port and runs a server on it in a separate task, with graceful shutdown.
+//!
+//! tonic serves most ports. Those that answer reads have a `connection` loop of their own, over a `corked` socket, and
+//! `read_port` finds the handler of each call.
+
+mod connection;
+mod corked;
+mod read_port;
 
 use std::fmt::Display;
 use std::future::Future;
@@ -8,10 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use futures_util::FutureExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tonic::transport::server::{Router, TcpIncoming};
 
+pub(crate) use self::read_port::{ReadHandler, ReadPort, grpc_timeout, in_own_task, read_route};
 use crate::tls::{ClientCertificates, TlsContext};
 
 /// Maximum streams per connection that the client resets before they are accepted; more close the connection. Under
@@ -38,6 +47,20 @@ impl BoundPort {
         self.serve_with(name, router, tls, ClientCertificates::Required)
     }
 
+    pub(crate) fn serve_reads(
+        self,
+        calls: ReadPort,
+        tls: Option<&Arc<TlsContext>>,
+        certificates: ClientCertificates,
+    ) -> RunningServer {
+        let Self { listener, address } = self;
+        let calls = Arc::new(calls);
+        RunningServer::start("a port for reads", address, |shutdown| match tls {
+            None => connection::accept(plain_incoming(listener), calls, shutdown).boxed(),
+            Some(tls) => connection::accept(tls.incoming(listener, certificates), calls, shutdown).boxed(),
+        })
+    }
+
     pub(crate) fn serve_with(
         self,
         name: &'static str,
@@ -47,9 +70,8 @@ impl BoundPort {
     ) -> RunningServer {
         let Self { listener, address } = self;
         match tls {
-            // Without `TCP_NODELAY`, each reply waits 40 ms for the peer's delayed acknowledgement.
             None => {
-                let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+                let incoming = plain_incoming(listener);
                 RunningServer::start(name, address, |shutdown| {
                     router.serve_with_incoming_shutdown(incoming, shutdown.wait())
                 })
@@ -62,6 +84,11 @@ impl BoundPort {
             }
         }
     }
+}
+
+/// Without `TCP_NODELAY`, each reply waits 40 ms for the peer's delayed acknowledgement.
+fn plain_incoming(listener: TcpListener) -> TcpIncoming {
+    TcpIncoming::from(listener).with_nodelay(Some(true))
 }
 
 pub struct RunningServer {

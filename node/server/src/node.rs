@@ -76,6 +76,8 @@ pub struct NodeSettings {
     pub ranges: u32,
     /// `None` depends on the number of cores.
     pub shards: Option<usize>,
+    /// The reads that may run or wait.
+    pub max_reads: usize,
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
     /// Bytes of disk space in `data` for evicted entities; 0 disables eviction.
@@ -116,6 +118,7 @@ impl NodeSettings {
             objects: None,
             ranges,
             shards: None,
+            max_reads: featuregrid_admission::MAX_READS,
             memory_budget: usize::MAX,
             eviction_disk_bytes: 0,
             sequential_partitions: false,

@@ -5,8 +5,10 @@
 //! of it that is recent enough.
 //!
 //! [`remote_reads`] forwards reads of ranges that other nodes serve, and `remote_request` has the messages for that.
-//! `answers` holds the result, `explain` routes explanations, and `tables` what only tables need.
+//! `answers` holds the result, `answer_size` estimates it, `explain` routes explanations, and
+//! `tables` what only tables need.
 
+mod answer_size;
 mod answers;
 mod explain;
 mod remote_reads;
@@ -18,9 +20,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 pub use featuregrid_actors::host::EntityLookup;
-use featuregrid_actors::host::{ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardReadReply, ShardStatus};
+use featuregrid_actors::host::{
+    AnswerMeter, ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardReadReply, ShardStatus,
+};
 use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
 use featuregrid_actors::shard::{ActorFacts, ResultSelection, ShardAssignment, ViewAnswer};
+use featuregrid_admission::{ReadAdmission, ReadRefusal, ReadTicket};
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
@@ -28,13 +33,12 @@ use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
-use futures_util::StreamExt as _;
 use futures_util::future::{OptionFuture, join_all, try_join_all};
-use futures_util::stream::FuturesUnordered;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+pub(crate) use self::answer_size::{answer_size, variable_bytes_max};
 pub use self::answers::ReadAnswers;
 pub use self::remote_reads::{RemoteFuture, RemoteReads};
 pub use self::remote_request::{RemoteReply, RemoteRequest};
@@ -77,6 +81,15 @@ pub enum ReadError {
         "the node has started without the brokers at {brokers}, so its state may be older than what was served before; check the brokers, or accept that state with `max_staleness` or a high enough serve.outage_staleness"
     )]
     NoLog { brokers: String },
+    /// Admission has refused the read, or its ticket lacks memory. Only at format level 4 is it sent to another node.
+    #[error("a node that holds the key is overloaded; try again later")]
+    Overloaded,
+}
+
+impl From<ReadRefusal> for ReadError {
+    fn from(_: ReadRefusal) -> Self {
+        Self::Overloaded
+    }
 }
 
 /// A read of views for several entities. All evaluation times of one entity are read from the same state.
@@ -91,6 +104,24 @@ pub struct RoutedRead {
     /// Minimum offsets of the state.
     pub at_least: OffsetVector,
     pub deadline: Instant,
+    /// `None` for the reads of sinks, pushes and commands, which admission does not hold back.
+    pub ticket: Option<Arc<ReadTicket>>,
+}
+
+impl RoutedRead {
+    fn meter(&self) -> Option<Arc<dyn AnswerMeter>> {
+        self.ticket.clone().map(|ticket| ticket as _)
+    }
+
+    fn end_turn(&self) {
+        self.ticket.iter().for_each(|ticket| ticket.end_turn());
+    }
+}
+
+/// The part of a read that one shard answers.
+struct ShardItems {
+    shard: usize,
+    items: Arc<[ShardReadItem]>,
 }
 
 /// The requirement that a read places on a shard's state.
@@ -112,6 +143,7 @@ pub struct RouterDependencies {
     pub recovery: Arc<RecoveryTracker>,
     pub assignment: ShardAssignment,
     pub visible: Arc<VisibleState>,
+    pub admission: Arc<ReadAdmission>,
 }
 
 /// Routes reads to local shards and to other nodes.
@@ -124,6 +156,7 @@ pub struct ReadRouter {
     progress: Arc<IngestProgress>,
     recovery: Arc<RecoveryTracker>,
     visible: Arc<VisibleState>,
+    admission: Arc<ReadAdmission>,
     unsent_keys: Mutex<BTreeMap<ViewId, tables::UnsentKeys>>,
 }
 
@@ -132,7 +165,8 @@ impl ReadRouter {
     #[must_use]
     pub fn new(parts: RouterDependencies, shards: Vec<ShardHandle>) -> Self {
         let shards = shards.into_iter().map(RwLock::new).collect();
-        let RouterDependencies { plans, replicas, remote_reads, progress, recovery, assignment, visible } = parts;
+        let RouterDependencies { plans, replicas, remote_reads, progress, recovery, assignment, visible, admission } =
+            parts;
         Self {
             plans,
             assignment,
@@ -142,8 +176,14 @@ impl ReadRouter {
             progress,
             recovery,
             visible,
+            admission,
             unsent_keys: Mutex::default(),
         }
+    }
+
+    #[must_use]
+    pub fn admission(&self) -> &Arc<ReadAdmission> {
+        &self.admission
     }
 
     #[must_use]
@@ -233,7 +273,7 @@ impl ReadRouter {
                 answered => return answered,
             }
         }
-        self.read_distributed(remote_reads, &read, accepts).await
+        Box::pin(self.read_distributed(remote_reads, &read, accepts)).await
     }
 
     fn range_of(&self, key: &[u8]) -> RangeId {
@@ -275,6 +315,7 @@ impl ReadRouter {
                 break;
             }
             waiting = behind;
+            read.end_turn();
             tokio::select! {
                 () = shown => {}
                 Some(()) = OptionFuture::from(sampled) => {}
@@ -293,17 +334,23 @@ impl ReadRouter {
     }
 
     /// Groups the items of a read by shard, in range order.
-    fn items(&self, read: &RoutedRead) -> BTreeMap<usize, Vec<ShardReadItem>> {
+    fn items(&self, read: &RoutedRead) -> Vec<ShardItems> {
         let views = read.selections.len();
-        let mut items: BTreeMap<usize, Vec<ShardReadItem>> = BTreeMap::new();
-        let mut order: Vec<(KeyHash, usize)> =
-            read.entities.iter().enumerate().map(|(at, entity)| (KeyHash::of(&entity.key), at)).collect();
-        order.sort_unstable();
-        for (hash, entity) in order {
-            let at = self.assignment.shard_of(self.assignment.range_of(hash));
-            items.entry(at).or_default().extend((0..views).map(|selection| ShardReadItem { entity, selection, hash }));
-        }
-        items
+        let place = |(entity, EntityLookup { key, .. }): (usize, &EntityLookup)| {
+            let hash = KeyHash::of(key);
+            (self.assignment.shard_of(self.assignment.range_of(hash)), hash, entity)
+        };
+        let mut order: Vec<(usize, KeyHash, usize)> = read.entities.iter().enumerate().map(place).collect();
+        // As one integer, which sorts without branches. The high bits of a hash determine its range.
+        order.sort_unstable_by_key(|(shard, hash, _)| (*shard as u64) << 32 | hash.0 >> 32);
+        let of_shard = |own: &[(usize, KeyHash, usize)]| {
+            let item = |at: usize| {
+                let (_, hash, entity) = own[at / views];
+                ShardReadItem { entity, selection: at % views, hash }
+            };
+            ShardItems { shard: own[0].0, items: (0..own.len() * views).map(item).collect() }
+        };
+        order.chunk_by(|one, next| one.0 == next.0).map(of_shard).collect()
     }
 
     /// Queries the shards concurrently. Returns the items to retry, and whether some replica does not serve yet.
@@ -311,36 +358,35 @@ impl ReadRouter {
         &self,
         read: &RoutedRead,
         accepts: ReadConsistency,
-        items: BTreeMap<usize, Vec<ShardReadItem>>,
+        items: Vec<ShardItems>,
         answers: &mut ReadAnswers,
-    ) -> Result<(BTreeMap<usize, Vec<ShardReadItem>>, bool), ReadError> {
-        let mut asked = FuturesUnordered::new();
+    ) -> Result<(Vec<ShardItems>, bool), ReadError> {
         let at_least = Arc::new(read.at_least.clone());
-        for (at, items) in items {
+        let ask = |ShardItems { shard, items }: &ShardItems| {
             // In this order: the view that belongs to an earlier shard must not judge the replies of its successor.
-            let handle = self.shards[at].read().clone();
+            let handle = self.shards[*shard].read().clone();
             let view = self.replicas.view();
-            let items: Arc<[ShardReadItem]> = items.into();
-            let selections = Arc::clone(&read.selections);
-            let at_least = Arc::clone(&at_least);
             let request = ShardRead {
                 index: read.index,
-                selections,
+                selections: Arc::clone(&read.selections),
                 sent: Arc::clone(&read.sent),
                 entities: Arc::clone(&read.entities),
-                items: Arc::clone(&items),
-                at_least,
+                items: Arc::clone(items),
+                at_least: Arc::clone(&at_least),
+                meter: read.meter(),
             };
-            asked.push(async move { (at, items, view, handle.read(request).await) });
-        }
-        let mut again = BTreeMap::new();
+            async move { (view, handle.read(request).await) }
+        };
+        let replies = join_all(items.iter().map(ask)).await;
+        let mut again = Vec::new();
         let mut gone = false;
-        while let Some((at, items, view, reply)) = asked.next().await {
-            let Ok(ShardReadReply { outcomes, answers: table }) = reply else {
+        for (ShardItems { shard, items }, (view, reply)) in items.into_iter().zip(replies) {
+            let Ok(ShardReadReply { outcomes, answers: table, charge }) = reply else {
                 gone = true;
-                again.insert(at, items.to_vec());
+                again.push(ShardItems { shard, items });
                 continue;
             };
+            let mut left = Vec::new();
             let mut accepted = Vec::with_capacity(items.len());
             for (outcome, item) in outcomes.into_iter().zip(&*items) {
                 match outcome {
@@ -348,17 +394,19 @@ impl ReadRouter {
                         accepted.push(((item.entity, item.selection), row));
                     }
                     ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
+                    ShardReadOutcome::NoMemory => return Err(ReadError::Overloaded),
                     outcome => {
                         let is_awaited = self.awaits(&view, view.range_of(item.hash))?;
                         if !is_awaited && matches!(outcome, ShardReadOutcome::NotLocal) {
                             return Err(ReadError::NoReplica);
                         }
                         gone |= is_awaited;
-                        again.entry(at).or_insert_with(Vec::new).push(*item);
+                        left.push(*item);
                     }
                 }
             }
-            answers.add(table, accepted);
+            answers.add(table, charge, accepted);
+            again.extend((!left.is_empty()).then(|| ShardItems { shard, items: left.into() }));
         }
         Ok((again, gone))
     }

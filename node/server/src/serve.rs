@@ -17,9 +17,12 @@ mod health;
 mod import;
 
 mod members;
-mod named_keys;
+mod name_cache;
 pub mod monitoring;
 mod push;
+mod read;
+mod receive;
+mod resolved;
 mod reexamine;
 mod replay;
 mod response;
@@ -41,11 +44,11 @@ pub use feast::FeastServer;
 use featuregrid_access::{CallRefusal, ClientApi};
 pub use featuregrid_console::ConsoleChannel;
 use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
-use featuregrid_protocol::wire::DESCRIPTORS;
 use featuregrid_protocol::wire::v1::admin_server::AdminServer;
 use featuregrid_protocol::wire::v1::feature_grid_server::{FeatureGridServer, SERVICE_NAME};
 use featuregrid_protocol::wire::v1::sinks_server::SinksServer;
 use featuregrid_protocol::wire::v1::tables_server::TablesServer;
+use featuregrid_protocol::wire::{DESCRIPTORS, GET_FEATURES};
 pub use push::OUTCOME_TRAILER;
 pub use security::PortSecurity;
 use service::FeatureGridService;
@@ -54,7 +57,7 @@ use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use crate::listening::{BoundPort, RunningServer};
+use crate::listening::{BoundPort, RunningServer, read_route};
 use crate::node::Node;
 
 /// A failure to start a server.
@@ -109,10 +112,13 @@ impl GrpcServer {
                     .max_decoding_message_size(GRPC_REQUEST_BYTES_MAX),
             )
             .add_service(
-                FeatureGridServer::new(FeatureGridService::new(node)).max_decoding_message_size(GRPC_REQUEST_BYTES_MAX),
+                FeatureGridServer::new(FeatureGridService::new(Arc::clone(&node)))
+                    .max_decoding_message_size(GRPC_REQUEST_BYTES_MAX),
             );
-        let routes = security.guard(ClientApi::Grpc, routes.into_axum_router(), CallRefusal::as_grpc);
-        let listening = security.serve(ClientApi::Grpc, bound, routes.clone());
+        let read = read::handler(Arc::clone(&node));
+        let routes = routes.prepare().into_axum_router().route(GET_FEATURES, read_route(Arc::clone(&read)));
+        let routes = security.guard(ClientApi::Grpc, routes, CallRefusal::as_grpc);
+        let listening = security.serve_reads(ClientApi::Grpc, bound, routes.clone(), GET_FEATURES, read, &node);
         tracing::info!(address = %listening.address, tls = security.tls(ClientApi::Grpc).is_some(), "listening");
         Ok(Self { health, routes, listening })
     }

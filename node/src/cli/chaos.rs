@@ -36,13 +36,14 @@ use super::{duration, find_mutation, millis, shutdown_signal};
 const BAD_INPUT: u8 = 2;
 const INCONCLUSIVE: u8 = 3;
 /// The settings that the nodes get from `--config` and the environment, or their beginnings. The run sets the others.
-const NODE_SETTINGS: [&str; 9] = [
+const NODE_SETTINGS: [&str; 10] = [
     "node.shards",
     "node.memory_",
     "node.disk_budget",
     "node.one_partition_",
     "gossip.profile",
     "store.snapshot_interval",
+    "serve.max_reads",
     "serve.outage_staleness",
     "health.sample",
     "history.every",

@@ -187,6 +187,7 @@ impl<'c> PreparedNode<'c> {
             objects: Some(objects),
             ranges: config.ranges,
             shards: config.shards,
+            max_reads: config.max_reads,
             memory_budget: memory_budget(config.memory_budget),
             eviction_disk_bytes: disk,
             sequential_partitions: config.one_after_the_other,

@@ -2,38 +2,22 @@
 //!
 //! A large read spends more time on cache misses than on arithmetic, so the size of its results decides its latency.
 
+mod reading;
+
 use std::ops::Range;
 
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+pub use self::reading::{PackedKind, PackedReading};
 use super::{CompactValue, FeatureReading, Value, ValueStatus};
-
-const INEXACT_INPUT: u8 = 1;
-const PARTIAL_COVERAGE: u8 = 2;
-const ROUNDED: u8 = 4;
-
-/// Numbers are arrays of bytes, which need no padding.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum PackedValue {
-    Null,
-    Bool(bool),
-    Int([u8; 8]),
-    Decimal([u8; 8], u8),
-    Float([u8; 8]),
-    /// An index into [`PackedReadings::large`].
-    Large([u8; size_of::<usize>()]),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct PackedReading {
-    value: PackedValue,
-    status: ValueStatus,
-    flags: u8,
-}
 
 /// A list of [`FeatureReading`]s.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PackedReadings {
     items: Vec<PackedReading>,
     large: Vec<Value>,
+    variable_bytes: usize,
 }
 
 /// Consecutive items of [`PackedReadings`].
@@ -56,7 +40,7 @@ pub struct CompactReading<'a> {
 impl PackedReadings {
     #[must_use]
     pub fn with_capacity(readings: usize) -> Self {
-        Self { items: Vec::with_capacity(readings), large: Vec::new() }
+        Self { items: Vec::with_capacity(readings), ..Self::default() }
     }
 
     #[must_use]
@@ -69,36 +53,43 @@ impl PackedReadings {
         self.items.is_empty()
     }
 
-    #[inline(always)]
-    pub fn push(&mut self, reading: FeatureReading) {
-        let FeatureReading { value, status, inexact_input, partial_coverage, rounded } = reading;
-        let value = match value.compact() {
-            CompactValue::Null => PackedValue::Null,
-            CompactValue::Bool(truth) => PackedValue::Bool(truth),
-            CompactValue::Int(int) => PackedValue::Int(int.to_ne_bytes()),
-            CompactValue::Decimal { unscaled, scale } => PackedValue::Decimal(unscaled.to_ne_bytes(), scale),
-            CompactValue::Float(float) => PackedValue::Float(float.to_ne_bytes()),
-            CompactValue::Large(_) => {
-                self.large.push(value);
-                PackedValue::Large((self.large.len() - 1).to_ne_bytes())
-            }
-        };
-        let flag = |is_set: bool, bit: u8| u8::from(is_set) * bit;
-        let flags =
-            flag(inexact_input, INEXACT_INPUT) | flag(partial_coverage, PARTIAL_COVERAGE) | flag(rounded, ROUNDED);
-        self.items.push(PackedReading { value, status, flags });
+    /// The sum of [`Value::variable_bytes`] of the values that do not fit into a word.
+    #[must_use]
+    pub fn variable_bytes(&self) -> usize {
+        self.variable_bytes
     }
 
-    /// Appends readings of another list without unpacking them.
+    #[inline]
+    pub fn push(&mut self, reading: FeatureReading) {
+        let FeatureReading { value, status, inexact_input, partial_coverage, rounded } = reading;
+        let packed = match value.compact() {
+            CompactValue::Null => PackedReading::NULL,
+            CompactValue::Bool(truth) => PackedReading::bool(truth),
+            CompactValue::Int(int) => PackedReading::int(int),
+            CompactValue::Decimal { unscaled, scale } => PackedReading::decimal(unscaled, scale),
+            CompactValue::Float(float) => PackedReading::float(float),
+            CompactValue::Large(_) => {
+                self.variable_bytes += value.variable_bytes();
+                self.large.push(value);
+                PackedReading::large(self.large.len() - 1)
+            }
+        };
+        self.items.push(packed.with_status(status).with_flags(inexact_input, partial_coverage, rounded));
+    }
+
+    /// Its kind must not be [`PackedKind::Large`].
+    #[inline(always)]
+    pub fn push_small(&mut self, reading: PackedReading) {
+        debug_assert_ne!(reading.kind(), PackedKind::Large, "a large value belongs to its own list");
+        self.items.push(reading);
+    }
+
+    /// Appends readings of another list.
     #[inline]
     pub fn extend_from(&mut self, other: PackedSlice<'_>) {
-        let first = self.items.len();
-        self.items.extend_from_slice(other.items);
-        for item in self.items[first..].iter_mut().filter(|_| !other.all.large.is_empty()) {
-            if let PackedValue::Large(at) = &mut item.value {
-                self.large.push(other.all.large[usize::from_ne_bytes(*at)].clone());
-                *at = (self.large.len() - 1).to_ne_bytes();
-            }
+        match other.all.large.is_empty() {
+            true => self.items.extend_from_slice(other.items),
+            false => other.iter().for_each(|reading| self.push(reading.to_reading())),
         }
     }
 
@@ -111,28 +102,37 @@ impl PackedReadings {
     }
 }
 
+impl Serialize for PackedReadings {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.items, &self.large).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for PackedReadings {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (items, large) = <(Vec<PackedReading>, Vec<Value>)>::deserialize(deserializer)?;
+        if !items.iter().all(|item| item.is_valid(large.len())) {
+            return Err(D::Error::custom("a packed reading has an unknown kind or status, or lacks its value"));
+        }
+        Ok(Self { items, variable_bytes: large.iter().map(Value::variable_bytes).sum(), large })
+    }
+}
+
 impl<'a> PackedSlice<'a> {
     /// # Panics
     /// If the index is out of bounds.
     #[inline(always)]
     #[must_use]
     pub fn at(self, index: usize) -> CompactReading<'a> {
-        let PackedReading { value, status, flags } = &self.items[index];
-        let value = match *value {
-            PackedValue::Null => CompactValue::Null,
-            PackedValue::Bool(truth) => CompactValue::Bool(truth),
-            PackedValue::Int(int) => CompactValue::Int(i64::from_ne_bytes(int)),
-            PackedValue::Decimal(bytes, scale) => CompactValue::Decimal { unscaled: i64::from_ne_bytes(bytes), scale },
-            PackedValue::Float(float) => CompactValue::Float(f64::from_ne_bytes(float)),
-            PackedValue::Large(at) => CompactValue::Large(&self.all.large[usize::from_ne_bytes(at)]),
-        };
-        CompactReading {
-            value,
-            status: *status,
-            inexact_input: flags & INEXACT_INPUT != 0,
-            partial_coverage: flags & PARTIAL_COVERAGE != 0,
-            rounded: flags & ROUNDED != 0,
-        }
+        self.items[index].unpack(&self.all.large)
+    }
+
+    /// # Panics
+    /// If the index is out of bounds.
+    #[inline(always)]
+    #[must_use]
+    pub fn packed(self, index: usize) -> PackedReading {
+        self.items[index]
     }
 
     pub fn iter(self) -> impl ExactSizeIterator<Item = CompactReading<'a>> {

@@ -54,9 +54,8 @@ impl<Sent, Received: Message + Default + 'static> Decoder for SliceCodec<Sent, R
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Received>, Status> {
         // Shares the buffer's memory.
         let bytes = buffer.copy_to_bytes(buffer.remaining());
-        let is_read = TypeId::of::<Received>() == TypeId::of::<v1::GetFeaturesRequest>();
-        if (is_read || TypeId::of::<Received>() == TypeId::of::<v1::PushRequest>())
-            && let Some(why) = request_size::refusal(&bytes, is_read)
+        if TypeId::of::<Received>() == TypeId::of::<v1::PushRequest>()
+            && let Some(why) = request_size::refusal(&bytes, false)
         {
             return Err(Status::invalid_argument(why));
         }
@@ -65,8 +64,7 @@ impl<Sent, Received: Message + Default + 'static> Decoder for SliceCodec<Sent, R
         {
             return Err(Status::invalid_argument(why));
         }
-        // gRPC prescribes this code for a message that cannot be parsed.
-        Received::decode(&bytes[..]).map(Some).map_err(|error| Status::internal(error.to_string()))
+        Received::decode(&bytes[..]).map(Some).map_err(super::malformed)
     }
 }
 

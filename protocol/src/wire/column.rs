@@ -57,7 +57,7 @@ impl Values {
             }
             CompactValue::Large(_) | CompactValue::Null => None,
         };
-        Some(packed.unwrap_or_else(|| Self::Mixed(Mixed { values: values.map(encode_compact).collect() })))
+        Some(packed.unwrap_or_else(|| Self::Mixed(Mixed { values: values.map(v1::Value::from).collect() })))
     }
 }
 
@@ -73,8 +73,10 @@ fn packed<'v, T: Default>(
     Some(packed)
 }
 
-fn encode_compact(value: CompactValue<'_>) -> v1::Value {
-    if let CompactValue::Large(value) = value { encode_value(value) } else { encode_value(&value.to_value()) }
+impl From<CompactValue<'_>> for v1::Value {
+    fn from(value: CompactValue<'_>) -> Self {
+        if let CompactValue::Large(value) = value { encode_value(value) } else { encode_value(&value.to_value()) }
+    }
 }
 
 fn all<'v>(values: impl Iterator<Item = &'v Value>) -> Mixed {
@@ -141,9 +143,11 @@ impl FeatureColumn {
     /// The value of the entity at this index of the request; null if the index is out of range.
     #[must_use]
     pub fn value(&self, entity: usize) -> Value {
-        if self.flags_of(entity) & Self::NO_VALUE != 0 {
-            return Value::Null;
-        }
+        if self.flags_of(entity) & Self::NO_VALUE != 0 { Value::Null } else { self.item(entity) }
+    }
+
+    /// Like [`Self::value`], for an entity that is known to have one.
+    pub(super) fn item(&self, entity: usize) -> Value {
         let value = match &self.values {
             None => None,
             Some(Values::Ints(ints)) if self.r#type.is_some_and(|of| of.kind() == v1::data_type::Kind::Timestamp) => {

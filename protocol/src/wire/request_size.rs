@@ -1,13 +1,12 @@
 //! Counts the parts of a read before it is decoded. An empty entity has 2 bytes on the wire, and 40 in memory.
 
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-
+use super::fields::fields;
 use crate::limits::{PUSHED_EVENTS_MAX, READ_ENTITIES_MAX, REQUEST_PARTS_MAX};
 
 /// A smaller request takes little memory whatever it holds, and its handler gives a more precise message.
 const COUNTED_BYTES_MIN: usize = 256 << 10;
 // The numbers of fields in `GetFeaturesRequest`. That of request values is the same in `PushRequest`.
-const ENTITIES: u32 = 1;
+pub(super) const ENTITIES: u32 = 1;
 const REQUEST_VALUES: u32 = 6;
 const KEYS: u32 = 8;
 /// In `PushManyRequest`.
@@ -51,18 +50,8 @@ pub(super) fn batch_refusal(request: &[u8]) -> Option<String> {
 }
 
 /// The fields with a length, up to the first error, which decoding will report.
-fn delimited(mut message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
-    std::iter::from_fn(move || {
-        while !message.is_empty() {
-            let (tag, wire_type) = decode_key(&mut message).ok()?;
-            if wire_type == WireType::LengthDelimited {
-                let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
-                return Some((tag, message.split_off(..length)?));
-            }
-            skip_field(wire_type, tag, &mut message, DecodeContext::default()).ok()?;
-        }
-        None
-    })
+fn delimited(message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+    fields(message).map_while(Result::ok).filter_map(|field| Some((field.tag, field.content?)))
 }
 
 #[cfg(test)]

@@ -387,6 +387,7 @@ impl ActorWorld {
             entities: [EntityLookup { key: bytes.as_slice().into(), as_of: seen_from }].into(),
             items: [item].into(),
             at_least: Arc::new(at_least.clone()),
+            meter: None,
         };
         let Ok(reply) = shard_handle.read(request).await else {
             self.mark("asked_the_dead");

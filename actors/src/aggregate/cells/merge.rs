@@ -13,7 +13,8 @@ impl CellLayout {
     /// Merges `tiles` into `cells`. A tile has `stride` words and ends with its cells.
     pub(super) fn merge(&self, cells: &mut [u64], stride: usize, tiles: &[u64]) {
         let first = stride - self.words();
-        for words in tiles.chunks((CHUNK_WORDS / stride).max(1) * stride) {
+        let chunk_words = if tiles.len() <= CHUNK_WORDS { CHUNK_WORDS } else { (CHUNK_WORDS / stride).max(1) * stride };
+        for words in tiles.chunks(chunk_words) {
             self.merge_chunk(cells, TileChunk { words, stride, first });
         }
     }

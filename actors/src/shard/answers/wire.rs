@@ -1,16 +1,41 @@
-//! The form of an [`AnswerTable`] between nodes: its tokens, and then each row with the index of its token. Only one
-//! row at a time is unpacked.
+//! The forms of an [`AnswerTable`] between nodes. Below format level 4, its tokens are followed by each row with the index
+//! of its token, and one row at a time is unpacked.
 
 use std::fmt;
 use std::sync::Arc;
 
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::value::{CompactReading, PackedSlice};
+use featuregrid_protocol::value::{CompactReading, PackedReadings, PackedSlice};
 use serde::de::{DeserializeSeed, Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::AnswerTable;
+use super::{AnswerRow, AnswerTable};
 use crate::shard::read::{ReadingContext, ViewReading};
+
+/// A table that is sent as it is in memory. Format level 4.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PackedAnswers(pub AnswerTable);
+
+impl Serialize for PackedAnswers {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let tokens: Vec<&OffsetVector> = self.0.tokens.iter().map(Arc::as_ref).collect();
+        (tokens, &self.0.rows, &self.0.readings).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for PackedAnswers {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (tokens, rows, readings) =
+            <(Vec<OffsetVector>, Vec<AnswerRow>, PackedReadings)>::deserialize(deserializer)?;
+        let is_valid = |AnswerRow { readings: own, token, .. }: &AnswerRow| {
+            own.start <= own.end && own.end as usize <= readings.len() && (*token as usize) < tokens.len()
+        };
+        if !rows.iter().all(is_valid) {
+            return Err(D::Error::custom("a row names readings or a token that the reply lacks"));
+        }
+        Ok(Self(AnswerTable { rows, readings, tokens: tokens.into_iter().map(Arc::new).collect() }))
+    }
+}
 
 struct RowsOf<'a>(&'a AnswerTable);
 struct ReadingsOf<'a>(PackedSlice<'a>);

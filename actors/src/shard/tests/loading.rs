@@ -133,6 +133,7 @@ async fn reads_are_answered_between_the_slices_of_a_restore() {
             items: [ShardReadItem { entity: 0, selection: 0, hash: KeyHash::of(&key) }].into(),
             entities: [EntityLookup { key: key.into(), as_of: NOW }].into(),
             at_least: Arc::default(),
+            meter: None,
         };
         handle.read(read).await.unwrap().outcomes[0]
     };
@@ -142,6 +143,10 @@ async fn reads_are_answered_between_the_slices_of_a_restore() {
     assert_eq!(loaded, Ok(Ok(())));
     assert!(matches!(early, ShardReadOutcome::NotLocal), "{early:?}");
     assert!(matches!(read().await, ShardReadOutcome::Answered(0)));
+
+    // The caller leaves while its read is in the mailbox.
+    tokio::select! { biased; _ = read() => panic!("the shard has not run yet"), () = async {} => {} }
+    assert_eq!(handle.status().await.unwrap().reads, 2);
     supervisor.stop(None);
 }
 

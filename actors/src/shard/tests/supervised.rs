@@ -134,6 +134,7 @@ impl World {
             entities: [EntityLookup { key: key.clone().into(), as_of }].into(),
             items: [item].into(),
             at_least: Arc::default(),
+            meter: None,
         };
         if let Ok(reply) = self.handle(home).read(read).await
             && let [ShardReadOutcome::Answered(row)] = reply.outcomes[..]

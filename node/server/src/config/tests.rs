@@ -36,6 +36,7 @@ fn defaults_equal_the_constants() {
         prices: Some(PriceList::UsEast1),
         history: None,
         backfill_rate: None,
+        max_reads: featuregrid_admission::MAX_READS,
         outage_staleness: None,
         listen: ADDRESS.to_owned(),
         feast: Some(ListenAddress { address: "127.0.0.1:6566".to_owned(), is_explicit: false }),

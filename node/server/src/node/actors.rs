@@ -9,6 +9,7 @@ use featuregrid_actors::host::{ActorSupervisor, ShardActor, ShardArguments, Shar
 use featuregrid_actors::memory::eviction_threshold;
 use featuregrid_actors::replicas::ReplicaEvent;
 use featuregrid_actors::shard::{EvictionStore, MemoryBound, NoEvictionStore};
+use featuregrid_admission::ReadAdmission;
 use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
@@ -37,6 +38,7 @@ pub(super) struct ActorDependencies {
     pub(super) context: IngestContext,
     pub(super) ownership: OwnershipHandle,
     pub(super) remote_reads: Option<Arc<dyn RemoteReads>>,
+    pub(super) admission: Arc<ReadAdmission>,
     pub(super) observer: Arc<ShardObserver>,
     pub(super) listeners: ReaderChannels,
     pub(super) recovery: Arc<RecoveryTracker>,
@@ -150,6 +152,7 @@ impl ActorDependencies {
                 assignment: self.context.assignment,
                 visible: Arc::clone(&self.context.visible),
                 recovery: Arc::clone(&self.recovery),
+                admission: Arc::clone(&self.admission),
             };
             Arc::new(ReadRouter::new(parts, handles))
         }));

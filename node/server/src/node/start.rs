@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::replicas::ReplicaCommand;
 use featuregrid_actors::shard::ShardAssignment;
+use featuregrid_admission::{AdmissionLimits, ReadAdmission};
 use featuregrid_base::clock;
 use featuregrid_base::memory;
 use featuregrid_base::tasks::TaskHandle;
@@ -330,6 +331,11 @@ fn actor_parts(settings: &NodeSettings, context: &IngestContext, ownership: &Own
         context: context.clone(),
         ownership: ownership.clone(),
         remote_reads: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn RemoteReads>),
+        admission: ReadAdmission::new(AdmissionLimits::new(
+            settings.max_reads,
+            cores(),
+            memory::limit().max(memory::LIMIT_MIN),
+        )),
         observer: Arc::new(ShardObserver::new(Arc::clone(&context.metrics))),
         listeners: ReaderChannels::default(),
         recovery: Arc::default(),

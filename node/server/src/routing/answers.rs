@@ -1,15 +1,16 @@
 //! The answers to a read. They stay in the tables in which shards and other nodes returned them.
 
+use featuregrid_actors::host::AnswerCharge;
 use featuregrid_actors::shard::{AnswerTable, ViewAnswer};
 
 use super::ReadError;
 
 /// An answer for each entity and each selection of a [`RoutedRead`](super::RoutedRead).
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Debug, PartialEq)]
 pub struct ReadAnswers {
     entities: usize,
     selections: usize,
-    tables: Vec<AnswerTable>,
+    tables: Vec<(AnswerTable, AnswerCharge)>,
     /// By entity, then by selection.
     places: Vec<AnswerPlace>,
 }
@@ -31,7 +32,12 @@ impl ReadAnswers {
     }
 
     /// Adds the given rows of a table, each with its entity and selection.
-    pub(super) fn add(&mut self, table: AnswerTable, rows: impl IntoIterator<Item = ((usize, usize), usize)>) {
+    pub(super) fn add(
+        &mut self,
+        table: AnswerTable,
+        charge: AnswerCharge,
+        rows: impl IntoIterator<Item = ((usize, usize), usize)>,
+    ) {
         let mut is_used = false;
         for ((entity, selection), row) in rows {
             self.places[entity * self.selections + selection] =
@@ -40,7 +46,7 @@ impl ReadAnswers {
         }
         // A read that waits gets a table from each of its attempts.
         if is_used {
-            self.tables.push(table);
+            self.tables.push((table, charge));
         }
     }
 
@@ -68,7 +74,7 @@ impl ReadAnswers {
     pub fn at(&self, entity: usize, selection: usize) -> ViewAnswer<'_> {
         assert!(selection < self.selections, "the read has this selection");
         let AnswerPlace { table, row } = self.places[entity * self.selections + selection];
-        self.tables[table as usize].row(row as usize)
+        self.tables[table as usize].0.row(row as usize)
     }
 
     /// By entity.
@@ -99,7 +105,7 @@ mod tests {
     #[test]
     fn attempt_without_an_answer_leaves_nothing_behind() {
         let mut answers = ReadAnswers::new(1, 1);
-        answers.add(AnswerTable::with_capacity(1, 30), []);
+        answers.add(AnswerTable::with_capacity(1, 30), AnswerCharge::default(), []);
         assert_eq!(answers, ReadAnswers::new(1, 1));
         assert_eq!(answers.complete(), Err(ReadError::NoReplica));
     }

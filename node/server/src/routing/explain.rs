@@ -33,6 +33,7 @@ impl ReadRouter {
             entities: [EntityLookup { key: query.key.as_slice().into(), as_of: query.as_of }].into(),
             at_least: OffsetVector::default(),
             deadline: deadline.min(Instant::now() + INSPECT_TIMEOUT),
+            ticket: None,
         };
         self.read(read).await?;
         let remote =

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::host::AnswerCharge;
 use featuregrid_actors::host::RangePages;
 use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
 use featuregrid_actors::shard::{ActorFacts, HotKey};
@@ -27,8 +28,12 @@ use super::{
 
 /// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
-/// The rows of tables in one reply (trace T16).
-const TABLE_BYTES_MAX: usize = OBJECT_BYTES_MAX / 2;
+/// The numbers and the rows of tables in one reply (trace T16).
+const REPLY_BYTES_MAX: usize = OBJECT_BYTES_MAX / 2;
+/// Those of the replies that one read waits for at a time. They count against its memory only when they have arrived.
+const AWAITED_BYTES_MAX: usize = 4 * REPLY_BYTES_MAX;
+/// An encoded number with its status.
+const READING_BYTES: usize = 16;
 /// Timeout of requests that have no deadline.
 pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -97,6 +102,7 @@ impl RoutedRead {
             entities: rows.iter().map(|row| self.entities[*row].clone()).collect(),
             at_least: self.at_least.clone(),
             deadline: self.deadline,
+            ticket: self.ticket.clone(),
         }
     }
 }
@@ -141,8 +147,11 @@ impl ReadRouter {
             let view = self.replicas.view();
             match self.try_read_distributed(remote_reads, &view, read, accepts).await {
                 Err(ReadError::NoReplica) => {}
+                // No client would repeat this read.
+                Err(ReadError::Overloaded) if read.ticket.is_none() => {}
                 answered => return answered,
             }
+            read.end_turn();
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(read.deadline.into()) => return Err(ReadError::NoReplica),
@@ -178,27 +187,30 @@ impl ReadRouter {
         let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
         let plan = self.plan();
         let tables = read.selections.iter().filter_map(|selection| plan.views.get(selection.view)?.table.as_ref());
-        let fitting = (TABLE_BYTES_MAX / tables.map(TableRow::bytes_max).sum::<usize>().max(1)).clamp(1, ENTITIES_MAX);
-        let mut in_flight: FuturesUnordered<_> = batches(groups, fitting)
-            .into_iter()
+        let readings: usize = read.selections.iter().map(|selection| selection.results.len()).sum();
+        let row_bytes = (tables.map(TableRow::bytes_max).sum::<usize>() + readings * READING_BYTES).max(1);
+        let batches = batches(groups, (REPLY_BYTES_MAX / row_bytes).clamp(1, ENTITIES_MAX));
+        let largest = batches.iter().map(|(_, rows)| rows.len() * row_bytes).max().unwrap_or(1);
+        let mut in_flight = futures_util::stream::iter(batches)
             .map(|(holders, rows)| {
                 let query = RemoteQuery::of(read, &rows, accepts);
                 let request = Arc::new(RemoteRequest::Read { index: read.index, query });
                 let answered = send_request(Arc::clone(remote_reads), holders, request, read.deadline);
                 async move { (rows, answered.await) }
             })
-            .collect();
+            .buffer_unordered(AWAITED_BYTES_MAX.div_ceil(largest));
         let local_read = async {
-            if local_rows.is_empty() {
-                Ok(ReadAnswers::new(0, read.selections.len()))
-            } else {
-                self.read_local(&read.subset(&local_rows), accepts).await
-            }
+            let answers = match local_rows.is_empty() {
+                true => Ok(ReadAnswers::new(0, read.selections.len())),
+                false => self.read_local(&read.subset(&local_rows), accepts).await,
+            };
+            read.end_turn();
+            answers
         };
         let mut answers = ReadAnswers::new(read.entities.len(), read.selections.len());
         let remote_read = async {
             while let Some((rows, reply)) = in_flight.next().await {
-                reply?.add_to(&mut answers, &rows, read.selections.len())?;
+                reply?.add_to(&mut answers, &rows, read.selections.len(), AnswerCharge::new(read.meter()))?;
             }
             Ok(())
         };

@@ -1,13 +1,16 @@
 //! Read requests and replies between nodes. The receiver answers from local state and never forwards a request.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
-use featuregrid_actors::host::{OwnedPage, RangePages};
+use featuregrid_actors::host::{AnswerCharge, OwnedPage, RangePages};
 use featuregrid_actors::shard::{ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, HotKey, ResultSelection};
-use featuregrid_actors::shard::{StoredKey, TableSection};
+use featuregrid_actors::shard::{PackedAnswers, StoredKey, TableSection};
 use featuregrid_actors::window::AsOf;
+use featuregrid_admission::ReadClass;
 use featuregrid_protocol::codec::StoredRecord;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::position::OffsetVector;
@@ -17,7 +20,7 @@ use featuregrid_protocol::time::Span;
 use serde::{Deserialize, Serialize};
 
 use super::{EntityLookup, ReadAnswers, ReadConsistency, ReadError, ReadRouter, RoutedRead};
-use super::{TableReply, TableRequest};
+use super::{TableReply, TableRequest, answer_size};
 
 /// Page bytes per reply: well below the message limit, even with one large page.
 const PAGES_BYTES_MAX: usize = 1 << 20;
@@ -86,6 +89,8 @@ pub enum RemoteReply {
     TableKeys(Vec<StoredKey>, bool),
     Table(TableReply),
     Explanation(Box<EntityExplanation>),
+    /// Takes the place of `Readings` at format level 4.
+    Packed(PackedAnswers),
 }
 
 impl StoredRecord for RemoteRequest {
@@ -124,24 +129,40 @@ impl RemoteQuery {
             entities: self.entities.into_iter().map(|(key, as_of)| EntityLookup { key: key.into(), as_of }).collect(),
             at_least: self.at_least,
             deadline: Instant::now() + std::time::Duration::from_micros(self.timeout.0.max(0).unsigned_abs()),
+            ticket: None,
         };
         (read, self.max_staleness.map_or(ReadConsistency::Monotonic, ReadConsistency::BoundedStaleness))
     }
 }
 
 impl RemoteReply {
-    fn readings(answers: &ReadAnswers) -> Self {
+    fn readings(answers: &ReadAnswers, level: FormatLevel) -> Self {
         let readings = answers.iter().map(|answer| answer.readings.iter().len()).sum();
         let mut table = AnswerTable::with_capacity(answers.iter().count(), readings);
         answers.iter().for_each(|answer| table.push_answer(answer));
-        Self::Readings(table)
+        if level >= FormatLevel::FOUR { Self::Packed(PackedAnswers(table)) } else { Self::Readings(table) }
     }
 
     /// Adds the reply to a request for these entities of a read with this many views.
-    pub(super) fn add_to(self, answers: &mut ReadAnswers, entities: &[usize], views: usize) -> Result<(), ReadError> {
+    pub(super) fn add_to(
+        self,
+        answers: &mut ReadAnswers,
+        entities: &[usize],
+        views: usize,
+        mut charge: AnswerCharge,
+    ) -> Result<(), ReadError> {
         match self {
-            Self::Readings(table) if table.row_count() == entities.len() * views => {
-                answers.add(table, (0..entities.len() * views).map(|row| ((entities[row / views], row % views), row)));
+            Self::Readings(table) | Self::Packed(PackedAnswers(table))
+                if table.row_count() == entities.len() * views =>
+            {
+                if !charge.raise_to(table.variable_bytes()) {
+                    return Err(ReadError::Overloaded);
+                }
+                answers.add(
+                    table,
+                    charge,
+                    (0..entities.len() * views).map(|row| ((entities[row / views], row % views), row)),
+                );
                 Ok(())
             }
             Self::Refused(why) => Err(why),
@@ -155,8 +176,11 @@ impl ReadRouter {
     pub async fn answer(&self, request: RemoteRequest) -> RemoteReply {
         let answered = match request {
             RemoteRequest::Read { index, query } => {
-                let (read, accepts) = query.read(index);
-                self.read_local(&read, accepts).await.map(|answers| RemoteReply::readings(&answers))
+                let level = self.plans.format_level();
+                match self.read_for_peer(index, query).await {
+                    Err(ReadError::Overloaded) if level < FormatLevel::FOUR => Err(ReadError::NoReplica),
+                    answers => answers.map(|answers| RemoteReply::readings(&answers, level)),
+                }
             }
             RemoteRequest::Inspect { index, view, key } => {
                 self.inspect_local(index, view, key.into()).await.map(RemoteReply::Facts)
@@ -173,6 +197,21 @@ impl ReadRouter {
             RemoteRequest::Table(_) => Ok(RemoteReply::Table(super::TableReply::Unable)),
         };
         answered.unwrap_or_else(RemoteReply::Refused)
+    }
+
+    async fn read_for_peer(&self, index: ControlIndex, query: RemoteQuery) -> Result<ReadAnswers, ReadError> {
+        let (mut read, accepts) = query.read(index);
+        let ticket = self.admission.ticket(ReadClass::Peer, read.deadline.saturating_duration_since(Instant::now()));
+        read.ticket = Some(Arc::clone(&ticket));
+        ticket.receive(read.entities.iter().map(|entity| entity.key.len() + size_of::<u32>()).sum())?;
+        // Under other definitions, the shards will refuse the read.
+        let plan = self.plan();
+        let size = answer_size(&plan, read.selections.iter().filter(|_| plan.index == index));
+        let attempt = || async {
+            ticket.reserve(read.entities.len(), size)?;
+            self.read_local(&read, accepts).await
+        };
+        ticket.run(attempt).await
     }
 
     pub(super) async fn busy_local(&self) -> BTreeMap<RangeId, Vec<HotKey>> {

@@ -65,8 +65,7 @@ impl MonitoringServer {
             .route("/livez", get(live))
             .route("/readyz", get(ready))
             .with_state(Arc::clone(&state));
-        let listening =
-            security.serve(ClientApi::Metrics, port, security.guard(ClientApi::Metrics, routes, CallRefusal::as_text));
+        let listening = security.serve_metrics(port, security.guard(ClientApi::Metrics, routes, CallRefusal::as_text));
         let tls = security.tls(ClientApi::Metrics).is_some();
         tracing::info!(address = %listening.address, tls, "metrics at /metrics, probes at /livez and /readyz");
         Ok(Self { listening, state })

@@ -25,7 +25,8 @@ use featuregrid_protocol::plan::{FieldPlan, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::wire::v1;
+use featuregrid_protocol::wire::{self, v1};
+use prost::Message as _;
 use tonic::Status;
 
 use self::check::{CheckedEvent, EventChecker, new_record};
@@ -34,8 +35,8 @@ pub(super) use self::many::push_many;
 pub use self::stage::OUTCOME_TRAILER;
 use self::stage::PushStage;
 use super::requested::RequestedResults;
-use super::response::with_plain_vectors;
-use super::response::{response, unsampled_response, with_types};
+use super::resolved::{AnswerColumns, ResolvedRead};
+use super::response::{ReplyLayout, ReplyOptions};
 use super::service::{read_status, sent};
 use crate::joins::ReadConditions;
 use crate::joins::ViewGroup;
@@ -172,7 +173,7 @@ fn read_failure_status(error: ReadError) -> Status {
         ReadError::Redefined => "the definitions changed before its features were read".to_owned(),
         ReadError::Behind | ReadError::Stale => "is not visible yet".to_owned(),
         ReadError::Rebuilding => "the node is still rebuilding its state from the log".to_owned(),
-        ReadError::NoReplica => "no node that holds its key answers".to_owned(),
+        ReadError::NoReplica | ReadError::Overloaded => "no node that holds its key answers".to_owned(),
         ReadError::NoLog { .. } => "the node cannot read the log".to_owned(),
         ReadError::Loading { .. } => error.to_string(),
     };
@@ -224,6 +225,7 @@ async fn read(
         at_least: token,
         max_staleness: None,
         deadline,
+        ticket: None,
     };
     let answers = conditions.read(&read, &groups, &sent).await.map_err(read_failure_status)?;
     let (selections, answers) = answers.columns();
@@ -233,16 +235,16 @@ async fn read(
             return Err(read_failure_status(ReadError::Behind));
         }
     }
+    let layout = ReplyLayout::new(plan, ResolvedRead::of_read(plan, read, requested.clone()));
     let [before, after] = [0, 1].map(|entity| {
         let answers: Vec<_> = answers.iter().map(|column| vec![column[entity]]).collect();
-        let is_scored = entity == usize::from(node.health.settings.counts_after_push);
-        let respond = if is_scored { response } else { unsampled_response };
-        let reply = respond(node, plan, requested, &selections, &answers);
-        if read.joined.is_empty() && !requested.has_table(plan) {
-            reply
-        } else {
-            with_plain_vectors(with_types(plan, reply))
+        let answers = AnswerColumns { selections: &selections, answers: &answers };
+        if entity == usize::from(node.health.settings.counts_after_push) {
+            layout.resolved.sample(node, plan, answers);
         }
+        let mut reply = Vec::new();
+        layout.write(&mut reply, node, plan, answers, ReplyOptions::default());
+        v1::GetFeaturesResponse::decode(reply.as_slice()).map_err(wire::malformed)
     });
-    Ok((before, after))
+    Ok((before?, after?))
 }

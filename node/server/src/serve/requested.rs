@@ -2,7 +2,7 @@
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::diagnostics::suggest;
-use featuregrid_protocol::limits::REPLY_VECTOR_BYTES_MAX;
+use featuregrid_protocol::limits::READ_FEATURES_MAX;
 use featuregrid_protocol::limits::SERVICE_ENTRIES_MAX;
 use featuregrid_protocol::plan::ReadableView;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
@@ -53,6 +53,7 @@ impl RequestedResults {
                 Some(feature) => Self::of_features(plan, &[feature])?.results,
                 None => Self::of(plan, std::slice::from_ref(entry), "")?.results,
             });
+            check_count(&results)?;
         }
         Ok(Self { results })
     }
@@ -69,6 +70,7 @@ impl RequestedResults {
                     let view = find_readable(plan, name)?;
                     let all = 0..plan.readable(view).results().count();
                     results.extend(all.map(|result| ServiceResult { view, result }));
+                    check_count(&results)?;
                 }
                 Ok(Self { results })
             }
@@ -97,27 +99,8 @@ impl RequestedResults {
         Ok(Self { results: features.iter().map(find).collect::<Result<_, _>>()? })
     }
 
-    pub(super) fn has_joined_view(&self, plan: &Plan) -> bool {
-        self.results.iter().any(|result| result.view >= plan.views.len())
-    }
-
     pub(super) fn has_table(&self, plan: &Plan) -> bool {
         self.results.iter().any(|result| plan.views.get(result.view).is_some_and(|view| view.table.is_some()))
-    }
-
-    /// Refuses a read whose reply could have too many vectors.
-    pub(super) fn check_vectors(&self, plan: &Plan, rows: usize) -> Result<(), String> {
-        let of_tables =
-            self.results.iter().filter(|it| plan.views.get(it.view).is_none_or(|view| view.table.is_some()));
-        let row: usize = of_tables.map(|it| plan.readable(it.view).result_type(it.result).vector_bytes()).sum();
-        if row.saturating_mul(rows) <= REPLY_VECTOR_BYTES_MAX {
-            return Ok(());
-        }
-        let limit = REPLY_VECTOR_BYTES_MAX >> 20;
-        let fitting = REPLY_VECTOR_BYTES_MAX / row;
-        Err(format!(
-            "the vectors of {rows} entities exceed {limit} MiB, the limit of a reply; request at most {fitting}"
-        ))
     }
 
     /// Groups the results by view, in request order and without duplicates.
@@ -132,6 +115,12 @@ impl RequestedResults {
         }
         of.into_iter().map(|(view, results)| ResultSelection { view, results: results.into() }).collect()
     }
+}
+
+fn check_count(results: &[ServiceResult]) -> Result<(), Status> {
+    let too_many =
+        || Status::invalid_argument(format!("the request has more than {READ_FEATURES_MAX} features: split it"));
+    (results.len() <= READ_FEATURES_MAX).then_some(()).ok_or_else(too_many)
 }
 
 /// The read index of the feature view or joined view of this name.

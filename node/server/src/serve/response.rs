@@ -1,190 +1,150 @@
-//! Encodes read results as a columnar `GetFeaturesResponse`.
+//! Writes a `GetFeaturesResponse` straight from the answers of the shards.
+//!
+//! The names are encoded once, in a [`ReplyLayout`]. `column` gathers the values of a feature, which `named` or `packed`
+//! writes. `views` adds times and tokens, and `protobuf` has the few rules of the encoding that they need.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+mod column;
+mod named;
+mod packed;
+mod protobuf;
+mod views;
 
-use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
-use featuregrid_base::convert::encode;
-use featuregrid_protocol::plan::{JoinPlan, ReadableView};
-use featuregrid_protocol::plan::{Plan, ServiceResult};
-use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::value::ValueStatus;
 use featuregrid_protocol::wire::v1;
-use featuregrid_protocol::wire::v1::feature_column::Values;
+use prost::Message as _;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::requested::RequestedResults;
+use self::column::GatheredColumn;
+use self::packed::PackedWriter;
+use self::protobuf::ProtobufBuffer as _;
+use super::resolved::{AnswerColumns, EncodedWidth, ReplyColumn, ResolvedRead};
 use crate::node::Node;
 use crate::telemetry::feature_status;
 
-/// Builds the response. `answers` has a list for each of the `selections`, by entity. Joined views come
-/// after their joins.
-pub(super) fn response(
-    node: &Node,
-    plan: &Plan,
-    requested: &RequestedResults,
-    selections: &[ResultSelection],
-    answers: &[Vec<ViewAnswer<'_>>],
-) -> v1::GetFeaturesResponse {
-    node.health.sampler.sample_read(plan, &node.progress, &requested.results, selections, answers);
-    unsampled_response(node, plan, requested, selections, answers)
+// Fields of `GetFeaturesResponse`.
+const CONTROL_INDEX: u8 = 3;
+const SOURCES: u8 = 5;
+/// Of a column or a view: keys, lengths and a short token.
+const OVERHEAD_BYTES: usize = 16;
+
+/// A resolved read with the constant parts of its reply.
+#[derive(Debug)]
+pub(super) struct ReplyLayout {
+    pub(super) resolved: ResolvedRead,
+    /// By column.
+    heads: Vec<ColumnHead>,
+    /// The field `columns` of a packed reply, and its hash.
+    packed_heads: Vec<u8>,
+    id: u64,
 }
 
-/// Like [`response`], for values that do not count for feature health.
-pub(super) fn unsampled_response(
-    node: &Node,
-    plan: &Plan,
-    requested: &RequestedResults,
-    selections: &[ResultSelection],
-    answers: &[Vec<ViewAnswer<'_>>],
-) -> v1::GetFeaturesResponse {
-    let names = |selection: &ResultSelection| {
-        let view = plan.readable(selection.view);
-        (view.name(), view.results().collect())
-    };
-    let names: Vec<(&str, Vec<&str>)> = selections.iter().map(names).collect();
-    let places = requested.results.iter().filter_map(|ServiceResult { view, result }| {
-        let selection = selections.iter().position(|selection| selection.view == *view)?;
-        Some((selection, selections[selection].index_of(*result)?, *names[selection].1.get(*result)?))
-    });
-    let counters = node.metrics.feature_status(plan);
-    // The contexts are scattered in memory, so the pointers to them are followed once and not for every feature.
-    let edges: Vec<Vec<_>> = answers.iter().map(|all| all.iter().map(|it| it.context.edge).collect()).collect();
-    let mut features = Vec::with_capacity(requested.results.len());
-    features.extend(places.map(|(selection, place, feature)| {
-        let view = selections[selection].view;
-        let readings = || answers[selection].iter().map(|answer| answer.readings.at(place));
-        let mut counts = [0; ValueStatus::ALL.len()];
-        let (statuses, flags) = readings()
-            .zip(&edges[selection])
-            .map(|(reading, edge)| {
-                counts[reading.status as usize] += 1;
-                (i32::from(encode::status(reading.status)), encode::flags(reading, *edge))
-            })
-            .unzip();
-        feature_status::add(&counters, view, counts);
-        v1::FeatureColumn {
-            view: names[selection].0.to_owned(),
-            feature: feature.to_owned(),
-            values: Values::of(readings().map(|reading| reading.value)),
-            statuses: collapse_if_uniform(statuses),
-            flags: collapse_if_uniform(flags),
-            r#type: None,
-        }
-    }));
-    let mut tokens = Tokens::default();
-    let mut columns = Vec::new();
-    for (ResultSelection { view, .. }, answers) in selections.iter().zip(answers) {
-        let contexts = || answers.iter().map(|answer| answer.context);
-        let places: Vec<u32> = answers.iter().map(|answer| tokens.index_of(answer.token)).collect();
-        let staleness = match plan.readable(*view) {
-            ReadableView::Joined(joined) => {
-                let of_join = |join: &JoinPlan| columns.get(selections.iter().position(|it| it.view == join.read)?);
-                let joins: Vec<&v1::ViewColumn> = joined.joins.iter().filter_map(of_join).collect();
-                let of_row = |row: usize| {
-                    joins.iter().filter_map(|it| it.staleness_micros.get(row).or(it.staleness_micros.first())).max()
+/// Encoded fields of a `FeatureColumn`.
+#[derive(Debug)]
+struct ColumnHead {
+    names: Vec<u8>,
+    with_type: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ReplyOptions {
+    /// The layout that the client knows, if it wants a packed reply.
+    pub(super) packed: Option<u64>,
+    pub(super) packs_vectors: bool,
+    /// Whether the request names its keys.
+    pub(super) has_keys: bool,
+}
+
+impl ReplyOptions {
+    pub(super) fn width(self) -> EncodedWidth {
+        EncodedWidth { value: 12, vector_number: if self.packed.is_some() || self.packs_vectors { 4 } else { 11 } }
+    }
+}
+
+impl AsRef<ResolvedRead> for ReplyLayout {
+    fn as_ref(&self) -> &ResolvedRead {
+        &self.resolved
+    }
+}
+
+impl ReplyLayout {
+    pub(super) fn new(plan: &Plan, resolved: ResolvedRead) -> Self {
+        let mut heads = Vec::with_capacity(resolved.columns.len());
+        let mut columns = Vec::with_capacity(resolved.columns.len());
+        for run in resolved.columns_by_view() {
+            let view = plan.readable(run[0].view);
+            let results: Vec<&str> = view.results().collect();
+            for ReplyColumn { result, .. } in run {
+                let mut column = v1::FeatureColumn {
+                    view: view.name().into(),
+                    feature: results[*result].into(),
+                    ..Default::default()
                 };
-                (0..answers.len()).map(|row| of_row(row).copied().unwrap_or_default()).collect()
+                let names = column.encode_to_vec();
+                column.r#type = Some(view.result_type(*result).into());
+                heads.push(ColumnHead { names, with_type: column.encode_to_vec() });
+                columns.push(column);
             }
-            ReadableView::Stored(stored) => {
-                // Staleness depends only on the token, and entities share a few tokens: compute it once per token.
-                let mut known = vec![None; tokens.distinct.len()];
-                let staleness = places.iter().zip(answers).map(|(place, answer)| {
-                    // A join whose key is null has read nothing.
-                    if *view >= plan.views.len() && answer.readings.iter().len() == 0 {
-                        return 0;
-                    }
-                    let compute = || node.progress.staleness(stored.source, answer.token);
-                    *known[*place as usize].get_or_insert_with(|| compute().map_or(i64::MAX, |staleness| staleness.0))
-                });
-                staleness.collect()
+        }
+        let packed_heads = v1::PackedFeatures { columns, ..Default::default() }.encode_to_vec();
+        Self { resolved, heads, id: xxh3_64(&packed_heads).max(1), packed_heads }
+    }
+
+    /// Enough for most replies, without their texts and lists.
+    pub(super) fn capacity(&self, rows: usize, options: ReplyOptions) -> usize {
+        self.packed_heads.len() + self.heads.len() * OVERHEAD_BYTES + rows * self.resolved.size(options.width()).fixed
+    }
+
+    /// Appends the message to `out`, and counts its statuses.
+    pub(super) fn write(
+        &self,
+        out: &mut Vec<u8>,
+        node: &Node,
+        plan: &Plan,
+        answers: AnswerColumns<'_>,
+        options: ReplyOptions,
+    ) {
+        let counters = node.metrics.feature_status(plan);
+        self.write_features(out, answers, options, |view, counts| feature_status::add(&counters, view, counts));
+        views::write(out, node, plan, answers);
+        out.number(CONTROL_INDEX, plan.index.0);
+        if self.has_types(options) {
+            plan.sources.iter().for_each(|source| out.bytes(SOURCES, source.name.as_bytes()));
+        }
+    }
+
+    /// With types and sources, a client needs no description.
+    fn has_types(&self, options: ReplyOptions) -> bool {
+        options.has_keys || self.resolved.has_table || self.resolved.has_joined_view
+    }
+
+    fn write_features(
+        &self,
+        out: &mut Vec<u8>,
+        answers: AnswerColumns<'_>,
+        options: ReplyOptions,
+        count: impl Fn(usize, [u64; ValueStatus::ALL.len()]),
+    ) {
+        let mut packed = options.packed.map(|known| PackedWriter::begin(out, self, known, answers.rows()));
+        let mut column = GatheredColumn::new(answers.rows());
+        let mut heads = self.heads.iter().map(|it| if self.has_types(options) { &it.with_type } else { &it.names });
+        for run in self.resolved.columns_by_view() {
+            let mut counts = [0; ValueStatus::ALL.len()];
+            column.set_view(answers.of_view(run[0].view));
+            for (ReplyColumn { place, .. }, head) in run.iter().zip(&mut heads) {
+                column.gather(*place, &mut counts);
+                match &mut packed {
+                    Some(packed) => packed.add(out, &column),
+                    None => named::write(out, head, &column, options.packs_vectors),
+                }
             }
-        };
-        let staleness = collapse_if_uniform(staleness);
-        columns.push(v1::ViewColumn {
-            view: plan.read_name(*view),
-            effective_instants_micros: contexts().map(|context| context.evaluation_time.0).collect(),
-            newest_events_micros: contexts().map(|context| context.newest_event.unwrap_or(Timestamp::MIN).0).collect(),
-            epochs: node.epochs(contexts().map(|context| context.range)),
-            tokens: places,
-            staleness_micros: staleness,
-        });
-    }
-    v1::GetFeaturesResponse {
-        features,
-        views: columns,
-        control_index: plan.index.0,
-        tokens: tokens.wire(),
-        sources: Vec::new(),
-    }
-}
-
-/// Adds the types of the features and the names of the sources, so that a client needs no description.
-pub(super) fn with_types(plan: &Plan, mut reply: v1::GetFeaturesResponse) -> v1::GetFeaturesResponse {
-    let mut results: BTreeMap<usize, BTreeMap<&str, usize>> = BTreeMap::new();
-    for column in &mut reply.features {
-        let Some(index) = plan.readable_index(&column.view) else { continue };
-        let view = plan.readable(index);
-        let results = results.entry(index).or_insert_with(|| view.results().zip(0..).collect());
-        column.r#type = results.get(column.feature.as_str()).map(|result| view.result_type(*result).into());
-    }
-    reply.sources = plan.sources.iter().map(|source| source.name.clone()).collect();
-    reply
-}
-
-/// For a client that has not asked for packed vectors.
-pub(super) fn with_plain_vectors(mut reply: v1::GetFeaturesResponse) -> v1::GetFeaturesResponse {
-    reply.features.iter_mut().for_each(v1::FeatureColumn::unpack_vectors);
-    reply
-}
-
-/// Collapses a list of equal items to one item.
-fn collapse_if_uniform<T: PartialEq>(mut items: Vec<T>) -> Vec<T> {
-    if items.windows(2).all(|pair| pair[0] == pair[1]) {
-        items.truncate(1);
-    }
-    items
-}
-
-/// The distinct tokens of a reply. Ranges at the same offsets share one.
-#[derive(Default)]
-struct Tokens<'a> {
-    distinct: Vec<&'a OffsetVector>,
-    /// The answers of a shard point to the same token, which then needs no comparison.
-    by_address: BTreeMap<*const OffsetVector, u32>,
-}
-
-impl<'a> Tokens<'a> {
-    /// The index of `token`, which is added if new.
-    fn index_of(&mut self, token: &'a Arc<OffsetVector>) -> u32 {
-        *self.by_address.entry(Arc::as_ptr(token)).or_insert_with(|| {
-            let known = self.distinct.iter().rposition(|known| *known == &**token);
-            known.unwrap_or_else(|| {
-                self.distinct.push(token);
-                self.distinct.len() - 1
-            }) as u32
-        })
-    }
-
-    fn wire(self) -> Vec<v1::Token> {
-        self.distinct.into_iter().map(encode::token).collect()
+            count(run[0].view, counts);
+        }
+        if let Some(packed) = packed {
+            packed.finish(out);
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use featuregrid_protocol::ids::PartitionId;
-
-    use super::*;
-
-    #[test]
-    fn equal_tokens_share_one_index() {
-        let token = |next| Arc::new(OffsetVector([(PartitionId(0), next)].into()));
-        let one = token(1);
-        let same = token(1);
-        let other = token(2);
-        let mut tokens = Tokens::default();
-        assert_eq!([&one, &other, &same, &other].map(|token| tokens.index_of(token)), [0, 1, 0, 1]);
-        assert_eq!(tokens.wire(), [encode::token(&one), encode::token(&other)]);
-    }
-}
+mod tests;

@@ -10,7 +10,8 @@ use featuregrid_protocol::client::ClientCredential;
 use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use tonic::transport::Server;
 
-use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
+use crate::listening::{BoundPort, ReadHandler, ReadPort, RunningServer};
+use crate::node::Node;
 use crate::tls::{ClientCertificates, NodeDialer, TlsContext};
 
 /// The default is no protection.
@@ -58,15 +59,31 @@ impl PortSecurity {
     }
 
     /// `routes` must have passed [`Self::guard`].
-    pub(super) fn serve(&self, api: ClientApi, port: BoundPort, routes: Router) -> RunningServer {
-        let (name, certificates) = match api {
-            ClientApi::Grpc => ("the gRPC server", self.certificates),
-            ClientApi::Feast => ("the Feast port", ClientCertificates::Optional),
-            ClientApi::Metrics => ("the server of metrics", ClientCertificates::Optional),
+    pub(super) fn serve_metrics(&self, port: BoundPort, routes: Router) -> RunningServer {
+        let router = Server::builder().accept_http1(true).add_routes(routes.into());
+        port.serve_with("the server of metrics", router, self.tls(ClientApi::Metrics), ClientCertificates::Optional)
+    }
+
+    /// `routes` must have passed [`Self::guard`], with `read` at `read_path`.
+    pub(super) fn serve_reads(
+        &self,
+        api: ClientApi,
+        port: BoundPort,
+        routes: Router,
+        read_path: &'static str,
+        read: ReadHandler,
+        node: &Node,
+    ) -> RunningServer {
+        let is_grpc = api == ClientApi::Grpc;
+        let calls = ReadPort {
+            is_grpc,
+            // Otherwise, each call would build its route anew.
+            routes: routes.with_state(()),
+            read_path,
+            shortcut: self.access.is_none().then_some(read),
+            admission: Arc::clone(node.router.admission()),
         };
-        let server = Server::builder().accept_http1(api != ClientApi::Grpc);
-        let router = server.http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX)).add_routes(routes.into());
-        port.serve_with(name, router, self.tls(api), certificates)
+        port.serve_reads(calls, self.tls(api), if is_grpc { self.certificates } else { ClientCertificates::Optional })
     }
 
     /// See [`AccessControl::awaits_keys`].

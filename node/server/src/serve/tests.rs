@@ -1,7 +1,9 @@
 //! Tests of the gRPC services through a client.
 
+mod allocations;
 mod named_keys;
 mod on_demand;
+mod overload;
 
 use std::sync::LazyLock;
 

@@ -185,6 +185,7 @@ async fn read(
         at_least: &at_least,
         max_staleness: accepts_backlog.then_some(DURATION_MAX),
         deadline: Instant::now() + READ_TIMEOUT,
+        ticket: None,
     };
     let answers = conditions.read(&read, &groups, &sent).await?;
     let (selections, columns) = answers.columns();

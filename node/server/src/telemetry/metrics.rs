@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use featuregrid_actors::feed::FeedStatistics;
+use featuregrid_admission::ReadRefusal;
 use featuregrid_base::clock;
 use featuregrid_base::obstacles::{self, ObstacleCause};
 use featuregrid_base::tasks::{self, TaskKind};
@@ -91,6 +92,13 @@ pub enum RequestOutcome {
     Error,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadApi {
+    Grpc,
+    Feast,
+}
+
+const READ_APIS: [&str; 2] = ["grpc", "feast"];
 const STAGES: [&str; 8] = ["queue", "decode", "route", "fold", "visible", "read", "snapshot", "activate"];
 const CAUSES: [&str; 4] = ["shards", "dead_letters", "memory", "definitions"];
 const REQUEST_OUTCOMES: [&str; 5] = ["ok", "invalid", "deadline", "unavailable", "error"];
@@ -110,6 +118,8 @@ pub struct NodeMetrics {
     pub event_to_feature: AtomicHistogram,
     stages: [AtomicHistogram; STAGES.len()],
     reads: Family<MetricLabels, AtomicHistogram, fn() -> AtomicHistogram>,
+    /// The series of `reads` that have been used.
+    read_series: [[OnceLock<AtomicHistogram>; REQUEST_OUTCOMES.len()]; READ_APIS.len()],
     pushes: [AtomicHistogram; REQUEST_OUTCOMES.len()],
     requests: [IntCounter; ClientLibrary::LABELS.len()],
     backpressure: [SecondsCounter; CAUSES.len()],
@@ -127,6 +137,9 @@ pub(crate) struct SampledMetrics {
     pub(crate) rows: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
     pub(crate) freshness: Family<MetricLabels, SecondsGauge>,
     pub(crate) lag: Family<MetricLabels, IntGauge>,
+    pub(crate) refused_reads: [IntCounter; ReadRefusal::REASONS.len()],
+    pub(crate) reads_in_flight: IntGauge,
+    pub(crate) reply_bytes: IntGauge,
     pub(crate) halted: IntGauge,
     pub(crate) paused: IntGauge,
     pub(crate) state: [IntGauge; 2],
@@ -229,6 +242,9 @@ impl NodeMetrics {
             rows,
             freshness,
             lag,
+            refused_reads: series(to, &names::READS_REFUSED, ReadRefusal::REASONS),
+            reads_in_flight: gauge(to, &names::READS_IN_FLIGHT, &[]),
+            reply_bytes: gauge(to, &names::REPLY_BYTES, &[]),
             halted,
             paused: gauge(to, &names::CONSUMPTION_PAUSED, &[]),
             state: series(to, &names::STATE_BYTES, ["memory", "disk"]),
@@ -289,6 +305,7 @@ impl NodeMetrics {
             event_to_feature,
             stages: STAGES.map(|stage| of(&stages, &names::STAGE, &[stage])),
             reads,
+            read_series: Default::default(),
             requests,
             pushes: REQUEST_OUTCOMES.map(|ended| of(&pushes, &names::PUSH, &[ended])),
             backpressure: CAUSES.map(|cause| of(&backpressure, &names::BACKPRESSURE, &[cause])),
@@ -343,9 +360,9 @@ impl NodeMetrics {
         self.backpressure[cause as usize].inc_by(seconds(span));
     }
 
-    pub fn record_read(&self, api: &str, outcome: RequestOutcome, took: Span) {
-        let labels = labels(&names::READ, &[api, REQUEST_OUTCOMES[outcome as usize]]);
-        self.reads.get_or_create(&labels).observe(took);
+    pub fn record_read(&self, api: ReadApi, outcome: RequestOutcome, took: Span) {
+        let series = || of(&self.reads, &names::READ, &[READ_APIS[api as usize], REQUEST_OUTCOMES[outcome as usize]]);
+        self.read_series[api as usize][outcome as usize].get_or_init(series).observe(took);
     }
 
     pub fn record_request(&self, client: ClientLibrary) {

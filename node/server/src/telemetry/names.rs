@@ -137,6 +137,20 @@ pub const READ: MetricDescriptor = seconds(
     &["api", "outcome"],
     "Time of a read by API (grpc or feast) and outcome: ok, invalid, deadline, unavailable or error",
 );
+/// Reads that admission has ended.
+pub const READS_REFUSED: MetricDescriptor = counter(
+    "featuregrid_reads_refused_total",
+    &["reason"],
+    "Reads of clients and peers that the node has refused or dropped, by reason: full, deadline, memory, too_large or slow_client",
+);
+/// The use of `serve.max_reads`.
+pub const READS_IN_FLIGHT: MetricDescriptor =
+    gauge("featuregrid_reads_in_flight", &[], "Reads that run or wait; a large request counts as several");
+/// The use of the memory for replies.
+pub const REPLY_BYTES: MetricDescriptor = MetricDescriptor {
+    unit: BYTES,
+    ..gauge("featuregrid_reply_bytes", &[], "Memory of the replies that are being built or sent")
+};
 /// Pushes.
 pub const PUSH: MetricDescriptor = seconds(
     "featuregrid_push_seconds",
@@ -555,6 +569,9 @@ pub const ALL: &[&MetricDescriptor] = &[
     &EVENT_TO_FEATURE,
     &STAGE,
     &READ,
+    &READS_REFUSED,
+    &READS_IN_FLIGHT,
+    &REPLY_BYTES,
     &PUSH,
     &REQUESTS,
     &FEATURE_STATUS,

@@ -126,6 +126,7 @@ fn read_u1(v: OffsetVector, deadline: Instant) -> RoutedRead {
         entities: [EntityLookup { key: bytes.into(), as_of }].into(),
         at_least: v,
         deadline,
+        ticket: None,
     }
 }
 

@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
-use featuregrid_protocol::wire::v1::{
-    EntityKey, FeatureColumn, GetFeaturesRequest, GetFeaturesResponse, Status, Token,
-};
+use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, Status, Token};
+use featuregrid_protocol::wire::{FeatureMatrix, KnownLayout};
 use featuregrid_server::node::Node;
 use featuregrid_server::routing::RoutedRead;
 use featuregrid_server::serve::GrpcServer;
@@ -24,6 +23,7 @@ const CONNECTIONS: usize = 4;
 /// the round's duration.
 const IN_FLIGHT_MAX: usize = 4096;
 const REPLY_BYTES_MAX: usize = 64 << 20;
+const UNREADABLE: &str = "cannot read a packed reply";
 
 #[derive(Clone)]
 pub(crate) struct BenchClients {
@@ -56,16 +56,20 @@ impl BenchClients {
     pub(crate) async fn round(&self, case: ReadCase, duration: Duration) -> anyhow::Result<ReadRound> {
         let requests: Vec<GetFeaturesRequest> = case.users().into_iter().map(|users| request(users, case)).collect();
         let clients = self.clients.clone();
+        let first = clients[0].clone().get_features(requests[0].clone()).await?.into_inner();
+        let layout = FeatureMatrix::new(first, KnownLayout::default()).context(UNREADABLE)?.layout().clone();
         let read = move |ScheduledRead { number, due, in_flight }| {
             let mut client = clients[number % CONNECTIONS].clone();
-            let request = requests[number % requests.len()].clone();
+            let request = GetFeaturesRequest { known_layout: layout.id, ..requests[number % requests.len()].clone() };
+            let layout = layout.clone();
             async move {
                 ensure!(
                     in_flight < IN_FLIGHT_MAX,
                     "{case}: {in_flight} requests are waiting; the node cannot answer {} per second",
                     case.rate
                 );
-                let reply = client.get_features(request).await?.into_inner();
+                let reply =
+                    FeatureMatrix::new(client.get_features(request).await?.into_inner(), layout).context(UNREADABLE)?;
                 Ok((due.elapsed(), present(&reply, case)?))
             }
         };
@@ -97,6 +101,7 @@ fn request(users: Vec<String>, case: ReadCase) -> GetFeaturesRequest {
     GetFeaturesRequest {
         entities: users.into_iter().map(entity).collect(),
         service: case.service.to_owned(),
+        packed: true,
         ..GetFeaturesRequest::default()
     }
 }
@@ -118,12 +123,11 @@ pub(crate) fn user_read(node: &Node, user: u64) -> RoutedRead {
     view_read(&node.router.plan(), 0, [entity_now(&format!("u{user}"))], CATCH_UP_TIMEOUT)
 }
 
-fn present(reply: &GetFeaturesResponse, case: ReadCase) -> anyhow::Result<usize> {
-    let entities = reply.views.first().map_or(0, |view| view.effective_instants_micros.len());
-    if reply.features.len() != case.features || entities != case.entities {
+fn present(reply: &FeatureMatrix, case: ReadCase) -> anyhow::Result<usize> {
+    let entities = reply.reply().views.first().map_or(0, |view| view.effective_instants_micros.len());
+    if reply.names().len() != case.features || entities != case.entities {
         bail!("{case}: the reply has an unexpected number of values");
     }
-    let present =
-        |column: &FeatureColumn| (0..entities).filter(|entity| column.status(*entity) == Status::Present).count();
-    Ok(reply.features.iter().map(present).sum())
+    let present = |feature| (0..entities).filter(|entity| reply.status(feature, *entity) == Status::Present).count();
+    Ok((0..case.features).map(present).sum())
 }

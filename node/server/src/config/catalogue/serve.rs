@@ -49,6 +49,20 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         }),
     },
     SettingSpec {
+        name: "serve.max_reads",
+        kind: SettingKind::Count(1, 65_536),
+        default: Some("4096"),
+        meaning: "How many reads may run or wait on this node. It refuses further ones at once, and their clients try \
+            another node. A large request counts as several.",
+        range: "1 to 65536",
+        flag: Some(SettingFlag {
+            name: "--max-reads",
+            value_name: "READS",
+            group: FlagGroup::Serve,
+            help: "How many reads may run or wait; further ones are refused",
+        }),
+    },
+    SettingSpec {
         name: "serve.outage_staleness",
         kind: SettingKind::DurationOr("off", Span::seconds(1), limits::DURATION_MAX),
         default: Some("off"),

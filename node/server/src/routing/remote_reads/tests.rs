@@ -3,6 +3,7 @@
 use featuregrid_actors::replicas::ReplicaTable;
 use featuregrid_actors::shard::{ResultSelection, ShardAssignment, ViewReading};
 use featuregrid_actors::window::AsOf;
+use featuregrid_admission::{AdmissionLimits, ReadAdmission};
 use featuregrid_base::clock;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeSet;
@@ -74,6 +75,7 @@ fn router(fake: &Arc<FakeNodes>, timeout: Duration) -> (ReadRouter, RoutedRead) 
         entities: [EntityLookup { key: Arc::from(&b"u1"[..]), as_of: AsOf::At(Timestamp(7)) }].into(),
         at_least: OffsetVector::default(),
         deadline: Instant::now() + timeout,
+        ticket: None,
     };
     let dependencies = RouterDependencies {
         plans: Arc::new(PlanRegistry::new(plan, featuregrid_fixtures::DEFINITIONS)),
@@ -83,6 +85,7 @@ fn router(fake: &Arc<FakeNodes>, timeout: Duration) -> (ReadRouter, RoutedRead) 
         recovery: Arc::default(),
         assignment: ShardAssignment::new(1, 1),
         visible: Arc::default(),
+        admission: ReadAdmission::new(AdmissionLimits::new(1, 1, 1 << 20)),
     };
     (ReadRouter::new(dependencies, Vec::new()), read)
 }

@@ -58,16 +58,22 @@ fn reply(entities: &[usize]) -> RemoteReply {
 fn replies_for_subsets_add_up_to_the_released_reply_for_all() {
     let mut answers = ReadAnswers::new(5, VIEWS);
     for entities in [&[3, 0][..], &[1], &[4, 2]] {
-        reply(entities).add_to(&mut answers, entities, VIEWS).unwrap();
+        reply(entities).add_to(&mut answers, entities, VIEWS, AnswerCharge::default()).unwrap();
     }
-    assert_eq!(encode(&RemoteReply::readings(&answers)).unwrap(), bytes(&[0, 1, 2, 3, 4]));
+    assert_eq!(encode(&RemoteReply::readings(&answers, FormatLevel::THREE)).unwrap(), bytes(&[0, 1, 2, 3, 4]));
+    let packed = RemoteReply::readings(&answers, FormatLevel::FOUR);
+    assert!(matches!(packed, RemoteReply::Packed(_)));
+    assert_eq!(decode::<RemoteReply>(&encode(&packed).unwrap()).unwrap(), packed);
     assert!(answers.of_selection(1).map(|answer| answer.to_reading()).eq((0..5).map(|entity| reading(entity, 1))));
 }
 
 #[test]
 fn reply_of_another_size_or_without_its_token_is_refused() {
     for entities in [&[0, 1, 2][..], &[0]] {
-        assert_eq!(reply(&[0, 1]).add_to(&mut ReadAnswers::new(3, VIEWS), entities, VIEWS), Err(ReadError::NoReplica));
+        assert_eq!(
+            reply(&[0, 1]).add_to(&mut ReadAnswers::new(3, VIEWS), entities, VIEWS, AnswerCharge::default()),
+            Err(ReadError::NoReplica)
+        );
     }
     let without_token = encode(&ReleasedReply::Readings(Vec::new(), vec![(reading(0, 0), 0)])).unwrap();
     assert!(decode::<RemoteReply>(&without_token).is_err());

@@ -4,9 +4,12 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use featuregrid_access::CallRefusal;
+use featuregrid_admission::ReadRefusal;
+use featuregrid_protocol::limits::{FEAST_BODY_BYTES_MAX, FEAST_REQUEST_TIME_MAX};
 use serde_json::json;
 
 use crate::routing::ReadError;
+use crate::serve::receive::ReceiveError;
 use crate::serve::requested::UnknownName;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +54,35 @@ impl From<ReadError> for FeastError {
     /// All read errors are retryable, and Feast's clients retry after a 503.
     fn from(error: ReadError) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+    }
+}
+
+impl From<ReadRefusal> for FeastError {
+    fn from(refusal: ReadRefusal) -> Self {
+        match refusal {
+            ReadRefusal::TooLarge { .. } => Self::bad_request(refusal.to_string()),
+            _ => Self::new(StatusCode::SERVICE_UNAVAILABLE, refusal.to_string()),
+        }
+    }
+}
+
+impl From<ReceiveError> for FeastError {
+    fn from(error: ReceiveError) -> Self {
+        match error {
+            ReceiveError::Refused(refusal) => refusal.into(),
+            ReceiveError::TooLarge => {
+                let message = format!("the request has more than {FEAST_BODY_BYTES_MAX} bytes; request fewer entities");
+                Self::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+            }
+            ReceiveError::Slow => {
+                let causes = "the node is overloaded, or the body was sent slowly";
+                Self::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    format!("the request took longer than {FEAST_REQUEST_TIME_MAX}; {causes}"),
+                )
+            }
+            ReceiveError::Broken(error) => Self::bad_request(format!("cannot receive the request: {error}")),
+        }
     }
 }
 

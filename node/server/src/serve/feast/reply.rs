@@ -5,25 +5,41 @@
 
 use std::fmt::Write as _;
 
-use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{CompactReading, CompactValue, Value, ValueStatus};
 
 use super::request::FeastQuery;
+use crate::serve::resolved::{AnswerColumns, EncodedWidth, ReplyColumn};
+use crate::telemetry::feature_status::{self, FeatureStatusCounters};
 
 /// How Feast writes that there is no event.
 const NO_EVENT: &str = "1970-01-01T00:00:00Z";
+/// A value has a status and a time.
+pub(super) const WIDTH: EncodedWidth = EncodedWidth { value: 64, vector_number: 12 };
+/// The keys and brackets of a column.
+const COLUMN_BYTES: usize = 64;
 
-/// Encodes a reply. `answers` has a list for each of the `selections`, by row.
+/// Encodes a reply, and counts its statuses. `variable_bytes` are those of its texts and lists.
 pub(super) fn encode(
     query: &FeastQuery<'_>,
-    selections: &[ResultSelection],
-    answers: &[Vec<ViewAnswer<'_>>],
+    answers: AnswerColumns<'_>,
+    variable_bytes: usize,
+    counters: &FeatureStatusCounters,
 ) -> String {
-    let mut text = String::from("{\"metadata\":{\"feature_names\":");
-    let names = query.entities.iter().map(|(name, _)| *name).chain(query.names.iter().map(String::as_str));
-    list(&mut text, names, quote);
-    text.push_str("},\"results\":[");
+    let resolved = &query.names.resolved;
+    let constant = query.names.encoded.len() + (1 + query.entities.len() + resolved.columns.len()) * COLUMN_BYTES;
+    let row = resolved.size(WIDTH).fixed + query.entities.len() * WIDTH.value;
+    let mut text = String::with_capacity(constant + query.rows * row + variable_bytes);
+    text.push_str("{\"metadata\":{\"feature_names\":");
+    list(&mut text, query.entities.iter().map(|(name, _)| *name), quote);
+    // The list goes on with the results.
+    text.pop();
+    text.push_str(if query.entities.is_empty() {
+        query.names.encoded.trim_start_matches(',')
+    } else {
+        &query.names.encoded
+    });
+    text.push_str("]},\"results\":[");
     for (_, values) in &query.entities {
         open(&mut text);
         list(&mut text, values.iter(), |text, value| text.push_str(value));
@@ -33,21 +49,29 @@ pub(super) fn encode(
         list(&mut text, values.iter(), |text, _| quote(text, NO_EVENT));
         text.push('}');
     }
-    for wanted in &query.requested.results {
-        let Some(column) = selections.iter().position(|selection| selection.view == wanted.view) else { continue };
-        let Some(place) = selections[column].index_of(wanted.result) else { continue };
-        let rows = || answers[column].iter();
-        let readings: Vec<_> = rows().map(|row| row.readings.at(place)).collect();
-        open(&mut text);
-        list(&mut text, readings.iter(), |text, reading| match reading.value {
-            CompactValue::Large(large) => value(text, large),
-            small => value(text, &small.to_value()),
-        });
-        text.push_str(",\"statuses\":");
-        list(&mut text, readings.iter(), |text, reading| quote(text, status(reading)));
-        text.push_str(",\"event_timestamps\":");
-        list(&mut text, rows().zip(&readings), |text, (row, reading)| event(text, row.context.newest_event, reading));
-        text.push('}');
+    for columns in resolved.columns_by_view() {
+        let rows = answers.of_view(columns[0].view);
+        let newest: Vec<Option<String>> =
+            rows.iter().map(|row| row.context.newest_event.map(format_timestamp)).collect();
+        let mut counts = [0; ValueStatus::ALL.len()];
+        for ReplyColumn { place, .. } in columns {
+            let readings = || rows.iter().map(|row| row.readings.at(*place));
+            open(&mut text);
+            list(&mut text, readings(), |text, reading| compact(text, reading.value));
+            text.push_str(",\"statuses\":");
+            list(&mut text, readings(), |text, reading| {
+                counts[reading.status as usize] += 1;
+                quote(text, status(&reading));
+            });
+            text.push_str(",\"event_timestamps\":");
+            list(&mut text, rows.iter().zip(&newest), |text, (row, newest)| {
+                let is_unseen =
+                    matches!(row.readings.packed(*place).status(), ValueStatus::NotFound | ValueStatus::OutOfRange);
+                quote(text, newest.as_deref().filter(|_| !is_unseen).unwrap_or(NO_EVENT));
+            });
+            text.push('}');
+        }
+        feature_status::add(counters, columns[0].view, counts);
     }
     text.push_str("],\"status\":true}");
     text
@@ -77,6 +101,28 @@ fn quote(text: &mut String, word: &str) {
     text.push('"');
     text.push_str(word);
     text.push('"');
+}
+
+/// Equal to [`value`], without the machinery of `fmt` for the most frequent kinds.
+#[inline]
+fn compact(text: &mut String, of: CompactValue<'_>) {
+    let mut buffer = itoa::Buffer::new();
+    match of {
+        CompactValue::Int(int) => text.push_str(buffer.format(int)),
+        CompactValue::Decimal { unscaled, scale } => {
+            let digits = buffer.format(unscaled.unsigned_abs());
+            let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale.into()));
+            text.extend((unscaled < 0).then_some('-'));
+            text.push_str(if whole.is_empty() { "0" } else { whole });
+            text.push('.');
+            let significant = fraction.trim_end_matches('0');
+            let zeros = if significant.is_empty() { 1 } else { usize::from(scale) - fraction.len() };
+            text.extend(std::iter::repeat_n('0', zeros));
+            text.push_str(significant);
+        }
+        CompactValue::Large(large) => value(text, large),
+        other => value(text, &other.to_value()),
+    }
 }
 
 fn value(text: &mut String, value: &Value) {
@@ -137,21 +183,14 @@ fn status(reading: &CompactReading<'_>) -> &'static str {
     }
 }
 
-/// The newest event of the entity in the view.
-fn event(text: &mut String, newest: Option<Timestamp>, reading: &CompactReading<'_>) {
-    let unseen = matches!(reading.status, ValueStatus::NotFound | ValueStatus::OutOfRange);
-    match newest.filter(|_| !unseen) {
-        Some(newest) => quote(text, &format_timestamp(newest)),
-        None => quote(text, NO_EVENT),
-    }
-}
-
 /// RFC 3339 with 0, 3 or 6 fractional digits: the forms that Feast writes and every Python version parses.
 pub(super) fn format_timestamp(at: Timestamp) -> String {
-    let text = at.to_string();
-    let Some((seconds, digits)) = text.strip_suffix('Z').and_then(|text| text.split_once('.')) else { return text };
-    let width = if digits.len() > 3 { 6 } else { 3 };
-    format!("{seconds}.{digits:0<width$}Z")
+    let mut text = String::with_capacity(32);
+    let _ = write!(text, "{at}");
+    let Some((_, digits)) = text.strip_suffix('Z').and_then(|text| text.split_once('.')) else { return text };
+    let zeros = &"00"[..digits.len().next_multiple_of(3) - digits.len()];
+    text.insert_str(text.len() - 1, zeros);
+    text
 }
 
 #[cfg(test)]

@@ -7,27 +7,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::http::StatusCode;
 use featuregrid_actors::joins::JoinedRead;
 use featuregrid_base::convert::json;
-use featuregrid_protocol::limits::{FEAST_VALUES_MAX, KEY_PART_BYTES_MAX, READ_ENTITIES_MAX, SERVICE_ENTRIES_MAX};
+use featuregrid_protocol::limits::{FEAST_VALUES_MAX, KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
 use featuregrid_protocol::plan::ReadableView;
-use featuregrid_protocol::plan::{Plan, ReadingVersion, ServiceResult, ViewPlan};
+use featuregrid_protocol::plan::{Plan, ReadingVersion, ViewPlan};
 use featuregrid_protocol::request::{self, RawRequestColumn, TypedRequestColumns};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::error::FeastError;
+use super::names::FeastNames;
 use crate::joins::{ViewGroup, group_by_join_keys};
-use crate::serve::requested::RequestedResults;
+use crate::serve::name_cache::NameCache;
 
 /// The body that Feast's clients send. Other fields are ignored.
 #[derive(Deserialize)]
-struct Body<'a> {
+struct Body<'a, Features> {
     #[serde(borrow)]
     entities: BTreeMap<String, Vec<&'a RawValue>>,
-    #[serde(default)]
-    features: Option<Vec<String>>,
+    features: Option<Features>,
     #[serde(default)]
     feature_service: Option<String>,
     #[serde(default)]
@@ -39,25 +38,37 @@ struct Body<'a> {
 pub(super) struct FeastQuery<'a> {
     /// The join keys that are used, each with its values as they were written.
     pub(super) entities: Vec<(&'a str, Vec<&'a str>)>,
-    pub(super) requested: RequestedResults,
-    /// The result names of the reply, in order.
-    pub(super) names: Vec<String>,
+    pub(super) rows: usize,
+    pub(super) names: Arc<FeastNames>,
     pub(super) groups: Vec<ViewGroup>,
     pub(super) read: JoinedRead<'a>,
     /// The request values of [`JoinedRead::views`].
     pub(super) sent: Vec<TypedRequestColumns>,
 }
 
-pub(super) fn parse_query<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<FeastQuery<'a>, FeastError> {
-    let body: Body<'a> = serde_json::from_slice(body).map_err(|error| {
+fn parse_body<'a, Features: Deserialize<'a>>(bytes: &'a [u8]) -> Result<Body<'a, Features>, FeastError> {
+    serde_json::from_slice(bytes).map_err(|error| {
         FeastError::bad_request(format!("this is not a request for online features: {error}; send {{\"entities\": {{join key: [values]}}, \"features\": [\"view:feature\"]}}"))
+    })
+}
+
+pub(super) fn parse_query<'a>(
+    plan: &'a Plan,
+    cache: &NameCache<FeastNames>,
+    bytes: &'a [u8],
+) -> Result<FeastQuery<'a>, FeastError> {
+    let body = parse_body::<&RawValue>(bytes)?;
+    let service = body.feature_service.as_deref().unwrap_or_default();
+    // JSON has neither a byte 0 nor a byte 1, so the flag also separates the two.
+    let key =
+        [body.features.map_or("", RawValue::get).as_bytes(), &[body.full_feature_names.into()], service.as_bytes()];
+    let names = cache.get(plan.index, &key.concat(), || {
+        let features = parse_body::<Vec<String>>(bytes)?.features.unwrap_or_default();
+        FeastNames::new(plan, service, &features, body.full_feature_names)
     })?;
-    let service = body.feature_service.as_deref().filter(|name| !name.is_empty());
-    let requested = requested(plan, service, body.features.as_deref().unwrap_or_default())?;
-    let names = names(plan, &requested, body.full_feature_names)?;
-    let rows = rows(&body.entities, requested.results.len())?;
-    requested.check_vectors(plan, rows).map_err(FeastError::bad_request)?;
-    let read = JoinedRead::new(plan, requested.selections());
+    let rows = rows(&body.entities, names.resolved.columns.len())?;
+    names.resolved.check_vectors(rows).map_err(FeastError::bad_request)?;
+    let read = names.resolved.read.bind(plan);
     let sent = request_values(plan, &read.views(), rows, &body.entities)?;
     let mut used: Vec<&str> = Vec::new();
     let groups = group_by_join_keys(plan, read.direct.iter().cloned().zip(sent.iter().cloned()), |view, keys| {
@@ -66,46 +77,7 @@ pub(super) fn parse_query<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<FeastQue
     })?;
     let written = |name: &str| body.entities.get(name).map(|column| column.iter().map(|value| value.get()).collect());
     let entities = used.into_iter().filter_map(|name| Some((name, written(name)?))).collect();
-    Ok(FeastQuery { entities, requested, names, groups, read, sent })
-}
-
-fn requested(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<RequestedResults, FeastError> {
-    if let Some(service) = service {
-        return Ok(RequestedResults::of_service(plan, service)?);
-    }
-    if features.is_empty() {
-        return Err(FeastError::bad_request("`features` is missing; send [\"view:feature\"], or a feature_service"));
-    }
-    if features.len() > SERVICE_ENTRIES_MAX {
-        let message =
-            format!("the request has {} features; the limit is {SERVICE_ENTRIES_MAX}: split it", features.len());
-        return Err(FeastError::bad_request(message));
-    }
-    let pair = |feature: &'_ String| match feature.split_once(':') {
-        Some((view, name)) => Ok((view.strip_suffix("@latest").unwrap_or(view).to_owned(), name.to_owned())),
-        None => Err(FeastError::bad_request(format!("`{feature}` is not a feature; write view:feature"))),
-    };
-    let pairs = features.iter().map(pair).collect::<Result<Vec<_>, _>>()?;
-    let pairs: Vec<(&str, &str)> = pairs.iter().map(|(view, name)| (view.as_str(), name.as_str())).collect();
-    Ok(RequestedResults::of_features(plan, &pairs)?)
-}
-
-/// The result names. They must be unique, since clients identify columns by name.
-fn names(plan: &Plan, requested: &RequestedResults, full: bool) -> Result<Vec<String>, FeastError> {
-    let name = |ServiceResult { view, result }: &ServiceResult| {
-        let view = plan.readable(*view);
-        let result = view.results().nth(*result).unwrap_or_default();
-        if full { format!("{}__{result}", view.name()) } else { result.to_owned() }
-    };
-    let names: Vec<String> = requested.results.iter().map(name).collect();
-    let mut sorted: Vec<&str> = names.iter().map(String::as_str).collect();
-    sorted.sort_unstable();
-    if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-        let message =
-            format!("two features are named `{}`; set full_feature_names, and request each feature once", twice[0]);
-        return Err(FeastError { status: StatusCode::BAD_REQUEST, class: "FeatureNameCollisionError", message });
-    }
-    Ok(names)
+    Ok(FeastQuery { entities, rows, names, groups, read, sent })
 }
 
 /// The number of rows, which must be the same in all columns.

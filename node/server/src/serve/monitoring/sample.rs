@@ -92,6 +92,10 @@ impl SampledMetrics {
             gauge.set(bytes);
         }
         raise(&self.reloaded, state.reloaded);
+        let admission = node.router.admission().status();
+        self.refused_reads.iter().zip(admission.refused).for_each(|(counter, count)| raise(counter, count));
+        self.reads_in_flight.set(admission.in_flight as u64);
+        self.reply_bytes.set(admission.reply_bytes as u64);
         raise(&self.merged_tiles, state.merged_tiles);
         self.budget.set(state.memory_budget);
         for (gauge, bytes) in self.memory.iter().zip(state.memory.uses) {

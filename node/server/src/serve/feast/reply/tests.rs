@@ -7,6 +7,9 @@ use super::*;
 fn written(of: Value) -> String {
     let mut text = String::new();
     value(&mut text, &of);
+    let mut quick = String::new();
+    compact(&mut quick, of.compact());
+    assert_eq!(quick, text);
     text
 }
 
@@ -43,7 +46,7 @@ fn times_have_0_3_or_6_fractional_digits() {
 proptest! {
     /// A client parses the same value and infers the right type.
     #[test]
-    fn values_are_read_back(float in any::<f64>(), unscaled in any::<i64>(), scale in 0_u8..12) {
+    fn values_are_read_back(float in any::<f64>(), unscaled in prop_oneof![any::<i64>(), -101..101i64], scale in 0_u8..12) {
         prop_assume!(float.is_finite());
         let text = written(Value::Float(float));
         prop_assert_eq!(serde_json::from_str::<f64>(&text).unwrap().to_bits(), float.to_bits());

@@ -1,0 +1,66 @@
+//! Reads the half-lives of a folded page. Only those with events cost anything, and the past ones are cached.
+
+use std::ops::Range;
+
+use featuregrid_protocol::plan::ExponentialDecay;
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use super::merge_cache::{CACHED_TILES_MIN, MergeCache};
+use super::page::{EntityPage, PageMemory};
+use crate::aggregate::decay::{self, DecayedColumn};
+use crate::window::{WindowPass, WindowResults};
+
+impl<M: PageMemory> EntityPage<'_, M> {
+    pub(super) fn read_decayed(
+        &self,
+        group: usize,
+        half_life: Span,
+        at: Timestamp,
+        cache: Option<&mut MergeCache>,
+        out: &mut WindowResults,
+    ) {
+        let shape = &self.shape.cells;
+        let form = self.form();
+        let tiles = self.tiles();
+        let mut totals = std::mem::take(&mut out.decayed);
+        let decays = |column: &usize| shape.cell_spec(*column).keeps.decay() == Some(ExponentialDecay { half_life });
+        totals.clear();
+        totals.extend((0..shape.columns()).filter(decays).map(DecayedColumn::empty));
+        let mut pass = WindowPass::start(out, self.shape, &self.shape.groups[group], form, at, |_| false);
+        let oldest = pass.edge();
+        let current = at.floor(half_life);
+        let cells = pass.running();
+        let end_period = |start: Timestamp, cells: &mut [u64], totals: &mut [DecayedColumn]| {
+            let halvings = ((current - start).0 / half_life.0) as u32;
+            totals.iter_mut().for_each(|it| decay::add(&mut it.total, &shape.load(cells, form, it.column), halvings));
+            cells.fill(0);
+        };
+        let mut add_tiles = |mut range: Range<usize>, totals: &mut [DecayedColumn]| {
+            while !range.is_empty() {
+                let start = tiles.start(range.start).floor(half_life);
+                let end = tiles.first_from(start + half_life, range.start + 1..range.end);
+                shape.merge_tiles(cells, form, tiles.words(range.start..end));
+                end_period(start, cells, totals);
+                range.start = end;
+            }
+        };
+
+        let past = self.tiles_before(oldest)..self.tiles_before(current);
+        let mut add_past = |totals: &mut [DecayedColumn]| add_tiles(past.clone(), totals);
+        match cache.filter(|_| past.len() >= CACHED_TILES_MIN) {
+            Some(cache) => cache.cells.load_decayed(&mut totals, group, oldest..=current - Span::TICK, add_past),
+            None => add_past(&mut totals),
+        }
+        add_tiles(past.end..self.tiles_before(at), &mut totals);
+        let rows = self.raw_rows();
+        let (_, mut left) = rows.split_at(rows.iter().take_while(|row| row.ts() >= at).count());
+        while let Some(newest) = left.iter().next().filter(|row| row.ts() >= oldest) {
+            let start = newest.ts().floor(half_life);
+            let (rows, older) = left.split_at(left.iter().take_while(|row| row.ts() >= start).count());
+            rows.add_to(form, cells);
+            end_period(start, cells, &mut totals);
+            left = older;
+        }
+        out.decayed = totals;
+    }
+}

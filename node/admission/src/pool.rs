@@ -1,0 +1,131 @@
+//! Shares a [`PermitQueue`] between tasks.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use crate::limits::ReadClass;
+use crate::queue::{PermitQueue, PermitRequest};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WaiterRank {
+    pub(crate) class: ReadClass,
+    pub(crate) due: Instant,
+}
+
+type SharedQueue = PermitQueue<WaiterRank, oneshot::Sender<HeldPermits>>;
+
+#[derive(Debug)]
+pub(crate) struct PermitPool(Mutex<SharedQueue>);
+
+/// They return to their pool on drop.
+#[derive(Debug)]
+pub(crate) struct HeldPermits {
+    pool: Arc<PermitPool>,
+    amount: usize,
+}
+
+/// Leaves the queue on drop.
+struct QueueEntry<'a> {
+    pool: &'a Arc<PermitPool>,
+    rank: WaiterRank,
+    number: u64,
+}
+
+impl PermitPool {
+    pub(crate) fn new(size: usize) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(PermitQueue::new(size))))
+    }
+
+    pub(crate) fn none(self: &Arc<Self>) -> HeldPermits {
+        self.held(0)
+    }
+
+    /// `None` if they are not granted by `until`. Free ones are taken even later.
+    pub(crate) async fn take(
+        self: &Arc<Self>,
+        rank: WaiterRank,
+        request: PermitRequest,
+        until: Instant,
+    ) -> Option<HeldPermits> {
+        let (_entry, granted) = {
+            let mut queue = self.0.lock();
+            if queue.try_take(&rank, request) {
+                return Some(self.held(request.amount));
+            }
+            let (sender, granted) = oneshot::channel();
+            (QueueEntry { pool: self, rank, number: queue.wait(rank, request, sender) }, granted)
+        };
+        tokio::time::timeout_at(until.into(), granted).await.ok()?.ok()
+    }
+
+    pub(crate) fn taken(&self) -> usize {
+        self.0.lock().taken
+    }
+
+    /// Whether a read has waited since the last call with this counter.
+    pub(crate) fn was_short(&self, seen: &mut u64) -> bool {
+        let queue = self.0.lock();
+        std::mem::replace(seen, queue.arrivals) != queue.arrivals || queue.has_waiters()
+    }
+
+    fn held(self: &Arc<Self>, amount: usize) -> HeldPermits {
+        HeldPermits { pool: Arc::clone(self), amount }
+    }
+
+    fn change(self: &Arc<Self>, change: impl FnOnce(&mut SharedQueue)) {
+        let granted: Vec<_> = {
+            let mut queue = self.0.lock();
+            change(&mut queue);
+            std::iter::from_fn(|| queue.grant()).collect()
+        };
+        for (request, waiter) in granted {
+            // Those of a waiter that has just left return at once.
+            let _ = waiter.send(self.held(request.amount));
+        }
+    }
+}
+
+impl HeldPermits {
+    /// Returns whether they are at least those of `total` now.
+    pub(crate) fn try_raise(&mut self, rank: WaiterRank, total: PermitRequest) -> bool {
+        let amount = total.amount.saturating_sub(self.amount);
+        let is_raised = amount == 0 || self.pool.0.lock().try_take(&rank, PermitRequest { amount, ..total });
+        self.amount += if is_raised { amount } else { 0 };
+        is_raised
+    }
+
+    /// It may overdraw the pool, for memory that is in use already.
+    pub(crate) fn set(&mut self, amount: usize) {
+        let before = std::mem::replace(&mut self.amount, amount);
+        if before != amount {
+            self.pool.change(|queue| queue.taken = queue.taken + amount - before);
+        }
+    }
+
+    /// Further permits, as by [`Self::set`].
+    pub(crate) fn overdraw(&self, amount: usize) -> Self {
+        let mut further = self.pool.none();
+        further.set(amount);
+        further
+    }
+
+    /// Moves all into the result.
+    pub(crate) fn take(&mut self) -> Self {
+        self.pool.held(std::mem::take(&mut self.amount))
+    }
+}
+
+impl Drop for HeldPermits {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+impl Drop for QueueEntry<'_> {
+    fn drop(&mut self) {
+        self.pool.change(|queue| queue.cancel(self.rank, self.number));
+    }
+}

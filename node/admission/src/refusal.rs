@@ -1,0 +1,62 @@
+//! Why a read is refused, for its client and for the metric.
+
+use featuregrid_protocol::wire::OVERLOADED_TRAILER;
+use thiserror::Error;
+use tonic::Status;
+use tonic::metadata::MetadataValue;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum ReadRefusal {
+    #[error("the node is overloaded: its reads in flight have reached serve.max_reads; try another node, or later")]
+    Full,
+    #[error("the node is overloaded: the read could not begin in time for its deadline; try another node, or later")]
+    Deadline,
+    #[error(
+        "the node is overloaded: other replies take its memory for them; try another node, later, or with fewer entities"
+    )]
+    Memory,
+    #[error("the reply would take more than {} MiB, which is all memory of this node for replies; {}", .bytes_max >> 20, advice(*.fitting))]
+    TooLarge {
+        bytes_max: usize,
+        /// The entities that fit, whatever their values are.
+        fitting: usize,
+    },
+    #[error("the node has dropped the reply, because the client did not receive it in time")]
+    SlowClient,
+}
+
+fn advice(fitting: usize) -> String {
+    if fitting == 0 { "request fewer features".to_owned() } else { format!("request at most {fitting} entities") }
+}
+
+impl ReadRefusal {
+    pub const REASONS: [&str; 5] = ["full", "deadline", "memory", "too_large", "slow_client"];
+
+    /// Its index in [`Self::REASONS`].
+    pub(crate) fn reason(self) -> usize {
+        match self {
+            Self::Full => 0,
+            Self::Deadline => 1,
+            Self::Memory => 2,
+            Self::TooLarge { .. } => 3,
+            Self::SlowClient => 4,
+        }
+    }
+
+    /// Clients of all releases try another node after this status, and the trailer makes newer ones keep to their budget.
+    #[must_use]
+    pub fn overloaded(message: String, reason: &'static str) -> Status {
+        let mut status = Status::unavailable(message);
+        status.metadata_mut().insert(OVERLOADED_TRAILER, MetadataValue::from_static(reason));
+        status
+    }
+}
+
+impl From<ReadRefusal> for Status {
+    fn from(refusal: ReadRefusal) -> Self {
+        match refusal {
+            ReadRefusal::TooLarge { .. } => Self::resource_exhausted(refusal.to_string()),
+            _ => ReadRefusal::overloaded(refusal.to_string(), ReadRefusal::REASONS[refusal.reason()]),
+        }
+    }
+}

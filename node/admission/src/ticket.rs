@@ -1,0 +1,199 @@
+//! The way of one read through admission.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::host::AnswerMeter;
+use parking_lot::Mutex;
+
+use crate::limits::{ReadClass, SMALL_REPLY_BYTES};
+use crate::pool::{HeldPermits, WaiterRank};
+use crate::{ReadAdmission, ReadRefusal};
+
+/// The earliest deadline goes first. A read that has waited this long is not overtaken any more.
+const OVERTAKEN_MAX: Duration = Duration::from_secs(1);
+
+/// The bytes that one entity adds to a read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReplySize {
+    /// Those that follow from the definitions.
+    pub fixed: usize,
+    /// An upper bound of the others, which texts and lists take.
+    pub variable_max: usize,
+}
+
+#[derive(Debug)]
+pub struct ReadTicket {
+    admission: Arc<ReadAdmission>,
+    rank: WaiterRank,
+    /// The rest of the timeout is for the work, or for another node.
+    start_by: Instant,
+    expires: Instant,
+    state: Mutex<TicketState>,
+}
+
+#[derive(Debug)]
+struct TicketState {
+    slots: HeldPermits,
+    turn: Option<HeldPermits>,
+    memory: HeldPermits,
+    request_bytes: usize,
+    rows: usize,
+    size: ReplySize,
+    /// The sum of the charges that exist now.
+    charged: usize,
+    /// The bytes for the next attempt, if this one has lacked memory.
+    wanted: Option<usize>,
+}
+
+impl ReadAdmission {
+    /// The ticket of a read that arrives now. It holds nothing yet.
+    #[must_use]
+    pub fn ticket(self: &Arc<Self>, class: ReadClass, timeout: Duration) -> Arc<ReadTicket> {
+        let now = Instant::now();
+        let patience = timeout * 2 / 3;
+        let state = TicketState {
+            slots: self.slots.none(),
+            turn: None,
+            memory: self.memory.none(),
+            request_bytes: 0,
+            rows: 0,
+            size: ReplySize::default(),
+            charged: 0,
+            wanted: None,
+        };
+        Arc::new(ReadTicket {
+            admission: Arc::clone(self),
+            rank: WaiterRank { class, due: now + patience.min(OVERTAKEN_MAX) },
+            start_by: now + patience,
+            expires: now + timeout,
+            state: Mutex::new(state),
+        })
+    }
+}
+
+impl ReadTicket {
+    #[must_use]
+    pub fn expires(&self) -> Instant {
+        self.expires
+    }
+
+    /// Takes the slots for further bytes of the request.
+    ///
+    /// # Errors
+    /// [`ReadRefusal::Full`]. It holds none then.
+    pub fn receive(&self, bytes: usize) -> Result<(), ReadRefusal> {
+        let mut state = self.state.lock();
+        state.request_bytes += bytes;
+        let slots = self.admission.limits.slots(self.rank.class, state.request_bytes);
+        if state.slots.try_raise(self.rank, slots) {
+            return Ok(());
+        }
+        state.slots.set(0);
+        Err(self.admission.count(ReadRefusal::Full))
+    }
+
+    /// Waits for a turn and makes an `attempt`. One that fails for lack of memory is repeated when there is enough.
+    ///
+    /// # Errors
+    /// A refusal, or another error of the attempt.
+    pub async fn run<T, E: From<ReadRefusal>, F: Future<Output = Result<T, E>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, E> {
+        let mut wanted = None;
+        loop {
+            self.begin(wanted).await.map_err(|refusal| self.admission.count(refusal))?;
+            let result = attempt().await;
+            let mut state = self.state.lock();
+            state.turn = None;
+            wanted = state.wanted.take();
+            if result.is_ok() || wanted.is_none() {
+                return result;
+            }
+            state.memory.set(0);
+        }
+    }
+
+    async fn begin(&self, wanted: Option<usize>) -> Result<(), ReadRefusal> {
+        let ReadAdmission { limits, turns, memory, .. } = &*self.admission;
+        if let Some(bytes) = wanted {
+            if bytes > limits.reply_bytes {
+                let TicketState { rows, size, .. } = *self.state.lock();
+                let fitting = limits.reply_bytes / (size.fixed + size.variable_max).max(1);
+                // Numbers beyond 64 bits are not in the bound.
+                let fitting = if fitting < rows { fitting } else { rows / 4 };
+                return Err(ReadRefusal::TooLarge { bytes_max: limits.reply_bytes, fitting });
+            }
+            let rank = self.rank_for(bytes);
+            let held = memory.take(rank, limits.memory(rank.class, bytes), self.start_by).await;
+            self.state.lock().memory = held.ok_or(ReadRefusal::Memory)?;
+        }
+        let rank = WaiterRank { class: self.rank.class.min(ReadClass::Client), ..self.rank };
+        let request = limits.turn(self.state.lock().request_bytes);
+        let turn = turns.take(rank, request, self.start_by).await.filter(|_| Instant::now() < self.expires);
+        self.state.lock().turn = Some(turn.ok_or(ReadRefusal::Deadline)?);
+        Ok(())
+    }
+
+    /// Call it before the read waits for anything but the shards of this node.
+    pub fn end_turn(&self) {
+        self.state.lock().turn = None;
+    }
+
+    /// Takes the memory that is known before the read.
+    ///
+    /// # Errors
+    /// The attempt must fail; [`Self::run`] decides what follows.
+    pub fn reserve(&self, rows: usize, size: ReplySize) -> Result<(), ReadRefusal> {
+        let mut state = self.state.lock();
+        state.rows = rows;
+        state.size = size;
+        self.hold(&mut state, 0, 1)
+    }
+
+    /// Takes the memory for a reply whose texts and lists have these bytes. It may repeat those of the answers.
+    ///
+    /// # Errors
+    /// As [`Self::reserve`].
+    pub fn reserve_variable(&self, bytes: usize) -> Result<(), ReadRefusal> {
+        self.hold(&mut self.state.lock(), bytes, 1)
+    }
+
+    /// If that fails, the next attempt gets `factor` times as much.
+    fn hold(&self, state: &mut TicketState, variable: usize, factor: usize) -> Result<(), ReadRefusal> {
+        let limits = &self.admission.limits;
+        let bytes = state.rows * state.size.fixed + variable;
+        let rank = self.rank_for(bytes);
+        if bytes <= limits.reply_bytes && state.memory.try_raise(rank, limits.memory(rank.class, bytes)) {
+            return Ok(());
+        }
+        state.wanted = state.wanted.max(Some((factor * bytes).min(limits.reply_bytes).max(bytes)));
+        Err(ReadRefusal::Memory)
+    }
+
+    fn rank_for(&self, bytes: usize) -> WaiterRank {
+        let is_bulk = self.rank.class == ReadClass::Client && bytes > SMALL_REPLY_BYTES;
+        WaiterRank { class: if is_bulk { ReadClass::Bulk } else { self.rank.class }, ..self.rank }
+    }
+
+    /// Returns the slots, and hands over the memory for a reply of this size.
+    pub(crate) fn finish(&self, bytes: usize) -> HeldPermits {
+        let mut state = self.state.lock();
+        state.slots.set(0);
+        state.memory.set(bytes);
+        state.memory.take()
+    }
+}
+
+impl AnswerMeter for ReadTicket {
+    fn charge(&self, bytes: usize) -> bool {
+        let mut state = self.state.lock();
+        let charged = state.charged + bytes;
+        self.hold(&mut state, charged, 2).inspect(|()| state.charged = charged).is_ok()
+    }
+
+    fn refund(&self, bytes: usize) {
+        self.state.lock().charged -= bytes;
+    }
+}

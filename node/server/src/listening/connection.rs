@@ -1,0 +1,111 @@
+//! Serves the connections of a port that answers reads.
+//!
+//! The calls of a connection run in its own task, because a task for each costs a short read more than its work does.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::body::Body;
+use featuregrid_admission::{StallWatch, UnsentReplies};
+use featuregrid_base::retry::RetryPolicy;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use hyper::body::Incoming;
+use hyper::http::{Extensions, Request};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tonic::transport::server::Connected;
+
+use super::corked::{ClientStream, CorkedSocket};
+use super::{PENDING_RESETS_MAX, ReadPort, ShutdownSignal};
+
+/// The calls of one connection. It is far above what admission takes, since a client would queue further ones unseen.
+const STREAMS_MAX: u32 = 1 << 14;
+
+/// Returns when all connections have ended after the signal.
+pub(super) async fn accept<S: ClientStream + Connected>(
+    incoming: impl Stream<Item = io::Result<S>>,
+    port: Arc<ReadPort>,
+    shutdown: ShutdownSignal,
+) -> Result<(), Infallible> {
+    let stopping = watch::Sender::new(());
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
+    let mut incoming = Box::pin(incoming.take_until(shutdown.wait()));
+    while let Some(accepted) = incoming.next().await {
+        let Ok(stream) = accepted else {
+            // For example, there is no free file descriptor.
+            backoff.pause().await;
+            continue;
+        };
+        backoff.reset();
+        let mut caller = Extensions::new();
+        caller.insert(stream.connect_info());
+        #[expect(clippy::disallowed_methods, reason = "the calls of one connection")]
+        tokio::spawn(serve(CorkedSocket::new(stream), caller, Arc::clone(&port), stopping.subscribe()));
+    }
+    drop(incoming);
+    stopping.send_replace(());
+    stopping.closed().await;
+    Ok(())
+}
+
+async fn serve(socket: CorkedSocket, mut caller: Extensions, port: Arc<ReadPort>, mut stopping: watch::Receiver<()>) {
+    let unsent = Arc::<UnsentReplies>::default();
+    caller.insert(Arc::clone(&unsent));
+    let mut watch = StallWatch::new(Arc::clone(&port.admission), Arc::clone(&unsent));
+    let new_calls = NewCalls::default();
+    let mut builder = Builder::new(new_calls.clone());
+    builder.http1().timer(TokioTimer::new());
+    builder
+        .http2()
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
+        .auto_date_header(!port.is_grpc);
+    let builder = if port.is_grpc { builder.http2_only() } else { builder };
+    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+        port.call(request.map(Body::new), &caller, &unsent).map(Ok::<_, Infallible>)
+    });
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(socket.clone()), service));
+    let mut stop = pin!(stopping.changed().fuse());
+    let mut calls = FuturesUnordered::new();
+    let turn = |context: &mut Context<'_>| {
+        if stop.as_mut().poll(context).is_ready() {
+            connection.as_mut().graceful_shutdown();
+        }
+        run_ready(&mut calls, context);
+        let ended = connection.as_mut().poll(context);
+        if let Poll::Ready(Err(error)) = &ended {
+            tracing::debug!(%error, "a connection has failed");
+        }
+        let is_broken = matches!(socket.poll_uncork(context), Poll::Ready(Err(_)));
+        let running = calls.len();
+        calls.extend(new_calls.0.lock().drain(..));
+        if calls.len() > running {
+            run_ready(&mut calls, context);
+        }
+        if is_broken || ended.is_ready() { Poll::Ready(()) } else { watch.poll_stalled(context) }
+    };
+    poll_fn(turn).await;
+}
+
+/// Without tokio's budget, at whose end each further call would be polled in vain.
+fn run_ready(calls: &mut FuturesUnordered<BoxFuture<'static, ()>>, context: &mut Context<'_>) {
+    while tokio::task::unconstrained(calls.next()).poll_unpin(context) == Poll::Ready(Some(())) {}
+}
+
+/// The calls that the connection has received in this turn.
+#[derive(Clone, Default)]
+struct NewCalls(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for NewCalls {
+    fn execute(&self, call: F) {
+        self.0.lock().push(call.boxed());
+    }
+}

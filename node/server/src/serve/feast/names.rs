@@ -1,0 +1,69 @@
+//! Resolves the features of a request, and encodes their names for its reply.
+
+use axum::http::StatusCode;
+use featuregrid_protocol::limits::SERVICE_ENTRIES_MAX;
+use featuregrid_protocol::plan::{Plan, ServiceResult};
+
+use super::error::FeastError;
+use crate::serve::requested::RequestedResults;
+use crate::serve::resolved::ResolvedRead;
+
+#[derive(Debug)]
+pub(super) struct FeastNames {
+    pub(super) resolved: ResolvedRead,
+    /// The result names of the reply, each in quotes and after a comma.
+    pub(super) encoded: String,
+}
+
+impl FeastNames {
+    pub(super) fn new(plan: &Plan, service: &str, features: &[String], full: bool) -> Result<Self, FeastError> {
+        let requested = requested(plan, Some(service).filter(|name| !name.is_empty()), features)?;
+        let encoded = names(plan, &requested, full)?.iter().flat_map(|name| [",\"", name, "\""]).collect();
+        Ok(Self { resolved: ResolvedRead::new(plan, requested), encoded })
+    }
+}
+
+impl AsRef<ResolvedRead> for FeastNames {
+    fn as_ref(&self) -> &ResolvedRead {
+        &self.resolved
+    }
+}
+
+fn requested(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<RequestedResults, FeastError> {
+    if let Some(service) = service {
+        return Ok(RequestedResults::of_service(plan, service)?);
+    }
+    if features.is_empty() {
+        return Err(FeastError::bad_request("`features` is missing; send [\"view:feature\"], or a feature_service"));
+    }
+    if features.len() > SERVICE_ENTRIES_MAX {
+        let message =
+            format!("the request has {} features; the limit is {SERVICE_ENTRIES_MAX}: split it", features.len());
+        return Err(FeastError::bad_request(message));
+    }
+    let pair = |feature: &'_ String| match feature.split_once(':') {
+        Some((view, name)) => Ok((view.strip_suffix("@latest").unwrap_or(view).to_owned(), name.to_owned())),
+        None => Err(FeastError::bad_request(format!("`{feature}` is not a feature; write view:feature"))),
+    };
+    let pairs = features.iter().map(pair).collect::<Result<Vec<_>, _>>()?;
+    let pairs: Vec<(&str, &str)> = pairs.iter().map(|(view, name)| (view.as_str(), name.as_str())).collect();
+    Ok(RequestedResults::of_features(plan, &pairs)?)
+}
+
+/// The result names. They must be unique, since clients identify columns by name.
+fn names(plan: &Plan, requested: &RequestedResults, full: bool) -> Result<Vec<String>, FeastError> {
+    let name = |ServiceResult { view, result }: &ServiceResult| {
+        let view = plan.readable(*view);
+        let result = view.results().nth(*result).unwrap_or_default();
+        if full { format!("{}__{result}", view.name()) } else { result.to_owned() }
+    };
+    let names: Vec<String> = requested.results.iter().map(name).collect();
+    let mut sorted: Vec<&str> = names.iter().map(String::as_str).collect();
+    sorted.sort_unstable();
+    if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
+        let message =
+            format!("two features are named `{}`; set full_feature_names, and request each feature once", twice[0]);
+        return Err(FeastError { status: StatusCode::BAD_REQUEST, class: "FeatureNameCollisionError", message });
+    }
+    Ok(names)
+}

@@ -1,0 +1,162 @@
+//! A read through Feast's HTTP API.
+//!
+//! One timeout covers receiving the body, waiting for a turn and the read. A reply has a single evaluation time, returned
+//! in the header `featuregrid-instant`; `featuregrid get --as-of` with that time returns the same values.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderName, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use featuregrid_actors::window::AsOf;
+use featuregrid_admission::{ReadTicket, ReplyBody, ReplyProtocol, UnsentReplies};
+use featuregrid_base::clock;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_protocol::limits::{FEAST_BODY_BYTES_MAX, FEAST_REQUEST_TIME_MAX};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+use futures_util::FutureExt as _;
+use tracing::{Instrument as _, field};
+
+use super::error::FeastError;
+use super::http::JSON;
+use super::names::FeastNames;
+use super::reply;
+use super::request::{FeastQuery, parse_query};
+use crate::joins::{ReadConditions, RequestAnswers};
+use crate::listening::ReadHandler;
+use crate::node::Node;
+use crate::node::clock_check::WrongClock;
+use crate::routing::ReadError;
+use crate::serve::name_cache::NameCache;
+use crate::serve::receive::{ReceiveError, receive};
+use crate::serve::resolved::AnswerColumns;
+use crate::serve::service::caller;
+use crate::telemetry::metrics::ReadApi;
+use crate::telemetry::{ClientLibrary, RequestOutcome, traceparent, traces};
+
+const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
+const TIMEOUT: Duration = Duration::from_micros(FEAST_REQUEST_TIME_MAX.0.unsigned_abs());
+/// The read times out this much earlier than the request, so that the client gets the specific error.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
+
+struct HandlerState {
+    node: Arc<Node>,
+    names: NameCache<FeastNames>,
+}
+
+pub(super) fn handler(node: Arc<Node>) -> ReadHandler {
+    let state = Arc::new(HandlerState { node, names: NameCache::new() });
+    Arc::new(move |request, unsent| get_online_features(Arc::clone(&state), request, unsent).boxed())
+}
+
+async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent: Arc<UnsentReplies>) -> Response {
+    let begin = clock::monotonic();
+    let span = tracing::debug_span!(
+        "read",
+        api = "feast",
+        entities = field::Empty,
+        trace_id = field::Empty,
+        parent_id = field::Empty
+    );
+    let caller = caller(request.headers());
+    traceparent::record_ids(&span, caller);
+    let _traced = traces::span("read", caller);
+    let response = respond(&state, request.into_body(), unsent).instrument(span).await.into_response();
+    let outcome = match response.status() {
+        StatusCode::OK => RequestOutcome::Ok,
+        StatusCode::SERVICE_UNAVAILABLE => RequestOutcome::Unavailable,
+        status if status.is_client_error() => RequestOutcome::Invalid,
+        _ => RequestOutcome::Error,
+    };
+    state.node.metrics.record_request(ClientLibrary::Feast);
+    state.node.metrics.record_read(ReadApi::Feast, outcome, clock::monotonic() - begin);
+    response
+}
+
+async fn respond(state: &HandlerState, body: Body, unsent: Arc<UnsentReplies>) -> Result<Response, FeastError> {
+    let ticket = state.node.router.admission().ticket(unsent.class(), TIMEOUT);
+    let body = receive(body, FEAST_BODY_BYTES_MAX, &ticket).await?;
+    // Boxed, because each layer above would copy its state.
+    let answered =
+        tokio::time::timeout_at(ticket.expires().into(), ticket.run(|| answer(state, &body, &ticket).boxed()));
+    let (evaluation_time, reply) = answered.await.map_err(|_| ReceiveError::Slow)??;
+    let body = Body::new(ReplyBody::new(reply.into_bytes(), ReplyProtocol::Http, &ticket, unsent));
+    Ok((JSON, [(EVALUATION_TIME_HEADER, reply::format_timestamp(evaluation_time))], body).into_response())
+}
+
+async fn answer(
+    HandlerState { node, names }: &HandlerState,
+    body: &[u8],
+    ticket: &Arc<ReadTicket>,
+) -> Result<(Timestamp, String), FeastError> {
+    let wrong_clock = |error: WrongClock| FeastError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
+    node.clock.require_right().map_err(wrong_clock)?;
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
+    loop {
+        let plan = node.router.plan();
+        let query = parse_query(&plan, names, body)?;
+        let resolved = &query.names.resolved;
+        tracing::Span::current().record("entities", query.rows);
+        ticket.reserve(query.rows, resolved.size(reply::WIDTH))?;
+        let (evaluation_time, answers) = match read_at_common_time(node, &plan, &query, ticket).await {
+            // The definitions changed during the read: resolve the names again.
+            Err(ReadError::Redefined) if backoff.pause_before(ticket.expires() - DEADLINE_MARGIN).await => continue,
+            answered => answered?,
+        };
+        let (selections, columns) = answers.columns();
+        let columns = AnswerColumns { selections: &selections, answers: &columns };
+        let variable_bytes = resolved.variable_bytes(columns);
+        ticket.reserve_variable(variable_bytes)?;
+        node.sinks.log_answers(&plan, &answers);
+        resolved.sample(node, &plan, columns);
+        return Ok((
+            evaluation_time,
+            reply::encode(&query, columns, variable_bytes, &node.metrics.feature_status(&plan)),
+        ));
+    }
+}
+
+/// Reads all groups at one evaluation time: the wall clock or, if a read at "now" counts events ahead of the clock, one
+/// microsecond after the latest of them.
+async fn read_at_common_time<'q>(
+    node: &Node,
+    plan: &Plan,
+    query: &'q FeastQuery<'_>,
+    ticket: &Arc<ReadTicket>,
+) -> Result<(Timestamp, RequestAnswers<'q>), ReadError> {
+    let clock = clock::wall();
+    let answers = read(node, plan, query, AsOf::Now { clock }, ticket).await?;
+    let furthest = answers.iter().map(|answer| answer.context.evaluation_time).max();
+    match furthest.filter(|furthest| *furthest > clock) {
+        None => Ok((clock, answers)),
+        Some(furthest) => {
+            drop(answers);
+            Ok((furthest, read(node, plan, query, AsOf::At(furthest), ticket).await?))
+        }
+    }
+}
+
+async fn read<'q>(
+    node: &Node,
+    plan: &Plan,
+    query: &'q FeastQuery<'_>,
+    as_of: AsOf,
+    ticket: &Arc<ReadTicket>,
+) -> Result<RequestAnswers<'q>, ReadError> {
+    let times = &vec![as_of; query.rows];
+    let conditions = ReadConditions {
+        router: &node.router,
+        metrics: Some(&node.metrics),
+        plan,
+        times,
+        at_least: &OffsetVector::default(),
+        max_staleness: None,
+        deadline: ticket.expires() - DEADLINE_MARGIN,
+        ticket: Some(ticket),
+    };
+    conditions.read(&query.read, &query.groups, &query.sent).await
+}

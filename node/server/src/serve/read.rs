@@ -1,0 +1,109 @@
+//! The `GetFeatures` call. It works on the bytes of request and reply, because generated messages would cost more than the
+//! read itself. `grpc` has its framing. `entities` and `named_keys` are the two ways to send keys.
+
+mod entities;
+mod grpc;
+mod named_keys;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use featuregrid_actors::window::AsOf;
+use featuregrid_admission::ReadTicket;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_protocol::limits::READ_ENTITIES_MAX;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::{self, BorrowedRequest, v1};
+use prost::Message as _;
+use tonic::{Code, Status};
+
+pub(super) use self::grpc::handler;
+use super::name_cache::NameCache;
+use super::requested::RequestedResults;
+use super::resolved::{AnswerColumns, ResolvedRead};
+use super::response::{ReplyLayout, ReplyOptions};
+use crate::node::Node;
+
+struct ReadService {
+    node: Arc<Node>,
+    layouts: NameCache<ReplyLayout>,
+}
+
+/// A read under one version of the definitions.
+struct ReadAttempt<'a> {
+    node: &'a Node,
+    plan: &'a Plan,
+    request: &'a BorrowedRequest<'a>,
+    layout: &'a ReplyLayout,
+    ticket: &'a Arc<ReadTicket>,
+    deadline: Instant,
+}
+
+impl ReadService {
+    /// Returns the framed reply to a `GetFeaturesRequest`.
+    async fn answer(&self, message: &[u8], ticket: &Arc<ReadTicket>, deadline: Instant) -> Result<Vec<u8>, Status> {
+        let request = &BorrowedRequest::decode(message)?;
+        tracing::Span::current().record("entities", request.rows());
+        let has_times = !request.entities.is_empty() && request.entities.iter().all(|it| it.as_of_micros.is_some());
+        if request.options.as_of_micros.is_none() && !has_times {
+            self.node.clock.require_right()?;
+        }
+        let mut backoff = RetryPolicy::TRANSITION.backoff();
+        loop {
+            let plan = &*self.node.router.plan();
+            let layout = &*self.layouts.get(plan.index, &request.names, || resolve(plan, &request.names))?;
+            match (ReadAttempt { node: &self.node, plan, request, layout, ticket, deadline }).run().await {
+                // The definitions changed during the read: resolve the names again.
+                Err(status) if status.code() == Code::Aborted && backoff.pause_before(deadline).await => {}
+                answer => return answer,
+            }
+        }
+    }
+}
+
+fn resolve(plan: &Plan, names: &[u8]) -> Result<ReplyLayout, Status> {
+    let names = v1::GetFeaturesRequest::decode(names).map_err(wire::malformed)?;
+    Ok(ReplyLayout::new(plan, ResolvedRead::new(plan, RequestedResults::of_read(plan, &names)?)))
+}
+
+impl ReadAttempt<'_> {
+    async fn run(&self) -> Result<Vec<u8>, Status> {
+        let resolved = &self.layout.resolved;
+        let rows = self.request.rows();
+        resolved.check_vectors(rows).map_err(Status::invalid_argument)?;
+        if rows > READ_ENTITIES_MAX {
+            let message = format!("the request has {rows} entities; the limit is {READ_ENTITIES_MAX}: split it");
+            return Err(Status::invalid_argument(message));
+        }
+        self.ticket.reserve(rows, resolved.size(self.options().width()))?;
+        // Boxed, because each layer above would copy their state.
+        match self.options().has_keys || resolved.has_joined_view {
+            true => Box::pin(named_keys::read(self)).await,
+            false => Box::pin(entities::read(self)).await,
+        }
+    }
+
+    fn options(&self) -> ReplyOptions {
+        let v1::GetFeaturesRequest { packed, known_layout, packed_vectors, keys, .. } = &self.request.options;
+        ReplyOptions {
+            packed: packed.then_some(*known_layout),
+            packs_vectors: *packed_vectors,
+            has_keys: !keys.is_empty(),
+        }
+    }
+
+    fn time(&self, row: usize, clock: Timestamp) -> AsOf {
+        let own = self.request.entities.get(row).and_then(|entity| entity.as_of_micros);
+        own.or(self.request.options.as_of_micros).map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros)))
+    }
+
+    fn reply(&self, answers: AnswerColumns<'_>) -> Result<Vec<u8>, Status> {
+        let Self { node, plan, layout, .. } = *self;
+        let variable = layout.resolved.variable_bytes(answers);
+        self.ticket.reserve_variable(variable)?;
+        layout.resolved.sample(node, plan, answers);
+        let capacity = layout.capacity(answers.rows(), self.options()) + variable;
+        Ok(grpc::framed(capacity, |out| layout.write(out, node, plan, answers, self.options())))
+    }
+}

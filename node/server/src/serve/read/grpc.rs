@@ -1,0 +1,108 @@
+//! A read as a unary call of gRPC: its framing, ticket, span and metrics.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::Response;
+use featuregrid_admission::{ReplyBody, ReplyProtocol, UnsentReplies};
+use featuregrid_base::clock;
+use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
+use futures_util::FutureExt as _;
+use tonic::Status;
+use tonic::metadata::GRPC_CONTENT_TYPE;
+use tracing::{Instrument as _, field};
+
+use super::ReadService;
+use crate::listening::{ReadHandler, in_own_task};
+use crate::node::Node;
+use crate::serve::name_cache::NameCache;
+use crate::serve::receive::{ReceiveError, receive};
+use crate::serve::service::{call_timeout, caller, client, deadline_margin, outcome};
+use crate::telemetry::metrics::ReadApi;
+use crate::telemetry::{traceparent, traces};
+
+/// A flag for compression, and the length of the message.
+const PREFIX_BYTES: usize = 5;
+/// A longer request has hundreds of entities, and gets a task of its own.
+const SHORT_REQUEST_BYTES: usize = 4 << 10;
+
+pub(in crate::serve) fn handler(node: Arc<Node>) -> ReadHandler {
+    let service = Arc::new(ReadService { node, layouts: NameCache::new() });
+    Arc::new(move |request, unsent| call(Arc::clone(&service), request, unsent).boxed())
+}
+
+fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>) -> impl Future<Output = Response> {
+    let begin = clock::monotonic();
+    let (head, body) = request.into_parts();
+    let mut headers = head.headers;
+    let timeout = call_timeout(&headers);
+    let ticket = service.node.router.admission().ticket(unsent.class(), timeout);
+    let deadline = ticket.expires() - deadline_margin(timeout);
+    service.node.metrics.record_request(client(&headers));
+    let span = tracing::debug_span!(
+        "read",
+        api = "grpc",
+        entities = field::Empty,
+        trace_id = field::Empty,
+        parent_id = field::Empty
+    );
+    let caller = caller(&headers);
+    traceparent::record_ids(&span, caller);
+    let traced = traces::span("read", caller);
+    // The reply reuses the map.
+    headers.clear();
+    headers.insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+    async move {
+        let received = receive(body, PREFIX_BYTES + GRPC_REQUEST_BYTES_MAX, &ticket).await;
+        let is_long = received.as_ref().is_ok_and(|request| request.len() > SHORT_REQUEST_BYTES);
+        let shared = Arc::clone(&service);
+        let work = async move {
+            let request = received?;
+            let message = unframed(&request)?;
+            let reply = ticket.run(|| shared.answer(message, &ticket, deadline)).await?;
+            Ok(ReplyBody::new(reply, ReplyProtocol::Grpc, &ticket, unsent))
+        };
+        let work = work.instrument(span).boxed();
+        let failed = || Err(Status::internal("the read has failed; see the log of the node"));
+        let answer = if is_long { in_own_task(work).await.unwrap_or_else(failed) } else { work.await };
+        service.node.metrics.record_read(ReadApi::Grpc, outcome(&answer), clock::monotonic() - begin);
+        drop(traced);
+        answer.map_or_else(Status::into_http, |body| {
+            let mut response = Response::new(Body::new(body));
+            *response.headers_mut() = headers;
+            response
+        })
+    }
+}
+
+fn unframed(request: &[u8]) -> Result<&[u8], Status> {
+    let incomplete = || Status::internal("the request has no complete message");
+    match request.split_first_chunk::<PREFIX_BYTES>().ok_or_else(incomplete)? {
+        ([0, length @ ..], rest) => rest.get(..u32::from_be_bytes(*length) as usize).ok_or_else(incomplete),
+        _ => Err(Status::unimplemented("the request is compressed; send it without compression")),
+    }
+}
+
+pub(super) fn framed(capacity: usize, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    let mut out = Vec::with_capacity(PREFIX_BYTES + capacity);
+    out.resize(PREFIX_BYTES, 0);
+    write(&mut out);
+    let length = (out.len() - PREFIX_BYTES) as u32;
+    out[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    out
+}
+
+impl From<ReceiveError> for Status {
+    fn from(error: ReceiveError) -> Self {
+        match error {
+            ReceiveError::Refused(refusal) => refusal.into(),
+            ReceiveError::TooLarge => Self::out_of_range(format!(
+                "the request is too large; the limit is {GRPC_REQUEST_BYTES_MAX} bytes: split it"
+            )),
+            ReceiveError::Slow => Self::deadline_exceeded("the request did not arrive within its deadline"),
+            ReceiveError::Broken(error) => Self::unavailable(format!("cannot receive the request: {error}")),
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! All that follows from the names of a read, whichever API it uses: what is read, and where each column finds its values.
+
+use std::sync::Arc;
+
+use featuregrid_actors::joins::{JoinedRead, PreparedRead};
+use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
+use featuregrid_admission::ReplySize;
+use featuregrid_protocol::limits::REPLY_VECTOR_BYTES_MAX;
+use featuregrid_protocol::plan::{Plan, ServiceResult};
+use featuregrid_protocol::value::CompactValue;
+
+use super::requested::RequestedResults;
+use crate::node::Node;
+use crate::routing::{answer_size, variable_bytes_max};
+
+#[derive(Debug)]
+pub(super) struct ResolvedRead {
+    requested: RequestedResults,
+    pub(super) read: PreparedRead,
+    /// The first round of `read`.
+    pub(super) direct: Arc<[ResultSelection]>,
+    pub(super) has_joined_view: bool,
+    pub(super) has_table: bool,
+    /// In the order of the reply.
+    pub(super) columns: Vec<ReplyColumn>,
+    /// These three are for one entity.
+    answers: ReplySize,
+    vector_bytes: usize,
+    variable_bytes_max: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplyColumn {
+    /// Its read index.
+    pub(super) view: usize,
+    pub(super) result: usize,
+    /// Its index in the readings of the view.
+    pub(super) place: usize,
+    is_variable: bool,
+}
+
+/// The bytes that values take in one encoding.
+#[derive(Clone, Copy)]
+pub(super) struct EncodedWidth {
+    /// With its status.
+    pub(super) value: usize,
+    pub(super) vector_number: usize,
+}
+
+/// What a request has read.
+#[derive(Clone, Copy)]
+pub(super) struct AnswerColumns<'a> {
+    /// Joined views come after their joins.
+    pub(super) selections: &'a [ResultSelection],
+    /// For each selection, by row.
+    pub(super) answers: &'a [Vec<ViewAnswer<'a>>],
+}
+
+impl ResolvedRead {
+    pub(super) fn new(plan: &Plan, requested: RequestedResults) -> Self {
+        Self::of_read(plan, JoinedRead::new(plan, requested.selections()), requested)
+    }
+
+    /// Results that `read` lacks get no column.
+    pub(super) fn of_read(plan: &Plan, read: JoinedRead<'_>, requested: RequestedResults) -> Self {
+        let selections = || read.direct.iter().chain(read.joined.iter().map(|(selection, _)| selection));
+        let column = |&ServiceResult { view, result }: &ServiceResult| {
+            let place = selections().find(|selection| selection.view == view)?.index_of(result)?;
+            Some(ReplyColumn { view, result, place, is_variable: variable_bytes_max(plan, view, result) > 0 })
+        };
+        let columns: Vec<ReplyColumn> = requested.results.iter().filter_map(column).collect();
+        let joins = read.joined.iter().flat_map(|(_, evaluator)| evaluator.view.keyed_joins());
+        let keyed = joins.filter_map(|(_, join)| read.keyed.iter().find(|selection| selection.view == join.view));
+        Self {
+            answers: answer_size(plan, selections().chain(keyed)),
+            vector_bytes: columns.iter().map(|it| plan.readable(it.view).result_type(it.result).vector_bytes()).sum(),
+            variable_bytes_max: columns.iter().map(|it| variable_bytes_max(plan, it.view, it.result)).sum(),
+            columns,
+            direct: read.direct.as_slice().into(),
+            has_joined_view: !read.joined.is_empty(),
+            has_table: requested.has_table(plan),
+            read: read.into(),
+            requested,
+        }
+    }
+
+    /// Refuses a read whose reply could have too many vectors.
+    pub(super) fn check_vectors(&self, rows: usize) -> Result<(), String> {
+        if self.vector_bytes.saturating_mul(rows) <= REPLY_VECTOR_BYTES_MAX {
+            return Ok(());
+        }
+        let limit = REPLY_VECTOR_BYTES_MAX >> 20;
+        let fitting = REPLY_VECTOR_BYTES_MAX / self.vector_bytes;
+        Err(format!(
+            "the vectors of {rows} entities exceed {limit} MiB, the limit of a reply; request at most {fitting}"
+        ))
+    }
+
+    /// The larger of an entity's answers and their encoding. Both exist only while the reply is written.
+    pub(super) fn size(&self, width: EncodedWidth) -> ReplySize {
+        let encoded = self.columns.len() * width.value + self.vector_bytes / size_of::<f32>() * width.vector_number;
+        ReplySize {
+            fixed: encoded.max(self.answers.fixed),
+            variable_max: self.variable_bytes_max.max(self.answers.variable_max),
+        }
+    }
+
+    /// Those of the texts and lists in the reply.
+    pub(super) fn variable_bytes(&self, answers: AnswerColumns<'_>) -> usize {
+        let columns = self.columns.iter().filter(|column| column.is_variable);
+        let values = columns.flat_map(|it| answers.of_view(it.view).iter().map(|row| row.readings.at(it.place).value));
+        values.map(|value| if let CompactValue::Large(large) = value { large.variable_bytes() } else { 0 }).sum()
+    }
+
+    /// Offers the values to feature health.
+    pub(super) fn sample(&self, node: &Node, plan: &Plan, AnswerColumns { selections, answers }: AnswerColumns<'_>) {
+        node.health.sampler.sample_read(plan, &node.progress, &self.requested.results, selections, answers);
+    }
+
+    /// The columns, in runs of one view.
+    pub(super) fn columns_by_view(&self) -> impl Iterator<Item = &[ReplyColumn]> {
+        self.columns.chunk_by(|one, next| one.view == next.view)
+    }
+}
+
+impl<'a> AnswerColumns<'a> {
+    pub(super) fn rows(self) -> usize {
+        self.answers.first().map_or(0, Vec::len)
+    }
+
+    /// By row; empty if the view was not read.
+    pub(super) fn of_view(self, view: usize) -> &'a [ViewAnswer<'a>] {
+        self.selections.iter().position(|selection| selection.view == view).map_or(&[], |at| &self.answers[at])
+    }
+}

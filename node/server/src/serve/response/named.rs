@@ -1,0 +1,67 @@
+//! Writes a feature as a `FeatureColumn`.
+
+use featuregrid_protocol::value::{CompactValue, Value};
+use featuregrid_protocol::wire::v1;
+
+use super::column::{ColumnForm, GatheredColumn};
+use super::protobuf::{ProtobufBuffer as _, zigzag};
+
+/// In `GetFeaturesResponse`.
+const FEATURES: u8 = 1;
+// Fields of `FeatureColumn`.
+const INTS: u8 = 3;
+const DECIMALS: u8 = 4;
+const FLOATS: u8 = 5;
+const MIXED: u8 = 6;
+const STATUSES: u8 = 7;
+const FLAGS: u8 = 8;
+const BOOLS: u8 = 9;
+const TEXTS: u8 = 10;
+const VECTORS: u8 = 12;
+// Fields of the messages in its `values`.
+const ITEMS: u8 = 1;
+const SCALE: u8 = 2;
+const DIMENSION: u8 = 2;
+
+/// `head` has its names.
+#[inline]
+pub(super) fn write(out: &mut Vec<u8>, head: &[u8], column: &GatheredColumn<'_>, packs_vectors: bool) {
+    out.nested(FEATURES, |out| {
+        out.extend_from_slice(head);
+        write_values(out, column, packs_vectors);
+        out.collapsed(STATUSES, column.states.iter().map(|state| u64::from(state & 0xf)));
+        out.collapsed(FLAGS, column.states.iter().map(|state| u64::from(state >> 4)));
+    });
+}
+
+#[inline]
+pub(super) fn write_values(out: &mut Vec<u8>, column: &GatheredColumn<'_>, packs_vectors: bool) {
+    let signed = column.words.iter().map(|word| zigzag(*word as i64));
+    match column.form {
+        ColumnForm::Absent => {}
+        ColumnForm::Bools => out.nested(BOOLS, |out| out.varints(ITEMS, column.words.iter().copied())),
+        ColumnForm::Ints => out.nested(INTS, |out| out.varints(ITEMS, signed)),
+        ColumnForm::Decimals { scale } => out.nested(DECIMALS, |out| {
+            out.varints(ITEMS, signed);
+            out.number(SCALE, scale.into());
+        }),
+        ColumnForm::Floats => out.nested(FLOATS, |out| out.nested(ITEMS, |out| column.put_words(out))),
+        ColumnForm::Texts => out.nested(TEXTS, |out| {
+            for value in column.values() {
+                out.bytes(
+                    ITEMS,
+                    if let CompactValue::Large(Value::Text(text)) = value { text.as_bytes() } else { &[] },
+                );
+            }
+        }),
+        ColumnForm::Vectors { dimension } if packs_vectors => out.nested(VECTORS, |out| {
+            out.nested(ITEMS, |out| column.put_vectors(out, dimension));
+            out.number(DIMENSION, dimension as u64);
+        }),
+        ColumnForm::Vectors { .. } | ColumnForm::Mixed => out.nested(MIXED, |out| {
+            column
+                .values()
+                .for_each(|value| prost::encoding::message::encode(ITEMS.into(), &v1::Value::from(value), out));
+        }),
+    }
+}

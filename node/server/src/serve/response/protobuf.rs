@@ -1,0 +1,94 @@
+//! Writes Protobuf in one pass. The length of a field is filled in after its content, which moves if that takes more than
+//! one byte. Moving costs far less than computing the lengths beforehand.
+
+use prost::encoding::{WireType, encode_varint, encoded_len_varint};
+
+/// Where the content of an unfinished field begins.
+#[must_use]
+pub(super) struct OpenField(usize);
+
+/// All numbers of fields are below 16, so that a key is one byte.
+pub(super) trait ProtobufBuffer {
+    fn varint(&mut self, number: u64);
+    /// Zero is the default, and is left out.
+    fn number(&mut self, field: u8, number: u64);
+    fn bytes(&mut self, field: u8, content: &[u8]);
+    fn open(&mut self, field: u8) -> OpenField;
+    fn close(&mut self, field: OpenField);
+
+    #[inline(always)]
+    fn nested(&mut self, field: u8, write: impl FnOnce(&mut Self)) {
+        let field = self.open(field);
+        write(self);
+        self.close(field);
+    }
+
+    /// A packed list.
+    #[inline(always)]
+    fn varints(&mut self, field: u8, numbers: impl IntoIterator<Item = u64>) {
+        self.nested(field, |out| numbers.into_iter().for_each(|number| out.varint(number)));
+    }
+
+    /// A packed list, with a single item if all are equal.
+    #[inline(always)]
+    fn collapsed(&mut self, field: u8, numbers: impl Iterator<Item = u64> + Clone) {
+        let mut others = numbers.clone();
+        match others.next() {
+            Some(first) if others.all(|other| other == first) => self.varints(field, [first]),
+            _ => self.varints(field, numbers),
+        }
+    }
+}
+
+impl ProtobufBuffer for Vec<u8> {
+    #[inline(always)]
+    fn varint(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.push(number as u8);
+    }
+
+    #[inline(always)]
+    fn number(&mut self, field: u8, number: u64) {
+        if number != 0 {
+            self.push(field << 3 | WireType::Varint as u8);
+            self.varint(number);
+        }
+    }
+
+    #[inline]
+    fn bytes(&mut self, field: u8, content: &[u8]) {
+        self.push(field << 3 | WireType::LengthDelimited as u8);
+        self.varint(content.len() as u64);
+        self.extend_from_slice(content);
+    }
+
+    #[inline(always)]
+    fn open(&mut self, field: u8) -> OpenField {
+        self.extend_from_slice(&[field << 3 | WireType::LengthDelimited as u8, 0]);
+        OpenField(self.len())
+    }
+
+    #[inline(always)]
+    fn close(&mut self, OpenField(start): OpenField) {
+        match self.len() - start {
+            length @ ..0x80 => self[start - 1] = length as u8,
+            length => close_long(self, start, length),
+        }
+    }
+}
+
+fn close_long(out: &mut Vec<u8>, start: usize, length: usize) {
+    let further = encoded_len_varint(length as u64) - 1;
+    out.resize(out.len() + further, 0);
+    out.copy_within(start..start + length, start + further);
+    encode_varint(length as u64, &mut &mut out[start - 1..]);
+}
+
+/// The varint of a `sint64`.
+#[inline(always)]
+pub(super) fn zigzag(number: i64) -> u64 {
+    (number << 1 ^ number >> 63) as u64
+}

@@ -1,0 +1,144 @@
+//! Writes the `ViewColumn`s of a reply and its tokens.
+
+use std::sync::Arc;
+
+use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
+use featuregrid_protocol::plan::{JoinPlan, Plan, ReadableView};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::Timestamp;
+
+use super::protobuf::{ProtobufBuffer as _, zigzag};
+use crate::node::Node;
+use crate::serve::resolved::AnswerColumns;
+
+// Fields of `GetFeaturesResponse`.
+const VIEWS: u8 = 2;
+const TOKENS: u8 = 4;
+// Fields of `ViewColumn`.
+const NAME: u8 = 1;
+const EVALUATION_TIMES: u8 = 2;
+const NEWEST_EVENTS: u8 = 3;
+const EPOCHS: u8 = 4;
+const TOKEN_INDEXES: u8 = 5;
+const STALENESS: u8 = 6;
+// The map of a `Token`, and the fields of its entries.
+const OFFSETS: u8 = 1;
+const PARTITION: u8 = 1;
+const OFFSET: u8 = 2;
+
+pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColumns<'_>) {
+    let rows = all.rows();
+    let mut tokens = DistinctTokens::default();
+    let mut indexes = Vec::with_capacity(rows);
+    // By selection, then by row.
+    let mut staleness: Vec<i64> = Vec::with_capacity(all.selections.len() * rows);
+    let mut by_token = Vec::new();
+    let mut epochs = Vec::new();
+    let mut previous: &[ViewAnswer<'_>] = &[];
+    for (ResultSelection { view, .. }, answers) in all.selections.iter().zip(all.answers) {
+        let contexts = || answers.iter().map(|answer| answer.context);
+        // The views of one entity mostly have the same range and token.
+        let is_same = |(one, other): (&ViewAnswer<'_>, &ViewAnswer<'_>)| {
+            one.context.range == other.context.range && Arc::ptr_eq(one.token, other.token)
+        };
+        if previous.is_empty() || !previous.iter().zip(answers).all(is_same) {
+            epochs = node.epochs(contexts().map(|context| context.range));
+            indexes.clear();
+            indexes.extend(answers.iter().map(|answer| tokens.index_of(answer.token)));
+        }
+        previous = answers;
+        match plan.readable(*view) {
+            ReadableView::Joined(joined) => {
+                let selection = |join: &JoinPlan| all.selections.iter().position(|it| it.view == join.read);
+                let joins: Vec<usize> = joined.joins.iter().filter_map(selection).collect();
+                for row in 0..rows {
+                    staleness.push(joins.iter().map(|join| staleness[join * rows + row]).max().unwrap_or_default());
+                }
+            }
+            ReadableView::Stored(stored) => {
+                by_token.clear();
+                by_token.resize(tokens.distinct.len(), None);
+                staleness.extend(indexes.iter().zip(answers).map(|(index, answer)| {
+                    // A join whose key is null has read nothing.
+                    if *view >= plan.views.len() && answer.readings.iter().len() == 0 {
+                        return 0;
+                    }
+                    let compute = || node.progress.staleness(stored.source, answer.token).map_or(i64::MAX, |it| it.0);
+                    *by_token[*index].get_or_insert_with(compute)
+                }));
+            }
+        }
+        out.nested(VIEWS, |out| {
+            out.bytes(NAME, plan.read_name(*view).as_bytes());
+            out.varints(EVALUATION_TIMES, contexts().map(|it| zigzag(it.evaluation_time.0)));
+            out.varints(NEWEST_EVENTS, contexts().map(|it| zigzag(it.newest_event.unwrap_or(Timestamp::MIN).0)));
+            out.varints(EPOCHS, epochs.iter().copied());
+            out.varints(TOKEN_INDEXES, indexes.iter().map(|index| *index as u64));
+            out.collapsed(STALENESS, staleness[staleness.len() - rows..].iter().map(|micros| *micros as u64));
+        });
+    }
+    tokens.write(out);
+}
+
+/// The tokens of a reply. Ranges at the same offsets share one.
+#[derive(Default)]
+struct DistinctTokens<'a> {
+    distinct: Vec<&'a OffsetVector>,
+    /// The answers of a shard point to the same token, which then needs no comparison. Sorted.
+    by_address: Vec<(*const OffsetVector, usize)>,
+}
+
+impl<'a> DistinctTokens<'a> {
+    /// The index of `token`, which is added if new.
+    fn index_of(&mut self, token: &'a Arc<OffsetVector>) -> usize {
+        let at = match self.by_address.binary_search_by_key(&Arc::as_ptr(token), |(address, _)| *address) {
+            Ok(at) => return self.by_address[at].1,
+            Err(at) => at,
+        };
+        let index = self.distinct.iter().rposition(|known| *known == &**token).unwrap_or_else(|| {
+            self.distinct.push(token);
+            self.distinct.len() - 1
+        });
+        self.by_address.insert(at, (Arc::as_ptr(token), index));
+        index
+    }
+
+    fn write(self, out: &mut Vec<u8>) {
+        for token in self.distinct {
+            let message = out.open(TOKENS);
+            for (partition, next) in &token.0 {
+                out.nested(OFFSETS, |out| {
+                    out.number(PARTITION, partition.0.into());
+                    out.number(OFFSET, *next);
+                });
+            }
+            out.close(message);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_base::convert::encode;
+    use featuregrid_protocol::ids::PartitionId;
+    use featuregrid_protocol::wire::v1::GetFeaturesResponse;
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn equal_tokens_share_one_index() {
+        let token = |next| Arc::new(OffsetVector([(PartitionId(0), next)].into()));
+        let one = token(1);
+        let same = token(1);
+        let other = token(2);
+        let mut tokens = DistinctTokens::default();
+        assert_eq!([&one, &other, &same, &other].map(|token| tokens.index_of(token)), [0, 1, 0, 1]);
+        let mut out = Vec::new();
+        tokens.write(&mut out);
+        assert_eq!(
+            GetFeaturesResponse::decode(out.as_slice()).unwrap().tokens,
+            [encode::token(&one), encode::token(&other)]
+        );
+    }
+}

@@ -77,8 +77,20 @@ def test_one_read_in_ten_is_hedged_after_the_burst(nodes: Nodes) -> None:
     hedged = 0
     for _ in range(10_000):
         pool.earn_credit()
-        hedged += pool.spend_hedge()
+        hedged += pool.spend_retry()
     assert hedged == 1199
+
+
+def test_refused_reads_are_repeated_elsewhere_only_within_the_budget(nodes: Nodes) -> None:
+    client = connect(nodes)
+    for node in nodes:
+        node.code, node.trailers = StatusCode.UNAVAILABLE, (("featuregrid-overloaded", "full"),)
+    for _ in range(300):
+        with pytest.raises(fg.Overloaded):
+            read(client)
+    assert sum(len(node.calls) for node in nodes) == 300 + 229
+    nodes[2].code = StatusCode.OK
+    assert read(connect(nodes)) == 7
 
 
 def test_cancelled_task_cancels_its_call(nodes: Nodes) -> None:

@@ -117,3 +117,15 @@ def test_evaluate_equals_reads(address: str, definitions: Path, decimals: Decima
         assert without_values.to_polars().schema == rows.to_polars().schema
     with pytest.raises(fg.InvalidRequest, match="`first_of_t` is not a number"):
         rows.to_numpy()
+
+
+def test_matrix_has_the_bits_of_the_values_and_is_made_without_them(address: str) -> None:
+    client, keys = fg.Client(address, timeout=PATIENCE), [{"key": "unknown"}, {"key": "known"}]
+    known = client.get("v", keys[1], as_of=AS_OF)
+    numbers = [name for name, value in known.items() if isinstance(value, int | float)][::-1]
+    short = [name for name in numbers if not name.endswith("_of_d")]
+    for names in (short, ["first_of_d"], numbers):
+        rows = client.get([f"v:{name}" for name in names], keys, as_of=AS_OF)
+        matrix = rows.to_numpy()
+        assert ("columns" not in vars(rows._batch)) == (names is short)
+        assert pd.isna(matrix[0]).all() and matrix[1].tolist() == [float(known[name]) for name in names]

@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 
 from ._catalog import Selection, Source
 from ._columns import Column
+from ._packed import PackedReply
 from ._times import from_micros
 from ._values import Status
 
@@ -21,10 +22,18 @@ _PARTITIONS_PER_SOURCE = 1 << 20
 
 @dataclass
 class ServedColumn(Column):
-    """Decoded columns can share their lists of statuses and flags, so callers get copies."""
-
     statuses: list[Status] = field(default_factory=list)
     flags: list[int] = field(default_factory=list)
+
+    def extend(self, values: list[Any], statuses: list[Status], flags: list[int]) -> None:
+        self.values += values
+        self.statuses += statuses
+        self.flags += flags
+
+
+def unpack(reply: PackedReply, columns: dict[str, ServedColumn], exact: bool) -> None:
+    for column, values, presence in zip(columns.values(), reply.values(exact), reply.presence(), strict=True):
+        column.extend(values, *presence)
 
 
 @dataclass
@@ -44,11 +53,24 @@ class Batch:
         self.size = size
         self.inputs = inputs
         self.control_index = control_index
-        self.columns = {
-            name: ServedColumn(name, view.results[result], exact, [])
-            for name, (view, result) in selection.columns.items()
-        }
+        self.exact = exact
+        self.packed: list[PackedReply] = []
         self.decode_views: Callable[[], dict[str, ServedView]] = dict
+
+    @cached_property
+    def columns(self) -> dict[str, ServedColumn]:
+        """Unpacked on demand, because a matrix needs none of them."""
+        columns = {name: ServedColumn(name, of, self.exact, []) for name, of in self.selection.types.items()}
+        for reply in self.packed:
+            unpack(reply, columns, self.exact)
+        return columns
+
+    @cached_property
+    def values(self) -> dict[str, list[Any]]:
+        """Those of the complete `columns`, without the work for their statuses."""
+        if len(self.packed) == 1 and "columns" not in vars(self):
+            return dict(zip(self.selection.columns, self.packed[0].values(self.exact), strict=True))
+        return {name: column.values for name, column in self.columns.items()}
 
     @cached_property
     def views(self) -> dict[str, ServedView]:
@@ -57,7 +79,7 @@ class Batch:
 
     def __getstate__(self) -> dict[str, Any]:
         # The replies cannot be pickled.
-        return vars(self) | {"views": self.views, "decode_views": dict}
+        return vars(self) | {"views": self.views, "decode_views": dict, "columns": self.columns, "packed": []}
 
     def retain_views(self, names: set[str]) -> None:
         # Calls share their selections.
@@ -67,6 +89,7 @@ class Batch:
             name: (view, result) for name, (view, result) in columns.items() if view.name in names
         }
         self.selection.views = [view for view in self.selection.views if view.name in names]
+        self.selection.types = {name: self.selection.types[name] for name in self.selection.columns}
         self.columns = {name: self.columns[name] for name in self.selection.columns}
 
     def as_of(self, row: int) -> int:

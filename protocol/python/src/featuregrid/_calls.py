@@ -11,7 +11,7 @@ from ._diagnostics import log
 from ._nodes import NodePool
 from ._waiting import CallContext, Steps
 from ._wire import Message, Method, error_of
-from .errors import DeadlineExceeded, Error, RateLimited, Unavailable, UnsupportedNode
+from .errors import DeadlineExceeded, Error, Overloaded, RateLimited, Unavailable, UnsupportedNode
 
 HEDGE_SECONDS = 0.05
 _PARALLEL_MAX = 4
@@ -83,11 +83,12 @@ class ClusterCall:
         log.debug("%s failed: %s", self._method.path, error)
         self._nodes.mark_unresponsive(address)
         self._failures.append(error)
-        if self._untried and not isinstance(error, DeadlineExceeded):
+        may_retry = self._untried and not isinstance(error, DeadlineExceeded)
+        if may_retry and (not isinstance(error, Overloaded) or self._nodes.spend_retry()):
             self._start_next()
         elif not self._running:
             kinds = {type(failure) for failure in self._failures}
-            kind = next(kind for kind in (DeadlineExceeded, Unavailable, UnsupportedNode) if kind in kinds)
+            kind = next(kind for kind in (DeadlineExceeded, Overloaded, Unavailable, UnsupportedNode) if kind in kinds)
             combined = kind("; ".join(map(str, self._failures)))
             combined.outcome = error.outcome
             raise combined
@@ -97,7 +98,7 @@ class ClusterCall:
         # Later calls avoid the node, so that a frozen one does not exhaust the budget.
         for address in self._running:
             self._nodes.mark_unresponsive(address)
-        if self._untried and self._nodes.spend_hedge():
+        if self._untried and self._nodes.spend_retry():
             log.debug("%s is hedged to %s", self._method.path, self._untried[0])
             self._start_next()
 

@@ -58,6 +58,11 @@ class Selection:
         self.keys = list(dict.fromkeys(key for view in self.views for key in view.keys))
         self.request = list(dict.fromkeys(name for view in self.views for name in view.request))
         self.names = {(view.name, result): name for name, (view, result) in self.columns.items()}
+        self.types = {name: view.results[result] for name, (view, result) in self.columns.items()}
+        self.vector_numbers = sum(of.dimension for of in self.types.values())
+        # By the layout of a packed reply, the index of each column among its features.
+        self.layouts: dict[int, list[int]] = {}
+        self.known_layout = 0
         # For requests: the name of a view stands for all its results.
         counts = Counter(view for view, _ in unique)
         entries = (view.name if counts[view] == len(view.results) else f"{view.name}:{name}" for view, name in unique)

@@ -55,7 +55,7 @@ class Column:
         if self.type.dimension:
             null = [float("nan")] * self.type.dimension
             return [vector or null for vector in self.values]
-        if self.type.item in ("text", "timestamp") or self.type.shape != "scalar":
+        if not self.type.is_numeric():
             raise InvalidRequest(f"feature `{self.name}` is not a number; select other features, or use `to_pandas()`")
         return [float("nan") if value is None else float(value) for value in self.values]
 

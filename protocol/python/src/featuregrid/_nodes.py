@@ -1,4 +1,4 @@
-"""The nodes of a cluster: their channels, the order in which they are called, and the hedging budget."""
+"""The nodes of a cluster: their channels, the order in which they are called, and the budget of retries."""
 
 import os
 import re
@@ -18,8 +18,8 @@ from .errors import InvalidRequest
 
 _DISCOVERY_SECONDS = 10.0
 # As in protocol/src/client/budget.rs: a read earns one credit, and the maximum allows a burst when a node stops.
-_HEDGE_COST = 10
-_CREDITS_MAX = 200 * _HEDGE_COST
+_RETRY_COST = 10
+_CREDITS_MAX = 200 * _RETRY_COST
 
 
 class NodePool:
@@ -93,11 +93,11 @@ class NodePool:
         with self._lock:
             self._credits = min(self._credits + 1, _CREDITS_MAX)
 
-    def spend_hedge(self) -> bool:
+    def spend_retry(self) -> bool:
         with self._lock:
-            if self._credits < _HEDGE_COST:
+            if self._credits < _RETRY_COST:
                 return False
-            self._credits -= _HEDGE_COST
+            self._credits -= _RETRY_COST
             return True
 
     def close(self) -> None:

@@ -56,9 +56,9 @@ class ReadRequest:
 
     def messages(self, batch: Batch) -> Iterator[Message]:
         """A call has a limited number of rows."""
-        options = self._options()
+        options = self._options() | {"packed": True, "known_layout": batch.selection.known_layout}
         step = min(_ENTITIES_MAX, _REQUEST_VALUES_MAX // len(batch.inputs))
-        if numbers := sum(column.type.dimension for column in batch.columns.values()):
+        if numbers := batch.selection.vector_numbers:
             options["packed_vectors"] = True
             step = min(step, _VECTOR_NUMBERS_MAX // numbers)
         for start in range(0, batch.size, step):

@@ -21,6 +21,10 @@ class ResultType:
     dimension: int = 0
     """The length of a vector, which is a list of floats of 32 bits; 0 for other types."""
 
+    def is_numeric(self) -> bool:
+        """Whether it has a place in a matrix of floats."""
+        return self.dimension > 0 or (self.shape == "scalar" and self.item not in ("text", "timestamp"))
+
 
 def types_by_name(entries: list[Message]) -> dict[str, ResultType]:
     types = {}

@@ -29,6 +29,10 @@ class Unavailable(Error):
     """No node could serve the call. A read can be retried."""
 
 
+class Overloaded(Unavailable):
+    """Nodes have refused the read because they are overloaded. The client has used the retries that it may."""
+
+
 class Refused(Error):
     """The request is valid, but not possible in the present state of the cluster. A retry does not help."""
 

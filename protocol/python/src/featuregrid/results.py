@@ -55,15 +55,15 @@ class Row(_BatchSlice, Mapping[str, Any]):
         self._row = row
 
     def __getitem__(self, name: str) -> Any:
-        if name not in self._batch.columns:
+        if name not in self._batch.values:
             raise KeyError(f"the row has no feature `{name}`; {suggest(str(name), self)}")
-        return self._batch.columns[name].values[self._row]
+        return self._batch.values[name][self._row]
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._batch.columns)
+        return iter(self._batch.values)
 
     def __len__(self) -> int:
-        return len(self._batch.columns)
+        return len(self._batch.values)
 
     @property
     def status(self) -> dict[str, Status]:
@@ -109,12 +109,12 @@ class Rows(_BatchSlice):
         return {name: list(column.statuses) for name, column in self._batch.columns.items()}
 
     def to_dicts(self) -> list[dict[str, Any]]:
-        columns = self._batch.columns
+        columns = self._batch.values
         # Copies have their final size from the start, which is faster than growing each dict.
         empty = dict.fromkeys(columns)
         rows = [empty.copy() for _ in self._rows]
-        for name, column in columns.items():
-            for row, value in zip(rows, column.values, strict=True):
+        for name, values in columns.items():
+            for row, value in zip(rows, values, strict=True):
                 row[name] = value
         return rows
 
@@ -139,6 +139,10 @@ class Rows(_BatchSlice):
         numpy = optional_import("numpy")
         if numpy.dtype(dtype).kind != "f":
             raise InvalidRequest(f"the dtype {dtype} cannot represent null; use float32 or float64")
+        if self._batch.packed and all(of.is_numeric() for of in self._batch.selection.types.values()):
+            parts = [reply.to_floats() for reply in self._batch.packed]
+            if all(part is not None for part in parts):
+                return numpy.vstack(parts).astype(dtype, order="C")
         columns = self._batch.columns.values()
         parts = [numpy.array(it.to_floats(), "float64").reshape(len(self), it.type.dimension or 1) for it in columns]
         return numpy.hstack(parts).astype(dtype)

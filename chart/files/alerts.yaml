@@ -29,6 +29,13 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of reads fail: at this rate, a month's error budget lasts five days"
           runbook_url: RUNBOOK.md#featuregridreadsfailslowly
+      - alert: FeaturegridReadsAreRefused
+        expr: sum by (instance, reason) (rate(featuregrid_reads_refused_total{reason!="too_large"}[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses {{ $value | humanize }} reads a second: {{ $labels.reason }}"
+          runbook_url: RUNBOOK.md#featuregridreadsarerefused
       - alert: FeaturegridEventsAreSlow
         expr: |
           1 - sum(rate(featuregrid_event_to_feature_seconds_bucket{le="1.0"}[10m]))

@@ -69,6 +69,21 @@ tests:
               summary: "1% of reads fail: at this rate, a month's error budget lasts five days"
               runbook_url: RUNBOOK.md#featuregridreadsfailslowly
 
+  - name: FeaturegridReadsAreRefused
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_reads_refused_total{instance="a",reason="deadline"}', values: '0+120x30' }
+      - { series: 'featuregrid_reads_refused_total{instance="a",reason="too_large"}', values: '0+120x30' }
+      - { series: 'featuregrid_reads_refused_total{instance="b",reason="full"}', values: '0x17 5000x12' }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: FeaturegridReadsAreRefused
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, reason: deadline }
+            exp_annotations:
+              summary: "a refuses 2 reads a second: deadline"
+              runbook_url: RUNBOOK.md#featuregridreadsarerefused
+
   - name: FeaturegridEventsAreSlow
     interval: 1m
     input_series:

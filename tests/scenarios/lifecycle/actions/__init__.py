@@ -4,7 +4,7 @@ from .changes import Apply, ApplyOwnFile, Cancel, Import, Rebuild
 from .damage import Damage
 from .events import Invalid, Late, Midnight, OnTime, PushMany, Repeat, Replay
 from .operations import CopyStore, Evict, KeepHistory, LaggingPartition, Restart, Split
-from .overlaps import Crash, CrashWithTable, Detach, DetachTable, LoadDuringBackfill, Panic, PanicWithTable
+from .overlaps import Crash, CrashWithTable, Detach, DetachTable, LoadDuringBackfill, Overload, Panic, PanicWithTable
 from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
 from .table_sources import (
     DeleteFile,
@@ -26,6 +26,6 @@ ACTIONS = (
     *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),
     *(Restart, LaggingPartition, Split, Evict, KeepHistory, CopyStore, Damage),
-    *(Detach, Crash, Panic),
+    *(Detach, Crash, Panic, Overload),
     *TABLE_ACTIONS,
 )

@@ -5,6 +5,10 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from raw_reads import ReadStorm, entities
+
+from ..deployment import until
+from ..model import USERS
 from ..world import require
 from .action import Action, action_among, choice
 from .changes import Apply, Cancel, Import, Rebuild
@@ -82,6 +86,25 @@ class Detach(Action):
         self.then.run(world)
         end = world.settle()
         require(end != "cancelled", "backfill is cancelled", f"by {self.then}")
+
+
+class Overload(Action):
+    """An action while large reads, which each take many turns, wait in line on every node."""
+
+    during: Action = action_among(OnTime, PushMany, Import, Rebuild, Split, WriteFile)
+
+    def run(self, world):
+        def check(reply):
+            # All rows have one key, so they are of one state unless two nodes have read them.
+            for column in reply.features if len(reply.tokens) == 1 else ():
+                is_uniform = len({*column.ints.values, *column.decimals.unscaled}) <= 1 == len(column.statuses)
+                require(is_uniform, "overload: rows of one key differ", column.feature)
+
+        world.deployment.note("#", "a storm of reads")
+        fields = {"views": list(world.model.definitions.views), "entities": entities(USERS[:1] * 2000)}
+        with ReadStorm([it.address for it in world.deployment.nodes], 6, check, **fields) as storm:
+            until("reads are answered", lambda: storm.has(answered=1))
+            self.during.run(world)
 
 
 class CrashWithTable(Crash):

@@ -1,0 +1,65 @@
+"""Large replies and clients that do not fetch them, on a node with the least memory."""
+
+import json
+import re
+import urllib.error
+from pathlib import Path
+
+import grpc
+import pytest
+
+from raw_reads import entities, reader, unfetched_read
+from servers import PUSH, WAIT, until
+
+TEXTS = [f"t{number}" for number in range(15)]
+
+
+def start(servers, types, rows):
+    (folder := servers.path("exports")).mkdir()
+    (folder / "t.jsonl").write_text("\n".join(map(json.dumps, rows)))
+    fields = {"user_id": "user_id"} | {name: {"path": name, "type": kind} for name, kind in types.items()}
+    table = {"entity": "user", "files": {"connection": "exports", "path": "t.jsonl"}, "fields": fields}
+    definitions = servers.write("definitions.yaml", f"{PUSH.read_text()}tables: {json.dumps({'t': table})}\n")
+    env = {"FEATUREGRID_CONNECTIONS__EXPORTS__URL": f"file://{folder}"}
+    node = servers.node("--definitions", definitions, "--ranges", 2, "--memory-limit", "256MiB", env=env).ready()
+    node.command("tables", "sync", "t", *WAIT)
+    return node
+
+
+def peak_mib(node):
+    """Without the pages of the program's file."""
+    status = dict(re.findall(r"(\w+):\s+(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text()))
+    return (int(status["VmHWM"]) - int(status["RssFile"])) >> 10
+
+
+@pytest.mark.quick
+def test_reply_that_can_never_fit_is_refused_with_the_entities_that_do(servers, report):
+    rows = [{"user_id": key} | dict.fromkeys(TEXTS, "x" * length) for key, length in [("long", 4096), ("short", 1)]]
+    read = reader((node := start(servers, dict.fromkeys(TEXTS, "text"), rows)).address)
+    assert read(views=["t"], entities=entities(["short"] * 4096)).features[14].texts.values == ["x"] * 4096
+    # The second reads little, and repeats it in the reply.
+    for features in (["t"], ["t:t0"] * 100):
+        with pytest.raises(grpc.RpcError) as refused:
+            read(features=features, entities=entities(["long"] * 4096))
+        assert refused.value.code() == grpc.StatusCode.RESOURCE_EXHAUSTED
+        fitting = int(re.search(r"at most (\d+) entities", refused.value.details())[1])
+        assert read(features=features, entities=entities(["long"] * fitting)).ByteSize() > 60 << 20
+    with pytest.raises(urllib.error.HTTPError, match="400"):
+        node.online_features([f"t:{name}" for name in TEXTS], {"user_id": ["long"] * 4096})
+    assert peak_mib(node) <= 256 and node.metric("featuregrid_reads_refused_total") == 3
+    report(peak_mib=peak_mib(node))
+
+
+def test_clients_that_do_not_fetch_lose_their_calls_and_hold_up_no_other(servers, report):
+    node = start(servers, {"v": "vector(4096)"}, [{"user_id": "u1", "v": list(range(4096))}])
+    read, large = reader(node.address), {"views": ["t"], "entities": entities(["u1"] * 2048), "packed_vectors": True}
+    sockets = []
+    for _ in range(12):
+        sockets.append(unfetched_read(node.address, **large))
+        assert read(**large | {"entities": entities(["u1"])}).features[0].vectors.values[7] == 7
+    assert len(read(**large).features[0].vectors.values) == 2048 * 4096
+    assert peak_mib(node) <= 256 and node.metric("featuregrid_reads_refused_total") >= 10
+    for it in sockets:
+        it.close()
+    until("the memory of all replies is free", lambda: node.metric("featuregrid_reply_bytes") == 0)
+    report(peak_mib=peak_mib(node))

@@ -57,12 +57,6 @@ impl AnswerSpec {
             empty => answer(self, &rows, empty.as_ref(), Timestamp(0)),
         }
     }
-
-    /// Whether the operator needs only [`BasicStatistics`], unless the feature has a collection.
-    pub(crate) fn is_basic(&self) -> bool {
-        use Operator::{All, Any, Count, Max, Mean, Min, Sum};
-        matches!(self.operator, Count | Sum | Mean | Min | All | Max | Any)
-    }
 }
 
 /// Computes the feature from `rows` and their collection at the evaluation time. An empty sum is 0; an empty mean, min
@@ -81,7 +75,7 @@ pub(crate) fn answer(
     }
 }
 
-/// Like [`answer`] without flags, for the operators of [`AnswerSpec::is_basic`]. `None` if the value is a default, or does
+/// Like [`answer`] without flags, for operators with [`super::BasicSlots`]. `None` if the value is a default, or does
 /// not fit into a word.
 #[inline(always)]
 pub(crate) fn basic_answer(answer: &AnswerSpec, rows: BasicStatistics) -> Option<PackedReading> {

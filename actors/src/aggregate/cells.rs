@@ -1,5 +1,5 @@
-//! The cells of one tile, packed into words in narrow or wide form. `layout` assigns the words, `count` adds rows and
-//! `merge` combines tiles.
+//! The cells of one tile, packed into words in narrow or wide form. `layout` assigns the words, `count` adds rows,
+//! `merge` combines tiles and `basic` reads a single statistic.
 //!
 //! Words with the same merge operation are adjacent, so a merge is a few simple loops over two tiles:
 //!
@@ -17,6 +17,7 @@
 //!
 //! An empty cell is all zeros. A page's form never affects values or the canonical encoding.
 
+mod basic;
 mod count;
 mod layout;
 mod merge;
@@ -27,6 +28,7 @@ use featuregrid_protocol::plan::AccumulatorSet;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
+pub(crate) use self::basic::BasicSlots;
 pub(crate) use self::count::CellInput;
 use self::layout::CellLayout;
 use super::{BasicStatistics, MeasureAccumulator, PositionedNumber, SumOfSquares};
@@ -90,8 +92,8 @@ impl CellShape {
         self.layout(form).places[column].n.read(cells)
     }
 
-    #[inline(always)]
-    pub(crate) fn load_basic(&self, cells: &[u64], form: CellForm, column: usize) -> BasicStatistics {
+    #[inline]
+    fn load_basic(&self, cells: &[u64], form: CellForm, column: usize) -> BasicStatistics {
         let place = &self.layout(form).places[column];
         let sum = |at: usize| match form {
             CellForm::Narrow => i128::from(cells[at] as i64),

@@ -1,11 +1,11 @@
 //! Caches the merged cells of closed tiles, for the windows whose reads pass many of them: sessions, half-lives, and those
 //! of a ladder with collections.
 //!
-//! Invariant: a run equals the merge of the tiles whose starts it spans. A change of that set of rows drops the run.
+//! Invariant: a run summarizes exactly the tiles whose starts it spans. A change of that set of rows drops the run.
 
 use std::ops::{Range, RangeInclusive};
 
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::merge_cache::SegmentId;
 use super::tiles::TileSlice;
@@ -24,6 +24,8 @@ enum RunSummary {
     Merged { id: SegmentId, form: CellForm, cells: Vec<u64> },
     /// The half-lives before the current one, each weighted by its age.
     Decayed { group: usize, totals: Vec<DecayedColumn> },
+    /// No two consecutive events are further apart than `gap`.
+    Unbroken { group: usize, gap: Span },
 }
 
 #[derive(Debug, Default)]
@@ -37,6 +39,7 @@ impl CellCache {
         let bytes = |run: &CellRun| match &run.summary {
             RunSummary::Merged { cells, .. } => size_of_val(&**cells),
             RunSummary::Decayed { totals, .. } => totals.capacity() * size_of::<DecayedColumn>(),
+            RunSummary::Unbroken { .. } => 0,
         };
         self.0.capacity() * size_of::<CellRun>() + self.0.iter().map(bytes).sum::<usize>()
     }
@@ -89,6 +92,27 @@ impl CellCache {
             }
         };
         self.put(starts, RunSummary::Decayed { group, totals: cached });
+    }
+
+    /// Calls `find` with tiles in `range` that are known to be of one session, and remembers those that it leaves there.
+    pub(super) fn with_unbroken<T>(
+        &mut self,
+        group: usize,
+        gap: Span,
+        tiles: TileSlice<'_>,
+        range: Range<usize>,
+        find: impl FnOnce(&mut Range<usize>) -> T,
+    ) -> T {
+        let known = self.take(|it| matches!(it, RunSummary::Unbroken { group: own, .. } if *own == group));
+        let known = known.filter(|run| matches!(run.summary, RunSummary::Unbroken { gap: own, .. } if own == gap));
+        let mut unbroken = known.and_then(|run| tiles.spanned_within(&run.starts, &range)).unwrap_or_default();
+        let found = find(&mut unbroken);
+        // The oldest tiles will expire first.
+        let lasting = unbroken.start + unbroken.len().isqrt()..unbroken.end.min(range.end);
+        if !lasting.is_empty() {
+            self.put(tiles.starts(&lasting), RunSummary::Unbroken { group, gap });
+        }
+        found
     }
 
     /// Drops the runs whose span `is_outdated`.

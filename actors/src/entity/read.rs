@@ -46,7 +46,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let form = self.form();
         let gathers = !shape.collection_specs.is_empty();
         let gathered = self.memory.heap();
-        let mut pass = match self.session(group, at) {
+        let mut pass = match self.session(number, at, cache.as_deref_mut()) {
             Some(session) => WindowPass::for_session(out, shape, group, form, session),
             None => WindowPass::start(out, shape, group, form, at, |piece| self.is_crowded(piece)),
         };
@@ -181,8 +181,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// The extent of the group's session, found from the times of rows and tiles. `None` for other windows.
-    fn session(&self, group: &WindowGroup, at: Timestamp) -> Option<SessionExtent> {
-        let (session, is_last) = group.anchor.session()?;
+    fn session(&self, group: usize, at: Timestamp, cache: Option<&mut MergeCache>) -> Option<SessionExtent> {
+        let (session, is_last) = self.shape.groups[group].anchor.session()?;
         let tiles = self.tiles();
         let tiled = self.tiles_len();
         let times_of = self.shape.cells.times(self.form(), 0);
@@ -193,7 +193,14 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 SessionPiece { place: tiles.start(index), first, last }
             }
         };
-        Some(SessionExtent::find(session, is_last, at, tiled + self.raw_len(), piece))
+        let find = |unbroken: &mut Range<usize>| {
+            SessionExtent::find(session, is_last, at, tiled + self.raw_len(), piece, unbroken)
+        };
+        let Some(cache) = cache.filter(|_| tiled > CACHED_CELLS_MIN) else { return Some(find(&mut (0..0))) };
+        // Late rows change the finest level, and a fold changes the newest tile of the others.
+        let closed = Some(tiled - self.level_len(0)).filter(|coarse| *coarse > CACHED_CELLS_MIN).unwrap_or(tiled) - 1;
+        let range = self.tiles_before(session.lookback_start(at))..closed;
+        Some(cache.cells.with_unbroken(group, session.gap, tiles, range, find))
     }
 }
 

@@ -10,7 +10,7 @@ use featuregrid_protocol::plan::{LadderLevel, MissingPolicy};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::max_event_time;
-use crate::aggregate::{AnswerSpec, CollectionKind};
+use crate::aggregate::{AnswerSpec, BasicSlots, CollectionKind};
 use crate::expression::DerivedEvaluators;
 use crate::window::{LadderBounds, LadderShape, WindowIndex};
 
@@ -58,8 +58,8 @@ pub(crate) struct FeatureLayout {
     /// The baseline window of an anomaly feature.
     pub(crate) baseline: Option<WindowAccess>,
     pub(crate) answer: AnswerSpec,
-    /// Whether its value follows from the [`crate::aggregate::BasicStatistics`] of its window at the evaluation time.
-    pub(crate) is_basic: bool,
+    /// Set if its value follows from the [`crate::aggregate::BasicStatistics`] of its window at the evaluation time.
+    pub(crate) basic: Option<BasicSlots>,
     /// Values at earlier evaluation times have partial coverage.
     pub(crate) whole_from: Timestamp,
     pub(crate) reach: Option<LadderLevel>,
@@ -200,12 +200,15 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
         let answer = AnswerSpec::of(view, feature);
         let own = access(feature.window, answer.collection());
         let is_of_cells = own.gather.is_none() && own.last_n.is_none();
-        let is_decaying = shape.groups[own.target.group].anchor.is_decaying();
+        let group = &shape.groups[own.target.group];
+        // The lifetime follows the windows.
+        let row = own.target.window.unwrap_or(group.windows.len());
+        let is_plain = is_of_cells && !group.anchor.is_decaying() && feature.shift != WindowShift::Current;
         FeatureLayout {
             ladder: feature.ladder,
             column: feature.column,
             shift: feature.shift,
-            is_basic: answer.is_basic() && is_of_cells && !is_decaying && feature.shift != WindowShift::Current,
+            basic: shape.cells.basic_slots(row, feature.column, feature.operator).filter(|_| is_plain),
             own,
             baseline: baseline.map(|baseline| access(baseline.window, None)),
             answer,

@@ -200,15 +200,13 @@ impl Shard {
             None => feature.null_with_status(absent, time),
             Some(_) => shard.reading(&layout, plan, feature, time, before),
         };
-        let shapes = &layout.shapes[plan.ladders.clone()];
         for result in results {
             let is_too_old = too_old.is_some_and(|newest| plan.ages_with(*result, newest, time));
             let reading = match plan.features.get(*result) {
                 Some(feature)
-                    if feature.is_basic
-                        && found.is_some()
+                    if found.is_some()
                         && !is_too_old
-                        && let Some(reading) = self.basic_reading(shapes, feature, time) =>
+                        && let Some(reading) = self.basic_reading(feature, time) =>
                 {
                     readings.append_small(reading);
                     continue;
@@ -407,15 +405,10 @@ impl Shard {
 
     /// Equal to [`Self::reading`] for a basic feature, in a fraction of the time.
     #[inline(always)]
-    fn basic_reading(
-        &self,
-        shapes: &[LadderShape],
-        feature: &FeatureLayout,
-        evaluation_time: Timestamp,
-    ) -> Option<PackedReading> {
+    fn basic_reading(&self, feature: &FeatureLayout, evaluation_time: Timestamp) -> Option<PackedReading> {
         let seen = &self.scratch.window_results[feature.own.group];
         let window = feature.own.target.window;
-        let rows = seen.basic(&shapes[feature.ladder], window, feature.column);
+        let rows = seen.basic(feature.basic.as_ref()?);
         let partial_coverage = seen.is_truncated() | (evaluation_time < feature.whole_from);
         Some(basic_answer(&feature.answer, rows)?.with_flags(rows.bad > 0, partial_coverage, seen.is_rounded(window)))
     }

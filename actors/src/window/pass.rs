@@ -12,7 +12,9 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::group::WindowGroup;
 use super::{LadderShape, SessionExtent};
 use crate::aggregate::decay::DecayedColumn;
-use crate::aggregate::{BasicStatistics, CellForm, MeasureAccumulator, TileCollections, ValueCollection, merge};
+use crate::aggregate::{
+    BasicSlots, BasicStatistics, CellForm, MeasureAccumulator, TileCollections, ValueCollection, merge,
+};
 
 /// The results of a pass, in buffers reused between reads: the cells of each window, the lifetime cells and the running
 /// cells. They use the page's form, since its weight bounds the sum of all its rows.
@@ -95,9 +97,8 @@ impl WindowResults {
     }
 
     #[inline(always)]
-    pub(crate) fn basic(&self, shape: &LadderShape, window: Option<usize>, column: usize) -> BasicStatistics {
-        let at = window.unwrap_or(self.edges.len()) * self.stride;
-        shape.cells.load_basic(&self.words[at..], self.form, column)
+    pub(crate) fn basic(&self, slots: &BasicSlots) -> BasicStatistics {
+        slots.load(&self.words, self.form)
     }
 
     /// A column's total over all half-life periods, each weighted by its age.

@@ -4,6 +4,8 @@
 //! Sessions are found at read time from the set of events, so arrival order does not matter, even if a late event joins
 //! two sessions.
 
+use std::ops::Range;
+
 use featuregrid_protocol::plan::SessionWindow;
 use featuregrid_protocol::time::Timestamp;
 
@@ -36,13 +38,18 @@ impl SessionExtent {
     }
 
     /// Finds the session open at `at`, or the last closed one. `piece` gives each of `count` pieces, oldest first.
+    ///
+    /// The pieces in `unbroken` are known to have no gap, and to lie within the lookback limit. It is replaced by the
+    /// longest such run that the search has passed.
     pub(crate) fn find(
         session: SessionWindow,
         is_last: bool,
         at: Timestamp,
         count: usize,
         piece: impl Fn(usize) -> SessionPiece,
+        unbroken: &mut Range<usize>,
     ) -> Self {
+        let known = std::mem::take(unbroken);
         let furthest = session.lookback_start(at);
         let mut end = (0..count).rfind(|index| piece(*index).place < at).map_or(0, |newest| newest + 1);
         let within = |index: Option<usize>| index.map(&piece).filter(|piece| piece.place >= furthest);
@@ -50,18 +57,19 @@ impl SessionExtent {
         let mut head = at;
         while let Some(newest) = within(end.checked_sub(1)) {
             let mut oldest = newest;
+            let session_end = end;
             end -= 1;
-            // No gap lies between two pieces that are at most a gap apart, so a busy session is crossed in long steps.
-            let mut step = 1;
-            while step > 0 {
-                match within(end.checked_sub(step)).filter(|older| oldest.first - older.last <= session.gap) {
-                    Some(older) => {
-                        oldest = older;
-                        end -= step;
-                        step += 1;
-                    }
-                    None => step = step * 3 / 4,
+            while let Some(older) = within(end.checked_sub(1)).filter(|older| oldest.first - older.last <= session.gap)
+            {
+                end -= 1;
+                oldest = older;
+                if known.contains(&end) {
+                    end = known.start;
+                    oldest = piece(end);
                 }
+            }
+            if session_end - end > unbroken.len() {
+                *unbroken = end..session_end;
             }
             // Only the newest session can be open: each older one is followed by more than a gap.
             let is_closed = at - newest.last > session.gap;
@@ -116,7 +124,7 @@ mod tests {
             let pieces = pieces(&times, raw_from, hop);
             let furthest = (at - 300).div_euclid(10) * 10;
             times.retain(|ts| furthest <= *ts && *ts < at);
-            let found = SessionExtent::find(SESSION, is_last, Timestamp(at), pieces.len(), |at| pieces[pieces.len() - 1 - at]);
+            let found = SessionExtent::find(SESSION, is_last, Timestamp(at), pieces.len(), |at| pieces[pieces.len() - 1 - at], &mut (0..0));
             let sessions: Vec<&[i64]> = times.chunk_by(|one, next| next - one <= 30).collect();
             let is_closed = |session: &&[i64]| at - session[session.len() - 1] > 30;
             let want = match sessions.split_last() {

@@ -59,6 +59,14 @@ pub(super) struct CountSlot {
 }
 
 impl CountSlot {
+    /// Reads as 0 from any cells.
+    pub(super) const ZERO: Self = Self { word: 0, shift: 0, mask: 0 };
+
+    /// The same slot in cells that begin after this many words.
+    pub(super) fn after(self, words: usize) -> Self {
+        Self { word: self.word + words, ..self }
+    }
+
     fn new(index: usize, form: CellForm) -> Self {
         match form {
             CellForm::Narrow => {

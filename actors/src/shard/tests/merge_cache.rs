@@ -1,8 +1,15 @@
-//! Checks that the caches of merged tiles save work, and yield to the memory limit.
+//! Checks that the caches of merged tiles change no value, save work, and yield to the memory limit.
 
+use std::sync::Arc;
+
+use featuregrid_protocol::definition::compile;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
+use proptest::prelude::*;
 
 use super::support::{SECOND, ShardTestEvent, ShardTestLog, key_bytes, shard, six_events, two_level_plan};
+use crate::decode::{RawRecord, RecordDecoder};
 use crate::shard::{BoundedShard, MemoryBound, NoEvictionStore};
 use crate::window::AsOf;
 
@@ -43,4 +50,54 @@ fn caches_are_dropped_above_the_limit_and_return_below_it() {
     shard.enforce_limit().unwrap();
     read(&mut shard);
     assert_eq!(read(&mut shard), cached);
+}
+
+const CACHED_FEATURES: [&str; 8] = [
+    "sum: x, window: session 1m within 3h",
+    "max: x, window: session 1m within 5h last",
+    "median: x, window: session 2m within 2h",
+    "decayed_variance: x, half_life: 2m",
+    "decayed_count: true, half_life: 30m",
+    "anomaly_count: x, sigmas: 1, baseline: 1h, window: 4h",
+    "last_n: x, n: 3, windows: [10m, lifetime]",
+    "distinct_count: x, windows: [1h, 6h]",
+];
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    /// Some events are late, some follow a gap, and some make the cells wide.
+    #[test]
+    fn caches_change_no_value_of_a_busy_key(
+        features in prop::sample::subsequence(&CACHED_FEATURES[..], 1..5),
+        steps in prop::collection::vec((0..60i64, 0..1000u32, 0..1200i64), 1200),
+        reads_every in prop::sample::select(&[1u64, 3, 40][..]),
+    ) {
+        let features: String = features.iter().enumerate().map(|(at, it)| format!("f{at}: {{ {it} }}, ")).collect();
+        let text = format!("project: p\nentities: {{ e: {{ join_keys: [k] }} }}
+sources: {{ s: {{ kafka: {{ topic: s }}, format: json, event_timestamp: ts, allowed_lateness: 2h, fields: {{ k: k, x: {{ path: x, type: int }} }} }} }}
+feature_views: {{ v: {{ entity: e, source: s, features: {{ {features} }} }} }}");
+        let plan = Arc::new(compile(&text, "test", None, ControlIndex(0)).unwrap_or_else(|mistakes| panic!("{mistakes}")));
+        let [(mut cached, ranges), (mut plain, _)] = [(); 2].map(|()| shard(&plan, 1));
+        plain.set_caching(false);
+        let key = plan.encode_read_key(&plan.views[0], ["a"].into_iter());
+        let mut decoder = RecordDecoder::new(Arc::clone(&plan), PartitionId(0), PartitionPosition::start(0));
+        let mut now = Timestamp(1_767_268_800 * SECOND);
+        let mut has_cached = false;
+        for (offset, (pause, fate, x)) in (0..).zip(steps) {
+            now.0 += if fate < 4 { 70 + pause } else { pause } * SECOND;
+            let ts = Timestamp(now.0 - if fate > 960 { 5 * x * SECOND } else { 0 });
+            let payload = format!(r#"{{"k": "a", "ts": "{ts}", "x": {}}}"#, if fate == 500 { i64::MAX } else { x });
+            decoder.record(&RawRecord { offset, log_timestamp: now, payload: Some(payload.as_bytes()), ..RawRecord::default() });
+            let frame = decoder.cut().unwrap().into_local_frame(PartitionId(0));
+            let at = AsOf::At(Timestamp(now.0 + if fate % 9 == 0 { (x - 900) * SECOND } else { 1 }));
+            let [with, without] = [&mut cached, &mut plain].map(|shard| {
+                shard.apply(&frame, &ranges);
+                (offset % reads_every == 0).then(|| shard.read(0, &key, at).unwrap())
+            });
+            prop_assert_eq!(with, without, "offset {}", offset);
+            has_cached |= cached.bytes() > plain.bytes();
+        }
+        prop_assert!(has_cached);
+    }
 }

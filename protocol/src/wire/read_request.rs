@@ -6,7 +6,7 @@ use prost::{DecodeError, Message as _};
 use tonic::Status;
 
 use super::fields::{EncodedField, fields};
-use super::request_size::{self, ENTITIES};
+use super::request_size::{self, ENTITIES, KEYS};
 use super::v1;
 
 /// The fields `views`, `service` and `features`.
@@ -40,6 +40,13 @@ impl<'a> BorrowedRequest<'a> {
         let mut request = Self { names: Vec::with_capacity(message.len()), ..Self::default() };
         fields(message).try_for_each(|field| request.add(field?)).map_err(super::malformed)?;
         Ok(request)
+    }
+
+    /// Whether the keys of a message have more than `bytes`. It decodes none of them.
+    #[must_use]
+    pub fn keys_exceed(message: &[u8], bytes: usize) -> bool {
+        let mut keys = fields(message).map_while(Result::ok).filter(|field| [ENTITIES, KEYS].contains(&field.tag));
+        message.len() > bytes && keys.try_fold(bytes, |left, field| left.checked_sub(field.whole.len())).is_none()
     }
 
     fn add(&mut self, EncodedField { tag, whole, content }: EncodedField<'a>) -> Result<(), DecodeError> {

@@ -8,7 +8,7 @@ const COUNTED_BYTES_MIN: usize = 256 << 10;
 // The numbers of fields in `GetFeaturesRequest`. That of request values is the same in `PushRequest`.
 pub(super) const ENTITIES: u32 = 1;
 const REQUEST_VALUES: u32 = 6;
-const KEYS: u32 = 8;
+pub(super) const KEYS: u32 = 8;
 /// In `PushManyRequest`.
 const EVENTS: u32 = 2;
 

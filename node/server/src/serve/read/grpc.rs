@@ -9,6 +9,7 @@ use axum::response::Response;
 use featuregrid_admission::{ReplyBody, ReplyProtocol, UnsentReplies};
 use featuregrid_base::clock;
 use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
+use featuregrid_protocol::wire::BorrowedRequest;
 use futures_util::FutureExt as _;
 use tonic::Status;
 use tonic::metadata::GRPC_CONTENT_TYPE;
@@ -25,8 +26,8 @@ use crate::telemetry::{traceparent, traces};
 
 /// A flag for compression, and the length of the message.
 const PREFIX_BYTES: usize = 5;
-/// A longer request has hundreds of entities, and gets a task of its own.
-const SHORT_REQUEST_BYTES: usize = 4 << 10;
+/// A read with more has dozens of entities. It gets a task of its own, so that one connection can use all cores.
+const FEW_KEYS_BYTES: usize = 192;
 
 pub(in crate::serve) fn handler(node: Arc<Node>) -> ReadHandler {
     let service = Arc::new(ReadService { node, layouts: NameCache::new() });
@@ -56,7 +57,8 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
     headers.insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
     async move {
         let received = receive(body, PREFIX_BYTES + GRPC_REQUEST_BYTES_MAX, &ticket).await;
-        let is_long = received.as_ref().is_ok_and(|request| request.len() > SHORT_REQUEST_BYTES);
+        let message = received.as_ref().ok().and_then(|request| request.get(PREFIX_BYTES..));
+        let is_long = message.is_some_and(|message| BorrowedRequest::keys_exceed(message, FEW_KEYS_BYTES));
         let shared = Arc::clone(&service);
         let work = async move {
             let request = received?;

@@ -30,7 +30,7 @@ groups:
           summary: "{{ $value | humanizePercentage }} of reads fail: at this rate, a month's error budget lasts five days"
           runbook_url: RUNBOOK.md#featuregridreadsfailslowly
       - alert: FeaturegridReadsAreRefused
-        expr: sum by (instance, reason) (rate(featuregrid_reads_refused_total{reason!="too_large"}[5m])) > 0.1
+        expr: sum by (instance, reason) (rate(featuregrid_reads_refused_total{reason!~"too_large|expired"}[5m])) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -3,6 +3,9 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+/// A growing table is charged in such steps, because the shards of a read share its meter.
+const STEP_BYTES: usize = 32 << 10;
+
 /// The memory that one read may take.
 pub trait AnswerMeter: Debug + Send + Sync {
     /// Returns false, and counts nothing, if the read cannot have these bytes.
@@ -22,6 +25,12 @@ impl AnswerCharge {
     #[must_use]
     pub fn new(meter: Option<Arc<dyn AnswerMeter>>) -> Self {
         Self { meter, bytes: 0 }
+    }
+
+    /// Like [`Self::raise_to`], which must follow when the table is complete.
+    #[inline]
+    pub(super) fn follow(&mut self, bytes: usize) -> bool {
+        bytes < self.bytes + STEP_BYTES || self.raise_to(bytes)
     }
 
     /// Returns false if the table cannot have this many bytes.

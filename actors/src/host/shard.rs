@@ -310,16 +310,16 @@ impl ShardState {
             let sent = read.sent.get(selection).map(|sent| sent.row(entity)).unwrap_or_default();
             let first = answers.next_reading();
             let context = shard.read_into(*view, results, HashedKey { hash, key }, *as_of, sent, &mut answers)?;
-            has_memory = charge.raise_to(answers.variable_bytes());
-            Some(match has_memory {
-                true => ShardReadOutcome::Answered(answers.end_row(first, context, v)),
-                false => ShardReadOutcome::NoMemory,
-            })
+            has_memory = charge.follow(answers.bytes());
+            Some(ShardReadOutcome::Answered(answers.end_row(first, context, v)))
         };
         let key_of = |item: &ShardReadItem| (read.selections[item.selection].view, item.hash);
         shard.for_each_read(&read.items, key_of, |shard, item| {
             outcomes.push(answer(shard, *item).unwrap_or(ShardReadOutcome::NotLocal));
         });
+        if !has_memory || !charge.raise_to(answers.bytes()) {
+            outcomes.fill(ShardReadOutcome::NoMemory);
+        }
         // A read adds memory if it reloads evicted entities, or caches merged tiles.
         if self.shard.shard().page_bytes() > bytes {
             self.enforce_memory_limit()?;

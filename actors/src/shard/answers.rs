@@ -73,10 +73,11 @@ impl AnswerTable {
         self.rows.len()
     }
 
-    /// See [`PackedReadings::variable_bytes`].
+    /// The memory in use.
+    #[inline]
     #[must_use]
-    pub fn variable_bytes(&self) -> usize {
-        self.readings.variable_bytes()
+    pub fn bytes(&self) -> usize {
+        size_of_val(&*self.rows) + self.readings.bytes()
     }
 
     pub(crate) fn next_reading(&self) -> u32 {

@@ -6,7 +6,7 @@
 //! |---|---|---|---|
 //! | a slot | its first byte | its reply is built | it is refused at once |
 //! | a turn | before it is decoded | its reply is built, or it waits for offsets or another node | it waits |
-//! | memory | before it reaches a shard | its client has received the reply | it returns its turn, and waits |
+//! | memory | before it reaches a shard | its client has received the reply, except while it waits long | it returns its turn, and waits |
 //!
 //! No read waits for more than two thirds of its timeout. Each of the three is a `pool` around a pure `queue`, with the
 //! sizes of `limits`. `body` sends a reply, and `unsent` takes it from a client that does not read.

@@ -15,7 +15,7 @@ pub enum ReadRefusal {
         "the node is overloaded: other replies take its memory for them; try another node, later, or with fewer entities"
     )]
     Memory,
-    #[error("the reply would take more than {} MiB, which is all memory of this node for replies; {}", .bytes_max >> 20, advice(*.fitting))]
+    #[error("the reply would take more than {} MiB, the limit of this node for one reply; {}", .bytes_max >> 20, advice(*.fitting))]
     TooLarge {
         bytes_max: usize,
         /// The entities that fit, whatever their values are.
@@ -23,14 +23,20 @@ pub enum ReadRefusal {
     },
     #[error("the node has dropped the reply, because the client did not receive it in time")]
     SlowClient,
+    #[error("the deadline had passed before the read could begin")]
+    Expired,
 }
 
 fn advice(fitting: usize) -> String {
-    if fitting == 0 { "request fewer features".to_owned() } else { format!("request at most {fitting} entities") }
+    if fitting == 0 {
+        "request fewer features".to_owned()
+    } else {
+        format!("request at most {fitting} entities, which fit whatever their values are")
+    }
 }
 
 impl ReadRefusal {
-    pub const REASONS: [&str; 5] = ["full", "deadline", "memory", "too_large", "slow_client"];
+    pub const REASONS: [&str; 6] = ["full", "deadline", "memory", "too_large", "slow_client", "expired"];
 
     /// Its index in [`Self::REASONS`].
     pub(crate) fn reason(self) -> usize {
@@ -40,6 +46,7 @@ impl ReadRefusal {
             Self::Memory => 2,
             Self::TooLarge { .. } => 3,
             Self::SlowClient => 4,
+            Self::Expired => 5,
         }
     }
 
@@ -56,6 +63,7 @@ impl From<ReadRefusal> for Status {
     fn from(refusal: ReadRefusal) -> Self {
         match refusal {
             ReadRefusal::TooLarge { .. } => Self::resource_exhausted(refusal.to_string()),
+            ReadRefusal::Expired => Self::deadline_exceeded(refusal.to_string()),
             _ => ReadRefusal::overloaded(refusal.to_string(), ReadRefusal::REASONS[refusal.reason()]),
         }
     }

@@ -31,7 +31,7 @@ fn peers_count_against_clients_and_have_slots_beyond_theirs() {
         [ReadClass::Peer, ReadClass::Client, ReadClass::Peer, ReadClass::Peer].map(|it| admission.ticket(it, HOUR));
     assert_eq!(tickets.each_ref().map(|it| it.receive(10).is_ok()), [true, false, true, false]);
     drop(tickets);
-    assert_eq!(admission.status(), AdmissionStatus { in_flight: 0, reply_bytes: 0, refused: [2, 0, 0, 0, 0] });
+    assert_eq!(admission.status(), AdmissionStatus { in_flight: 0, reply_bytes: 0, refused: [2, 0, 0, 0, 0, 0] });
 }
 
 #[tokio::test]
@@ -40,7 +40,7 @@ async fn turn_goes_to_a_peer_first_and_never_to_an_expired_read() {
     let [first, client, peer] =
         [ReadClass::Client, ReadClass::Client, ReadClass::Peer].map(|it| admission.ticket(it, HOUR));
     let work = || ready(ReadResult::Ok(()));
-    assert_eq!(admission.ticket(ReadClass::Client, Duration::ZERO).run(work).await, Err(ReadRefusal::Deadline));
+    assert_eq!(admission.ticket(ReadClass::Client, Duration::ZERO).run(work).await, Err(ReadRefusal::Expired));
     assert_eq!(first.run(pending::<ReadResult>).now_or_never(), None);
     let mut waiting = [&client, &peer].map(|it| Box::pin(it.run(work)));
     assert_eq!(waiting.each_mut().map(|it| it.now_or_never()), [None, None]);
@@ -67,7 +67,7 @@ async fn read_that_outgrows_the_free_memory_waits_and_lets_small_ones_pass() {
     assert_eq!([large.as_mut().now_or_never(), read(1000).now_or_never()], [None, Some(Ok(()))]);
     drop(unsent);
     assert_eq!((large.await, attempts.get()), (Ok(()), 3));
-    assert_eq!(read(8 * MIB).await, Err(ReadRefusal::TooLarge { bytes_max: 8 * MIB, fitting: 8 }));
+    assert_eq!(read(8 * MIB + 1).await, Err(ReadRefusal::TooLarge { bytes_max: 8 * MIB, fitting: 8 }));
     assert_eq!(admission.status().reply_bytes, 0);
 }
 
@@ -86,5 +86,5 @@ async fn stuck_reply_is_dropped_while_another_of_its_connection_goes_on() {
     assert_eq!(moving.collect().await.unwrap().trailers().unwrap()["grpc-status"], "0");
     assert_eq!((1..).find(|_| connection.check(&admission, true, Instant::now())), Some(8));
     drop(in_transport);
-    assert_eq!(admission.status(), AdmissionStatus { in_flight: 0, reply_bytes: 0, refused: [0, 0, 0, 0, 1] });
+    assert_eq!(admission.status(), AdmissionStatus { in_flight: 0, reply_bytes: 0, refused: [0, 0, 0, 0, 1, 0] });
 }

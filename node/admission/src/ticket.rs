@@ -131,14 +131,24 @@ impl ReadTicket {
         }
         let rank = WaiterRank { class: self.rank.class.min(ReadClass::Client), ..self.rank };
         let request = limits.turn(self.state.lock().request_bytes);
-        let turn = turns.take(rank, request, self.start_by).await.filter(|_| Instant::now() < self.expires);
-        self.state.lock().turn = Some(turn.ok_or(ReadRefusal::Deadline)?);
+        let turn = turns.take(rank, request, self.start_by).await.ok_or(ReadRefusal::Deadline)?;
+        if Instant::now() >= self.expires {
+            return Err(ReadRefusal::Expired);
+        }
+        self.state.lock().turn = Some(turn);
         Ok(())
     }
 
-    /// Call it before the read waits for anything but the shards of this node.
+    /// For a read that now waits for another node.
     pub fn end_turn(&self) {
         self.state.lock().turn = None;
+    }
+
+    /// For a read that may wait long. It also returns the memory of the answers that it does not have yet.
+    pub fn suspend(&self) {
+        let TicketState { turn, memory, charged, .. } = &mut *self.state.lock();
+        *turn = None;
+        memory.set(*charged);
     }
 
     /// Takes the memory that is known before the read.
@@ -149,7 +159,7 @@ impl ReadTicket {
         let mut state = self.state.lock();
         state.rows = rows;
         state.size = size;
-        self.hold(&mut state, 0, 1)
+        self.hold(&mut state, rows * size.fixed, 1)
     }
 
     /// Takes the memory for a reply whose texts and lists have these bytes. It may repeat those of the answers.
@@ -157,13 +167,14 @@ impl ReadTicket {
     /// # Errors
     /// As [`Self::reserve`].
     pub fn reserve_variable(&self, bytes: usize) -> Result<(), ReadRefusal> {
-        self.hold(&mut self.state.lock(), bytes, 1)
+        let mut state = self.state.lock();
+        let whole = state.rows * state.size.fixed + bytes;
+        self.hold(&mut state, whole, 1)
     }
 
     /// If that fails, the next attempt gets `factor` times as much.
-    fn hold(&self, state: &mut TicketState, variable: usize, factor: usize) -> Result<(), ReadRefusal> {
+    fn hold(&self, state: &mut TicketState, bytes: usize, factor: usize) -> Result<(), ReadRefusal> {
         let limits = &self.admission.limits;
-        let bytes = state.rows * state.size.fixed + variable;
         let rank = self.rank_for(bytes);
         if bytes <= limits.reply_bytes && state.memory.try_raise(rank, limits.memory(rank.class, bytes)) {
             return Ok(());

@@ -162,7 +162,7 @@ impl ReadConditions<'_> {
         answers: &RequestAnswers<'_>,
         charge: &mut AnswerCharge,
     ) -> Result<AnswerTable, ReadError> {
-        let earlier: usize = answers.computed.iter().map(|(_, table)| table.variable_bytes()).sum();
+        let earlier: usize = answers.computed.iter().map(|(_, table)| table.bytes()).sum();
         let mut table = AnswerTable::default();
         let token = Arc::default();
         for row in 0..answers.rows {
@@ -178,7 +178,7 @@ impl ReadConditions<'_> {
                 ..self.nothing_read(row, answers)
             };
             table.push(reading, &token);
-            if !charge.raise_to(earlier + table.variable_bytes()) {
+            if !charge.raise_to(earlier + table.bytes()) {
                 return Err(ReadError::Overloaded);
             }
         }

@@ -113,8 +113,8 @@ impl RoutedRead {
         self.ticket.clone().map(|ticket| ticket as _)
     }
 
-    fn end_turn(&self) {
-        self.ticket.iter().for_each(|ticket| ticket.end_turn());
+    fn suspend(&self) {
+        self.ticket.iter().for_each(|ticket| ticket.suspend());
     }
 }
 
@@ -315,7 +315,7 @@ impl ReadRouter {
                 break;
             }
             waiting = behind;
-            read.end_turn();
+            read.suspend();
             tokio::select! {
                 () = shown => {}
                 Some(()) = OptionFuture::from(sampled) => {}

@@ -17,7 +17,7 @@ use super::{CompactValue, FeatureReading, Value, ValueStatus};
 pub struct PackedReadings {
     items: Vec<PackedReading>,
     large: Vec<Value>,
-    variable_bytes: usize,
+    large_bytes: usize,
 }
 
 /// Consecutive items of [`PackedReadings`].
@@ -53,10 +53,11 @@ impl PackedReadings {
         self.items.is_empty()
     }
 
-    /// The sum of [`Value::variable_bytes`] of the values that do not fit into a word.
+    /// The memory in use.
+    #[inline]
     #[must_use]
-    pub fn variable_bytes(&self) -> usize {
-        self.variable_bytes
+    pub fn bytes(&self) -> usize {
+        size_of_val(&*self.items) + self.large_bytes
     }
 
     #[inline]
@@ -69,7 +70,7 @@ impl PackedReadings {
             CompactValue::Decimal { unscaled, scale } => PackedReading::decimal(unscaled, scale),
             CompactValue::Float(float) => PackedReading::float(float),
             CompactValue::Large(_) => {
-                self.variable_bytes += value.variable_bytes();
+                self.large_bytes += large_bytes(&value);
                 self.large.push(value);
                 PackedReading::large(self.large.len() - 1)
             }
@@ -102,6 +103,10 @@ impl PackedReadings {
     }
 }
 
+fn large_bytes(value: &Value) -> usize {
+    value.variable_bytes() + if let Value::Vector(numbers) = value { size_of_val(&**numbers) } else { 0 }
+}
+
 impl Serialize for PackedReadings {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (&self.items, &self.large).serialize(serializer)
@@ -114,7 +119,7 @@ impl<'de> Deserialize<'de> for PackedReadings {
         if !items.iter().all(|item| item.is_valid(large.len())) {
             return Err(D::Error::custom("a packed reading has an unknown kind or status, or lacks its value"));
         }
-        Ok(Self { items, variable_bytes: large.iter().map(Value::variable_bytes).sum(), large })
+        Ok(Self { items, large_bytes: large.iter().map(large_bytes).sum(), large })
     }
 }
 

@@ -2,12 +2,16 @@
 
 import json
 import re
+import time
 import urllib.error
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
 import pytest
 
+from clusters import Cluster, balanced
+from kafka_topics import Topic
 from raw_reads import entities, reader, unfetched_read
 from servers import PUSH, WAIT, until
 
@@ -63,3 +67,30 @@ def test_clients_that_do_not_fetch_lose_their_calls_and_hold_up_no_other(servers
         it.close()
     until("the memory of all replies is free", lambda: node.metric("featuregrid_reply_bytes") == 0)
     report(peak_mib=peak_mib(node))
+
+
+def test_forwarded_lists_fit_and_reads_that_wait_hold_no_memory(servers, kafka, s3):
+    topic, now = Topic(kafka, name="payments"), int(time.time()) * 1000
+    events = [json.dumps({"id": it, "user_id": "u1", "note": "x" * 128, "ts": now}) for it in range(65)]
+    text = PUSH.read_text().replace("fields: {", "fields: { note: { path: note, type: text },")
+    lists = "".join(f"      notes{n}: {{ last_n: note, n: {n}, window: 1h }}\n" for n in (62, 63, 64))
+    flags = ["--definitions", servers.write("lists.yaml", text + lists), "--brokers", kafka.address, "--store", s3.url]
+    topic.produce(events[:64])
+    cluster = Cluster(servers, *flags, "--ranges", 8, "--copies", 1, "--memory-limit", "256MiB", size=2)
+    balanced(cluster)
+    readers = [reader(node.address) for node in cluster]
+    for read in readers:
+        assert read(views=["spend"], entities=entities(["u1"] * 600), at_least={"offsets": {0: 64}}).ByteSize() > 14e6
+        with pytest.raises(grpc.RpcError, match="RESOURCE_EXHAUSTED"):
+            read(views=["spend"], entities=entities(["u1"] * 4096))
+
+    def total(metric):
+        return sum(node.metric(f"featuregrid_{metric}") for node in cluster)
+
+    until("the reads have ended", lambda: total("reads_in_flight") == 0)
+    later = {"features": ["spend:count_24h"], "entities": entities(["u1"] * 200), "at_least": {"offsets": {0: 65}}}
+    with ThreadPoolExecutor() as pool:
+        waiting = [pool.submit(read, **later) for read in readers]
+        until("they wait without memory", lambda: total("reads_in_flight") >= 2 and total("reply_bytes") == 0)
+        topic.produce(events[64:])
+    assert [it.result().features[0].ints.values for it in waiting] == [[65] * 200] * 2

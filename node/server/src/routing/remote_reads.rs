@@ -2,6 +2,7 @@
 //! it is slow.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,11 +11,11 @@ use featuregrid_actors::host::AnswerCharge;
 use featuregrid_actors::host::RangePages;
 use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
 use featuregrid_actors::shard::{ActorFacts, HotKey};
+use featuregrid_base::memory;
 use featuregrid_protocol::client::{HEDGE_AFTER, UnresponsiveNodes, hedged};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
-use featuregrid_protocol::plan::TableRow;
 use featuregrid_protocol::range::RangeId;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -24,15 +25,18 @@ use tokio::sync::futures::Notified;
 use super::remote_request::RemoteQuery;
 use super::{
     EntityLookup, ReadAnswers, ReadConsistency, ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead,
+    answer_size,
 };
 
 /// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
-/// The numbers and the rows of tables in one reply (trace T16).
+/// The values in one reply, at their largest (trace T16).
 const REPLY_BYTES_MAX: usize = OBJECT_BYTES_MAX / 2;
 /// Those of the replies that one read waits for at a time. They count against its memory only when they have arrived.
-const AWAITED_BYTES_MAX: usize = 4 * REPLY_BYTES_MAX;
-/// An encoded number with its status.
+const AWAITED_BYTES_MAX: usize = 256 << 20;
+/// After this long, the other node probably waits for offsets, or does not answer.
+const SUSPEND_AFTER: Duration = Duration::from_millis(250);
+/// What a number takes more when it is decoded.
 const READING_BYTES: usize = 16;
 /// Timeout of requests that have no deadline.
 pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -145,13 +149,23 @@ impl ReadRouter {
             // Before the attempt, so that no change during it is missed.
             let heard = remote_reads.next_heartbeat();
             let view = self.replicas.view();
-            match self.try_read_distributed(remote_reads, &view, read, accepts).await {
+            let suspend = async {
+                tokio::time::sleep(SUSPEND_AFTER).await;
+                read.suspend();
+                std::future::pending::<Infallible>().await
+            };
+            let attempt = tokio::select! {
+                biased;
+                attempt = self.try_read_distributed(remote_reads, &view, read, accepts) => attempt,
+                never = suspend => match never {},
+            };
+            match attempt {
                 Err(ReadError::NoReplica) => {}
                 // No client would repeat this read.
                 Err(ReadError::Overloaded) if read.ticket.is_none() => {}
                 answered => return answered,
             }
-            read.end_turn();
+            read.suspend();
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(read.deadline.into()) => return Err(ReadError::NoReplica),
@@ -186,9 +200,9 @@ impl ReadRouter {
         }
         let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
         let plan = self.plan();
-        let tables = read.selections.iter().filter_map(|selection| plan.views.get(selection.view)?.table.as_ref());
+        let size = answer_size(&plan, read.selections.iter().filter(|_| plan.index == read.index));
         let readings: usize = read.selections.iter().map(|selection| selection.results.len()).sum();
-        let row_bytes = (tables.map(TableRow::bytes_max).sum::<usize>() + readings * READING_BYTES).max(1);
+        let row_bytes = (size.fixed + size.variable_max + readings * READING_BYTES).max(1);
         let batches = batches(groups, (REPLY_BYTES_MAX / row_bytes).clamp(1, ENTITIES_MAX));
         let largest = batches.iter().map(|(_, rows)| rows.len() * row_bytes).max().unwrap_or(1);
         let mut in_flight = futures_util::stream::iter(batches)
@@ -198,13 +212,13 @@ impl ReadRouter {
                 let answered = send_request(Arc::clone(remote_reads), holders, request, read.deadline);
                 async move { (rows, answered.await) }
             })
-            .buffer_unordered(AWAITED_BYTES_MAX.div_ceil(largest));
+            .buffer_unordered(memory::share(32, AWAITED_BYTES_MAX).div_ceil(largest));
         let local_read = async {
             let answers = match local_rows.is_empty() {
                 true => Ok(ReadAnswers::new(0, read.selections.len())),
                 false => self.read_local(&read.subset(&local_rows), accepts).await,
             };
-            read.end_turn();
+            read.ticket.iter().for_each(|ticket| ticket.end_turn());
             answers
         };
         let mut answers = ReadAnswers::new(read.entities.len(), read.selections.len());

@@ -155,7 +155,7 @@ impl RemoteReply {
             Self::Readings(table) | Self::Packed(PackedAnswers(table))
                 if table.row_count() == entities.len() * views =>
             {
-                if !charge.raise_to(table.variable_bytes()) {
+                if !charge.raise_to(table.bytes()) {
                     return Err(ReadError::Overloaded);
                 }
                 answers.add(

@@ -141,7 +141,7 @@ pub const READ: MetricDescriptor = seconds(
 pub const READS_REFUSED: MetricDescriptor = counter(
     "featuregrid_reads_refused_total",
     &["reason"],
-    "Reads of clients and peers that the node has refused or dropped, by reason: full, deadline, memory, too_large or slow_client",
+    "Reads of clients and peers that the node has refused or dropped, by reason: full, deadline, memory, too_large, slow_client or expired",
 );
 /// The use of `serve.max_reads`.
 pub const READS_IN_FLIGHT: MetricDescriptor =

@@ -12,7 +12,7 @@ use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
 use featuregrid_protocol::wire::BorrowedRequest;
 use futures_util::FutureExt as _;
 use tonic::Status;
-use tonic::metadata::GRPC_CONTENT_TYPE;
+use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataValue};
 use tracing::{Instrument as _, field};
 
 use super::ReadService;
@@ -80,10 +80,14 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
 }
 
 fn unframed(request: &[u8]) -> Result<&[u8], Status> {
-    let incomplete = || Status::internal("the request has no complete message");
-    match request.split_first_chunk::<PREFIX_BYTES>().ok_or_else(incomplete)? {
-        ([0, length @ ..], rest) => rest.get(..u32::from_be_bytes(*length) as usize).ok_or_else(incomplete),
-        _ => Err(Status::unimplemented("the request is compressed; send it without compression")),
+    match request.split_first_chunk::<PREFIX_BYTES>() {
+        Some(([0, length @ ..], message)) if u32::from_be_bytes(*length) as usize == message.len() => Ok(message),
+        Some(([1, ..], _)) => {
+            let mut status = Status::unimplemented("the request is compressed; send it without compression");
+            status.metadata_mut().insert("grpc-accept-encoding", MetadataValue::from_static("identity"));
+            Err(status)
+        }
+        _ => Err(Status::internal("the request is not one whole message")),
     }
 }
 

@@ -30,6 +30,7 @@ def test_checksums_cover_every_file(dist, report):
 def test_packaged_chart_has_the_version_of_the_program(dist):
     version = featuregrid("--version").stdout.split()[1]
     assert f"appVersion: {version}" in run("helm", "show", "chart", dist / f"featuregrid-{version}.tgz").stdout
+    assert "examples/trial.yaml" in run("tar", "--list", "--file", dist / f"featuregrid-{version}.tgz").stdout
 
 
 @pytest.mark.parametrize("processor", ARCHITECTURES)
@@ -37,6 +38,7 @@ def test_archive_has_licences_and_completions(dist, programs, processor):
     folder = programs[processor].parent
     assert all(name in (folder / "THIRD-PARTY-LICENSES").read_text() for name in ("librdkafka", "openssl-src", "tokio"))
     assert ["training-set" in it.read_text() for it in (folder / "completions").iterdir()] == [True] * 3
+    assert (folder / "docs/examples/payments.jsonl").exists()
     names = {it["name"] for it in json.loads((dist / f"{folder.name}.cdx.json").read_text())["components"]}
     assert {"rdkafka-sys", "openssl-src", "ractor"} <= names and "libfuzzer-sys" not in names
 
@@ -67,3 +69,4 @@ def test_program_of_the_image_runs_with_its_libraries(servers, dist, processor):
     shown = run(f"qemu-{processor}", "-L", root, root / "bin/featuregrid", "--version").stdout
     assert shown == featuregrid("--version").stdout and (root / "data").stat().st_mode & 0o002
     assert list(root.rglob("libc.so.6")) and (root / "etc/ssl/certs/ca-certificates.crt").exists()
+    assert (root / "usr/share/doc/libc6/copyright").exists()

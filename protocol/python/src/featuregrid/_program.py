@@ -21,8 +21,9 @@ PROGRESS_LINES = ('{"progress"', '{"waiting"')
 """How the lines of `--progress json` begin."""
 
 _ADVICE = (
-    "install the platform wheel; or, with Rust, run `pip install ./node` or `cargo install --path node` in a clone; "
-    "or set FEATUREGRID_PROGRAM"
+    "install the platform wheel, with `pip install --force-reinstall`; "
+    "or, with Rust, run `pip install ./node` or `cargo install --path node` in a clone; "
+    "or set FEATUREGRID_PROGRAM to a program for this machine"
 )
 _ARGUMENTS = {
     "--wait 10m": "wait=600",

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from .actions import ACTIONS, AddTable, CancelTableChange, Crash, OnTime, Split
+from .actions import ACTIONS, AddTable, CancelTableChange, Crash, Import, OnTime, Overload, Rebuild, Split
 from .generator import Mixed, MostlyTables, generate
 from .soak import Ledger, chosen_seeds, run_seeds
 
@@ -31,6 +31,12 @@ def test_life_cycles_of_three_nodes(three_nodes):
 def test_three_nodes_have_a_digest_after_a_table_that_never_loaded(three_nodes):
     steps = [OnTime(count=3), AddTable(table="folder"), CancelTableChange(table="folder")]
     outcome = three_nodes.run([*steps, Crash(during=Split(), millis=60), OnTime()])
+    assert not outcome.fault, outcome
+
+
+@pytest.mark.parametrize("form", ["one_node", "three_nodes"])
+def test_changes_end_under_a_storm_of_reads(request, form):
+    outcome = request.getfixturevalue(form).run([Overload(during=it()) for it in (OnTime, Import, Split, Rebuild)])
     assert not outcome.fault, outcome
 
 

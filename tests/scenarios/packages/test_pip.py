@@ -61,6 +61,7 @@ def test_wheel_needs_no_rust(servers, scripts, dist, uv, report):
     check_first_steps(servers, scripts, uv)
 
 
+@pytest.mark.timeout(4000)
 def test_git_url_gives_client_and_program(servers, scripts, dist, uv):
     # A copy of the build of the tests saves the compilation of all dependencies.
     (target := servers.path("target")).mkdir()

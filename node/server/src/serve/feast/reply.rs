@@ -32,7 +32,7 @@ pub(super) fn encode(
     let mut text = String::with_capacity(constant + query.rows * row + variable_bytes);
     text.push_str("{\"metadata\":{\"feature_names\":");
     list(&mut text, query.entities.iter().map(|(name, _)| *name), quote);
-    // The list goes on with the results.
+    // Remove the closing bracket of the JSON array, to append the feature names.
     text.pop();
     text.push_str(if query.entities.is_empty() {
         query.names.encoded.trim_start_matches(',')

@@ -62,7 +62,6 @@ pub use hot_keys::HotKey;
 pub use inspect::ActorFacts;
 pub use install::InstallError;
 pub use loading::{RangeAssembler, RestoreSlice};
-#[cfg(feature = "host")]
 pub(crate) use read::HashedKey;
 pub use read::{ReadingContext, ResultSelection, ViewReading};
 pub use scan::{ScanProgress, ScannedRange};

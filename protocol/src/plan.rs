@@ -549,6 +549,7 @@ impl LadderLevel {
     /// them at this resolution. The slack is widened to a whole [`limits::EVALUATION_TIME_STEP`], so that an evaluation
     /// time that is rounded down is still covered.
     #[must_use]
+    #[inline]
     pub fn boundary(self, t_max: Timestamp, slack: Span) -> Timestamp {
         ((t_max - slack).floor(limits::EVALUATION_TIME_STEP) - self.span).floor(self.hop)
     }

@@ -49,6 +49,7 @@ impl Timestamp {
 
     /// Rounds down to a multiple of `hop`.
     #[must_use]
+    #[inline]
     pub fn floor(self, hop: Span) -> Self {
         debug_assert!(hop.0 > 0, "a hop is positive");
         Self(self.0.saturating_sub(self.0.rem_euclid(hop.0)))

@@ -8,6 +8,7 @@ use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::Row;
+use featuregrid_protocol::time::Timestamp;
 
 use super::hot_keys::SAMPLE_INTERVAL;
 use super::lookahead::{CACHED_BYTES, PageAccess, PageLocation, PageLookahead};
@@ -56,6 +57,28 @@ impl Shard {
         }
         self.merge_frontiers(last);
         AppliedFrame { rows }
+    }
+
+    /// Raises T to `clock`, and applies rows of one view that are known to count. It is for training, where a shard has
+    /// one range and a read follows every few rows, so that the bookkeeping of a frame would cost more than its rows.
+    #[inline]
+    pub(crate) fn apply_admitted<'r>(
+        &mut self,
+        view: usize,
+        clock: Timestamp,
+        rows: impl Iterator<Item = (PartitionId, &'r Row<'r>)>,
+    ) {
+        let [state] = &mut self.ranges[..] else { unreachable!("a replay has one range") };
+        let view = &self.layout.views[view];
+        self.frontiers.raise_clock(state.frontier, view.source, clock);
+        let bounds =
+            self.scratch.view_bounds.get(&self.layout, view, view.t_max(self.frontiers.clocks(state.frontier)));
+        for (partition, row) in rows {
+            for (ladder, bounds) in view.ladders.clone().zip(bounds) {
+                let arrival = IncomingRow { partition, row, columns: u64::MAX };
+                state.apply_row(ladder, &mut self.slab, bounds, &mut self.scratch.leaving, arrival, None);
+            }
+        }
     }
 
     /// Marks the ranges of the set in the scratch buffer, unless it returns one for which the shard must split first.

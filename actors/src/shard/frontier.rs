@@ -69,6 +69,12 @@ impl FrontierTable {
         &self.0[at].clocks
     }
 
+    /// Advances T without the positions, which a replay for training does not need.
+    #[inline]
+    pub(crate) fn raise_clock(&mut self, at: usize, source: SourceId, time: Timestamp) {
+        self.0[at].raise_clock(source, time);
+    }
+
     /// Marks one member to be advanced by the current frame.
     pub(crate) fn mark(&mut self, at: usize) {
         self.0[at].moving += 1;
@@ -135,10 +141,15 @@ impl SharedFrontier {
         let position =
             self.positions.entry(frame.partition).or_insert_with(|| PartitionPosition::start(frame.chunk.from));
         frame.chunk.advance(position);
-        let source = usize::from(frame.partition.source().0);
+        self.raise_clock(frame.partition.source(), frame.chunk.max_after);
+    }
+
+    #[inline]
+    fn raise_clock(&mut self, source: SourceId, time: Timestamp) {
+        let source = usize::from(source.0);
         if self.clocks.len() <= source {
             self.clocks.resize(source + 1, Timestamp::MIN);
         }
-        self.clocks[source] = self.clocks[source].max(frame.chunk.max_after);
+        self.clocks[source] = self.clocks[source].max(time);
     }
 }

@@ -12,7 +12,7 @@ use featuregrid_protocol::plan::{Plan, WindowShift};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{EdgePrecision, FeatureReading, PackedReading, Value, ValueStatus};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, PackedReading, PackedReadings, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
 
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
@@ -91,7 +91,7 @@ impl ViewReading {
 }
 
 impl ReadingContext {
-    pub(super) fn with_readings(self, readings: Vec<FeatureReading>) -> ViewReading {
+    pub(crate) fn with_readings(self, readings: Vec<FeatureReading>) -> ViewReading {
         let Self { evaluation_time, edge, index, newest_event, range } = self;
         ViewReading { evaluation_time, edge, readings, index, newest_event, range }
     }
@@ -112,6 +112,18 @@ impl ReadingList for Vec<FeatureReading> {
     #[inline(always)]
     fn append_small(&mut self, reading: PackedReading) {
         self.push(reading.unpack(&[]).to_reading());
+    }
+}
+
+impl ReadingList for PackedReadings {
+    #[inline(always)]
+    fn append_reading(&mut self, reading: FeatureReading) {
+        self.push(reading);
+    }
+
+    #[inline(always)]
+    fn append_small(&mut self, reading: PackedReading) {
+        self.push_small(reading);
     }
 }
 

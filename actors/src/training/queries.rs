@@ -13,6 +13,7 @@ use hashbrown::HashTable;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use super::ResultBatch;
 use super::clocks::{PartitionCutoff, QueryClocks};
 use super::facts::HistoryFacts;
 use super::filter::KeyFilter;
@@ -165,12 +166,12 @@ pub trait QueryHandler {
         TypedRequestColumns::default()
     }
 
-    fn on_result(&mut self, query: usize, reading: ViewReading);
+    fn on_results(&mut self, batch: &ResultBatch);
 }
 
 impl<F: FnMut(usize, ViewReading)> QueryHandler for F {
-    fn on_result(&mut self, query: usize, reading: ViewReading) {
-        self(query, reading);
+    fn on_results(&mut self, batch: &ResultBatch) {
+        batch.results().for_each(|result| self(result.query, result.to_reading()));
     }
 }
 

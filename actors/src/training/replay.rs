@@ -9,25 +9,23 @@ use std::io;
 use std::ops::{AddAssign, Deref};
 use std::sync::Arc;
 
-use featuregrid_protocol::frame::{DecodedChunk, Frame};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::position::{PartitionCounters, PartitionPositions};
-use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::row::{Row, RowBatch};
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::position::PartitionPositions;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::row::Row;
+use featuregrid_protocol::time::Span;
 use serde::{Deserialize, Serialize};
 
 use super::duplicates::DuplicateRows;
 use super::queries::{QueryHandler, TrainingQueries};
+use super::result_batch::ResultBatch;
 use super::rows::{DuplicateRule, RowBuckets, RowChunk, RowLists, RowOrigin, row_bytes};
 use super::schedule::{QuerySlice, ReplaySchedule, ReplayStep, VisibleRows};
-use crate::shard::Shard;
+use crate::shard::{HashedKey, ResultSelection, Shard};
 use crate::window::AsOf;
 
 /// A slice with fewer queries saves less than the replay of the rows before it costs.
 const SLICE_QUERIES_MIN: usize = 1024;
-/// Bounds the copy of a long step.
-const FRAME_ROWS: usize = 1024;
 
 /// The step of a row, and its partition.
 type RowStep = (u32, PartitionId);
@@ -87,21 +85,11 @@ impl<'a> TrainingReplay<'a> {
     /// The shard of one thread.
     #[must_use]
     pub fn new_shard(&self) -> ReplayShard {
-        let chunk = DecodedChunk {
-            index: self.queries.plan.index,
-            from: 0,
-            to: 0,
-            max_before: Timestamp::MIN,
-            max_after: Timestamp::MIN,
-            last_before: None,
-            last_after: None,
-            deltas: PartitionCounters::default(),
-            rows: RowBatch::default(),
-        };
+        let plan = &self.queries.plan;
         ReplayShard {
-            shard: Shard::new(Arc::clone(&self.queries.plan)),
-            ranges: RangeSet::from_iter([RangeId::WHOLE]),
-            frame: chunk.into_local_frame(PartitionId::default()),
+            shard: Shard::new(Arc::clone(plan)),
+            selections: (0..plan.views.len()).map(|view| ResultSelection::whole(plan, view)).collect(),
+            results: ResultBatch::default(),
         }
     }
 
@@ -169,6 +157,7 @@ impl TrainingPart<'_> {
             }
         }
         run.advance_to(schedule.steps.len());
+        run.deliver();
         Ok(if self.slice.number == 0 { counts } else { ReplayCounts::default() })
     }
 }
@@ -226,8 +215,9 @@ impl<'a> RowPlacer<'a> {
 /// A shard that holds one entity at a time. Each thread needs its own.
 pub struct ReplayShard {
     shard: Shard,
-    ranges: RangeSet,
-    frame: Frame,
+    /// By view.
+    selections: Vec<ResultSelection>,
+    results: ResultBatch,
 }
 
 /// Walks through the steps of a schedule.
@@ -248,31 +238,26 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         let by_step = IndexGroups::new(last - first + 1, steps.map(|step| step - first));
         for step in first..=last {
             self.advance_to(step);
-            let is_as_known = !matches!(self.steps[step].visible, VisibleRows::HappenedBefore(_));
-            // The T of a table is its newest load, and its rows may be dated ahead of that.
-            let is_table = || self.queries.view_of(&self.queries.list[self.steps[step].query as usize]).table.is_some();
-            let advances_clock = is_as_known && !is_table();
-            for index in by_step.of(step - first) {
-                let ((_, partition), row) = &rows[*index as usize];
-                if self.shard.frame.partition != *partition || self.shard.frame.chunk.rows.len() == FRAME_ROWS {
-                    self.flush();
-                    self.shard.frame.partition = *partition;
-                }
+            let own = by_step.of(step - first).iter().map(|index| &rows[*index as usize]);
+            let own = own.map(|((_, partition), row)| (*partition, row));
+            let Some(newest) = own.clone().map(|(_, row)| row.head.ts).max() else { continue };
+            let ReplayStep { query, visible, .. } = self.steps[step];
+            let query = &self.queries.list[query as usize];
+            let clock = match visible {
+                // So features with and without the current event are in range for any slack.
+                VisibleRows::HappenedBefore(_) => query.as_of - Span::TICK,
+                // The T of a table is its newest load, and its rows may be dated ahead of that.
+                _ if self.queries.view_of(query).table.is_some() => query.clock,
                 // A row that is known from its own time may follow a newer one that is not known yet.
-                if advances_clock {
-                    self.shard.frame.chunk.max_after = self.shard.frame.chunk.max_after.max(row.head.ts);
-                }
-                self.shard.frame.chunk.rows.copy(&Row { id: None, ..*row });
-            }
+                _ => query.clock.max(newest),
+            };
+            self.shard.shard.apply_admitted(self.queries.entities[query.entity as usize].view.into(), clock, own);
         }
     }
 
-    fn flush(&mut self) {
-        let ReplayShard { shard, ranges, frame } = self.shard;
-        if !frame.chunk.rows.is_empty() {
-            shard.apply(frame, ranges);
-            frame.chunk.rows.clear();
-        }
+    fn deliver(&mut self) {
+        self.handler.on_results(&self.shard.results);
+        self.shard.results.clear();
     }
 
     /// Evaluates the queries before `step`, and begins it.
@@ -281,16 +266,8 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
             if let Some(ended) = self.begun.checked_sub(1) {
                 self.read(self.steps[ended]);
             }
-            if let Some(&ReplayStep { query, visible, begins_chain }) = self.steps.get(self.begun) {
-                if begins_chain {
-                    self.shard.shard.add_range(RangeId::WHOLE, PartitionPositions::new());
-                }
-                let query = &self.queries.list[query as usize];
-                self.shard.frame.chunk.max_after = match visible {
-                    // So features with and without the current event are in range for any slack.
-                    VisibleRows::HappenedBefore(_) => query.as_of - Span::TICK,
-                    VisibleRows::AppliedBy(_) | VisibleRows::Token(..) => query.clock,
-                };
+            if self.steps.get(self.begun).is_some_and(|step| step.begins_chain) {
+                self.shard.shard.add_range(RangeId::WHOLE, PartitionPositions::new());
             }
             self.begun += 1;
         }
@@ -298,20 +275,28 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
 
     fn read(&mut self, ReplayStep { query: number, visible, .. }: ReplayStep) {
         let query = &self.queries.list[number as usize];
-        let ReplayShard { shard, ranges, frame } = self.shard;
-        if frame.chunk.rows.is_empty() && !matches!(visible, VisibleRows::HappenedBefore(_)) {
-            // A frame of any partition of the source advances T.
-            frame.partition = PartitionId::of_table(self.queries.view_of(query).source);
-            shard.apply(frame, ranges);
-        }
-        self.flush();
+        let ReplayShard { shard, selections, results } = self.shard;
         let entity = &self.queries.entities[query.entity as usize];
+        let view = usize::from(entity.view);
+        if !matches!(visible, VisibleRows::HappenedBefore(_)) {
+            shard.apply_admitted(view, query.clock, std::iter::empty());
+        }
         let sent = self.handler.request_values(number as usize);
+        let key = HashedKey { hash: entity.hash, key: &entity.key };
+        let first = results.readings.len();
         // Always succeeds: the single range holds every key, and queries name views of the plan.
-        if let Some(reading) =
-            self.shard.shard.read_with(entity.view.into(), &entity.key, AsOf::At(query.as_of), sent.row(0))
-        {
-            self.handler.on_result(number as usize, reading);
+        if let Some(context) = shard.read_into(
+            view,
+            &selections[view].results,
+            key,
+            AsOf::At(query.as_of),
+            sent.row(0),
+            &mut results.readings,
+        ) {
+            results.end_result(number, first, context);
+        }
+        if results.is_full() {
+            self.deliver();
         }
     }
 }

@@ -30,9 +30,8 @@ mod warnings;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{
-    EventOrder, KeyBuckets, QueryHandler, ReplayCounts, RowBuckets, TrainingHistory, TrainingMode, TrainingPart,
+    EventOrder, KeyBuckets, QueryHandler, ReplayCounts, ResultBatch, TrainingHistory, TrainingMode, TrainingPart,
     TrainingQueries, TrainingReplay,
 };
 use featuregrid_files::input::TableNotation;
@@ -220,15 +219,15 @@ impl TrainingJob<'_> {
         let results = &Mutex::new((&mut *answers, &mut summary));
         let has_request_values = round.reads().any(|read| !plan.readable(read).request().is_empty());
         let spine = round.spine;
-        let replay = replay(&queries, &rows, threads, || SpineQueries {
+        let handlers = std::iter::repeat_with(|| SpineQueries {
             plan,
             spine,
             places: &places,
             has_request_values,
             results,
             progress,
-            pending: Vec::new(),
-        })?;
+        });
+        let replay = replay(&TrainingReplay::new(&queries, &rows, threads), threads, handlers)?;
         if pass.is_first_of_round {
             summary.add_reads(plan, spine, &round.reads().collect::<Vec<_>>(), known, facts);
         }
@@ -246,18 +245,15 @@ fn memory_beside(plan: &Plan, spine: &Spine, memory: usize) -> anyhow::Result<us
     })
 }
 
-/// Evaluates all queries, with a handler for each thread.
+/// Evaluates all queries, with a handler for each part.
 fn replay<H: QueryHandler>(
-    queries: &TrainingQueries,
-    rows: &RowBuckets,
+    replay: &TrainingReplay<'_>,
     threads: usize,
-    new_handler: impl Fn() -> H + Sync,
+    handlers: impl Iterator<Item = H> + Send,
 ) -> anyhow::Result<ReplayCounts> {
-    let replay = TrainingReplay::new(queries, rows, threads);
-    let counted = parallel::map(threads, replay.parts(), || {
+    let counted = parallel::map(threads, replay.parts().zip(handlers), || {
         let mut shard = replay.new_shard();
-        let mut handler = new_handler();
-        move |part: TrainingPart<'_>| part.evaluate(&mut shard, &mut handler)
+        move |(part, mut handler): (TrainingPart<'_>, H)| part.evaluate(&mut shard, &mut handler)
     });
     let mut total = ReplayCounts::default();
     for counts in counted {
@@ -266,7 +262,7 @@ fn replay<H: QueryHandler>(
     Ok(total)
 }
 
-/// Maps each query to its spine row and read index. It stores its last results when it is dropped.
+/// Maps each query to its spine row and read index.
 struct SpineQueries<'a, 'r> {
     plan: &'a Plan,
     spine: &'a Spine,
@@ -274,32 +270,6 @@ struct SpineQueries<'a, 'r> {
     has_request_values: bool,
     results: &'a Mutex<(&'r mut TrainingResults, &'r mut SummaryBuilder)>,
     progress: &'a TrainingProgress,
-    /// Results that are not stored yet, by query.
-    pending: Vec<(usize, ViewReading)>,
-}
-
-impl SpineQueries<'_, '_> {
-    /// Results that a thread collects before it takes the lock.
-    const PENDING_MAX: usize = 64;
-
-    fn store(&mut self) {
-        let mut locked = self.results.lock();
-        let (answers, summary) = &mut *locked;
-        for (query, reading) in &self.pending {
-            let (row, read) = self.places[*query];
-            answers.put(row as usize, read.into(), &reading.readings, reading.edge);
-            summary.add_reading(self.plan, read.into(), reading);
-        }
-        self.progress.evaluated.add(self.pending.len() as u64);
-        drop(locked);
-        self.pending.clear();
-    }
-}
-
-impl Drop for SpineQueries<'_, '_> {
-    fn drop(&mut self) {
-        self.store();
-    }
 }
 
 impl QueryHandler for SpineQueries<'_, '_> {
@@ -313,10 +283,14 @@ impl QueryHandler for SpineQueries<'_, '_> {
         self.spine.request_values(self.plan, view.into(), row as usize).unwrap_or_default()
     }
 
-    fn on_result(&mut self, query: usize, reading: ViewReading) {
-        self.pending.push((query, reading));
-        if self.pending.len() == Self::PENDING_MAX {
-            self.store();
+    fn on_results(&mut self, batch: &ResultBatch) {
+        // In a loop of their own, the cache misses overlap.
+        let places: Vec<_> = batch.results().map(|result| self.places[result.query]).collect();
+        self.progress.evaluated.add(places.len() as u64);
+        let (answers, summary) = &mut *self.results.lock();
+        for (result, (row, read)) in batch.results().zip(places) {
+            answers.put_packed(row as usize, read.into(), result.readings, result.context.edge);
+            summary.add_reading(self.plan, read.into(), result);
         }
     }
 }

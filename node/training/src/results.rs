@@ -11,7 +11,7 @@ use featuregrid_base::convert::encode;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{self, Plan};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, PackedKind, PackedSlice, Value, ValueStatus};
 use featuregrid_protocol::wire::v1::FeatureColumn;
 
 use crate::spine::Spine;
@@ -67,11 +67,16 @@ impl StatusAndFlags {
 
     #[must_use]
     pub fn of(reading: &FeatureReading, edge: EdgePrecision) -> Self {
-        Self(reading.status as u8 | (encode::flags(reading.compact(), edge) << 4) as u8)
+        Self::new(reading.status, encode::flags(reading.compact(), edge) as u8)
+    }
+
+    fn new(status: ValueStatus, flags: u8) -> Self {
+        Self(status as u8 | flags << 4)
     }
 
     /// `None` if the row lacks the join keys of the view.
     #[must_use]
+    #[inline]
     pub fn status(self) -> Option<ValueStatus> {
         if self == Self::ABSENT { None } else { ValueStatus::ALL.get(usize::from(self.0 & 0x07)).copied() }
     }
@@ -82,6 +87,7 @@ impl StatusAndFlags {
 
     /// Whether there is a value.
     #[must_use]
+    #[inline]
     pub fn is_value(self) -> bool {
         self != Self::ABSENT && self.bits() & FeatureColumn::NO_VALUE == 0
     }
@@ -93,6 +99,7 @@ impl StatusAndFlags {
 
     /// Whether no flag is set.
     #[must_use]
+    #[inline]
     pub fn is_plain(self) -> bool {
         self.bits() & !FeatureColumn::NO_VALUE == 0
     }
@@ -199,15 +206,39 @@ impl TrainingResults {
 
     /// Stores the results of a read index for a row. Call once per row and read.
     pub fn put(&mut self, row: usize, read: usize, readings: &[FeatureReading], edge: EdgePrecision) {
-        let Some(requested) = self.views.get_mut(&read) else { return };
-        requested.rows.get_or_insert_default().push(row as u32);
-        let columns = self.columns.get_mut(requested.columns.clone()).unwrap_or_default();
-        for (column, reading) in columns.iter_mut().zip(readings) {
-            column.marks.push(StatusAndFlags::of(reading, edge));
-            if !column.values.push(&reading.value) {
-                column.unfit.insert(row, reading.value.clone());
-            }
+        for (column, reading) in self.begin_row(row, read).iter_mut().zip(readings) {
+            column.push(row, reading, edge);
         }
+    }
+
+    /// Like [`Self::put`]. Plain numbers go into their columns without being unpacked.
+    pub(crate) fn put_packed(&mut self, row: usize, read: usize, readings: PackedSlice<'_>, edge: EdgePrecision) {
+        let of_edge = if edge == EdgePrecision::Rounded { FeatureColumn::ROUNDED as u8 } else { 0 };
+        for (at, column) in self.begin_row(row, read).iter_mut().enumerate() {
+            let reading = readings.packed(at);
+            let word = reading.word();
+            match (&mut column.values, reading.kind()) {
+                (TrainingValues::Int(values), PackedKind::Int | PackedKind::Null) => values.push(word as i64),
+                (TrainingValues::Float(values), PackedKind::Float | PackedKind::Null) => {
+                    values.push(f64::from_bits(word))
+                }
+                (TrainingValues::Decimal { scale, unscaled }, PackedKind::Decimal) if *scale == reading.scale() => {
+                    unscaled.push((word as i64).into())
+                }
+                _ => {
+                    column.push(row, &readings.at(at).to_reading(), edge);
+                    continue;
+                }
+            }
+            column.marks.push(StatusAndFlags::new(reading.status(), reading.flags() | of_edge));
+        }
+    }
+
+    /// Returns the columns of the read, each of which must get a value.
+    fn begin_row(&mut self, row: usize, read: usize) -> &mut [TrainingColumn] {
+        let Some(requested) = self.views.get_mut(&read) else { return &mut [] };
+        requested.rows.get_or_insert_default().push(row as u32);
+        self.columns.get_mut(requested.columns.clone()).unwrap_or_default()
     }
 
     /// Reorders the columns of these reads to spine order, after their last result is stored and before any is read.
@@ -238,6 +269,13 @@ impl TrainingResults {
 }
 
 impl TrainingColumn {
+    fn push(&mut self, row: usize, reading: &FeatureReading, edge: EdgePrecision) {
+        self.marks.push(StatusAndFlags::of(reading, edge));
+        if !self.values.push(&reading.value) {
+            self.unfit.insert(row, reading.value.clone());
+        }
+    }
+
     #[must_use]
     pub fn mark(&self, row: usize) -> StatusAndFlags {
         self.marks[row]

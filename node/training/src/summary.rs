@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::shard::ViewReading;
-use featuregrid_actors::training::{HistoryFacts, ReplayCounts, TrainingMode, ViewEvents, VisibilityCutoff};
+use featuregrid_actors::training::{
+    HistoryFacts, QueryResult, ReplayCounts, TrainingMode, ViewEvents, VisibilityCutoff,
+};
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::{MissingPolicy, Plan, ReadableView, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
@@ -68,13 +69,18 @@ struct ReadCounts {
 }
 
 impl SummaryBuilder {
-    pub(crate) fn add_reading(&mut self, plan: &Plan, read: usize, reading: &ViewReading) {
+    pub(crate) fn add_reading(
+        &mut self,
+        plan: &Plan,
+        read: usize,
+        QueryResult { context, readings, .. }: QueryResult<'_>,
+    ) {
         let ReadableView::Stored(view) = plan.readable(read) else { return };
         let is_expired =
-            |newest| view.longest_window().is_some_and(|it| it.begins_after(newest, reading.evaluation_time));
+            |newest| view.longest_window().is_some_and(|it| it.begins_after(newest, context.evaluation_time));
         let is_missing = match view.missing {
-            MissingPolicy::Empty => reading.newest_event.is_none_or(is_expired),
-            MissingPolicy::NotFound => reading.readings.first().is_some_and(|it| it.status == ValueStatus::NotFound),
+            MissingPolicy::Empty => context.newest_event.is_none_or(is_expired),
+            MissingPolicy::NotFound => readings.iter().next().is_some_and(|it| it.status == ValueStatus::NotFound),
         };
         let counts = self.reads.entry(read).or_default();
         counts.rows += 1;

@@ -53,6 +53,13 @@ impl PackedReadings {
         self.items.is_empty()
     }
 
+    /// Keeps the capacity.
+    pub fn clear(&mut self) {
+        self.items.clear();
+        self.large.clear();
+        self.large_bytes = 0;
+    }
+
     /// The memory in use.
     #[inline]
     #[must_use]

@@ -1,23 +1,25 @@
 //! Writes a training set as Parquet.
 
+mod statuses;
+
 use std::collections::HashMap;
 use std::fs::File;
 use std::ops::Range;
 use std::sync::Arc;
 
 use arrow_array::{
-    Array as _, ArrayRef, BooleanArray, Decimal128Array, DictionaryArray, Float64Array, Int8Array, Int64Array,
-    StringArray, TimestampMicrosecondArray, new_empty_array,
+    Array as _, ArrayRef, BooleanArray, Decimal128Array, Float64Array, Int64Array, StringArray,
+    TimestampMicrosecondArray, new_empty_array,
 };
 use arrow_buffer::{BooleanBuffer, NullBuffer};
 use arrow_schema::{DataType, Field, Schema};
 use featuregrid_files::arrow::vectors;
-use featuregrid_protocol::value::{Value, ValueStatus};
+use featuregrid_protocol::value::Value;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::{ArrowColumnChunk, ArrowColumnWriter, compute_leaves};
 use parquet::basic::Compression;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::schema::types::ColumnPath;
+use parquet::schema::types::{ColumnDescPtr, ColumnPath};
 
 use super::labels;
 use crate::results::{StatusAndFlags, TrainingColumn, TrainingValues};
@@ -39,20 +41,12 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     for (name, column) in names.into_iter().zip(&columns[fields.len()..]) {
         fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
     }
-    // Values rarely repeat, and a dictionary of them costs more than it saves; names of statuses always do. Their
-    // alphabetical minimum and maximum would help no reader.
+    // Values rarely repeat, and a dictionary of them costs more than it saves.
     let properties = set.answers.columns.iter().fold(
         WriterProperties::builder()
             .set_compression(Compression::SNAPPY)
             .set_statistics_enabled(EnabledStatistics::Chunk),
-        |properties, column| {
-            properties
-                .set_column_dictionary_enabled(ColumnPath::from(column.name.clone()), false)
-                .set_column_statistics_enabled(
-                    ColumnPath::from(super::status_column(&column.name)),
-                    EnabledStatistics::None,
-                )
-        },
+        |properties, column| properties.set_column_dictionary_enabled(ColumnPath::from(column.name.clone()), false),
     );
     // Nor do the times of a spine.
     let times = fields.iter().filter(|field| matches!(field.data_type(), DataType::Timestamp(..)));
@@ -64,6 +58,7 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     let schema = Arc::new(Schema::new_with_metadata(fields.clone(), metadata));
     let writer = ArrowWriter::try_new(file, schema, Some(properties.build()))?;
     let (mut file, writers) = writer.into_serialized_writer()?;
+    let descriptors = file.schema_descr().columns().to_vec();
     for (number, from) in (0..set.answers.rows()).step_by(GROUP_ROWS).enumerate() {
         let until = (from + GROUP_ROWS).min(set.answers.rows());
         let mut group = file.next_row_group()?;
@@ -72,15 +67,26 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
         for (field, column) in fields.iter().zip(&columns) {
             // A nested column has one writer for each of its leaves.
             let leaves = compute_leaves(field, &new_empty_array(field.data_type()))?.len();
-            jobs.push((field, *column, unused.by_ref().take(leaves).collect::<Vec<_>>()));
+            let descriptor = &descriptors[descriptors.len() - unused.len()];
+            jobs.push((field, *column, descriptor, unused.by_ref().take(leaves).collect::<Vec<_>>()));
         }
         // Encoded columns wait in memory for their turn, so only a few are begun at a time.
         while !jobs.is_empty() {
             let wave = jobs.drain(..jobs.len().min(2 * set.threads));
-            for chunks in
-                parallel::map(set.threads, wave, || |(field, column, own)| encode(set, field, column, from..until, own))
-            {
-                chunks?.into_iter().try_for_each(|chunk| chunk.append_to_row_group(&mut group))?;
+            let encode = |(field, column, descriptor, own): (_, _, &ColumnDescPtr, _)| match column {
+                Column::Statuses(column) => Ok(EncodedColumn::Statuses(Box::new(statuses::encode(
+                    Arc::clone(descriptor),
+                    column.marks(from..until),
+                )?))),
+                _ => encode(set, field, column, from..until, own).map(EncodedColumn::Leaves),
+            };
+            for encoded in parallel::map(set.threads, wave, || encode) {
+                match encoded? {
+                    EncodedColumn::Leaves(chunks) => {
+                        chunks.into_iter().try_for_each(|chunk| chunk.append_to_row_group(&mut group))?
+                    }
+                    EncodedColumn::Statuses(chunk) => group.append_column(&chunk.bytes, chunk.close)?,
+                }
             }
         }
         group.close()?;
@@ -105,6 +111,11 @@ fn encode(
     Ok(writers.into_iter().map(ArrowColumnWriter::close).collect::<Result<_, _>>()?)
 }
 
+enum EncodedColumn {
+    Leaves(Vec<ArrowColumnChunk>),
+    Statuses(Box<statuses::StatusChunk>),
+}
+
 /// The source of an output column.
 #[derive(Clone, Copy)]
 enum Column<'a> {
@@ -127,7 +138,8 @@ fn array(set: &TrainingSet, column: Column<'_>, label_type: &DataType, rows: Ran
     Ok(match column {
         Column::Spine(cells) => labels::array(cells, label_type, rows),
         Column::Values(column) => values(column, rows)?,
-        Column::Statuses(column) => statuses(column, rows)?,
+        // Only their type is needed.
+        Column::Statuses(_) => new_empty_array(&DataType::Dictionary(DataType::Int8.into(), DataType::Utf8.into())),
         Column::Flags => flags(set, rows),
     })
 }
@@ -156,16 +168,6 @@ fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRe
             Arc::new(values.map(|(mark, value)| mark.is_value().then(|| text(value))).collect::<StringArray>())
         }
     })
-}
-
-fn statuses(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
-    let marks = column.marks(rows);
-    let valid = mask(marks, |mark| mark.status().is_some());
-    let keys = marks.iter().map(|mark| mark.status().map_or(0, |status| status as i8)).collect();
-    let names = StringArray::from_iter_values(ValueStatus::ALL.map(ValueStatus::name));
-    let dictionary = DictionaryArray::try_new(Int8Array::new(keys, valid), Arc::new(names))?;
-    debug_assert!(matches!(dictionary.data_type(), DataType::Dictionary(..)), "statuses are dictionary-encoded");
-    Ok(Arc::new(dictionary))
 }
 
 /// `None` if `is_set` holds for all rows, which is cheaper to write.

@@ -1,18 +1,21 @@
 //! The second step: replays the rows of a bucket, and sends each result to its part of the spine.
 
 use std::collections::BTreeMap;
+use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
 
-use featuregrid_actors::shard::ViewReading;
-use featuregrid_actors::training::{KeyBuckets, QueryHandler, TrainingQueries};
+use anyhow::Context;
+use featuregrid_actors::training::{KeyBuckets, QueryHandler, ResultBatch, TrainingQueries, TrainingReplay};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Timestamp;
-use parking_lot::Mutex;
+use featuregrid_protocol::value::{FeatureReading, PackedReading};
 
 use super::StepTask;
 use super::messages::{ItemSender, QueryId, SentQuery, StepInbox, StepMessage, StepOutbox, misrouted};
 use crate::report::TrainingTotals;
 use crate::spill::TemporaryFile;
+use crate::summary::SummaryBuilder;
 
 /// What a query needs after it was passed to the replay.
 struct PendingQuery {
@@ -22,18 +25,45 @@ struct PendingQuery {
     sent: TypedRequestColumns,
 }
 
-struct BucketHandler<'a, F> {
+/// The results that wait take this fraction of the memory, and so do those that are being sent.
+const RESULTS_DIVISOR: usize = 16;
+/// How much larger results are once they are unpacked.
+const UNPACKED_FACTOR: usize = size_of::<FeatureReading>().div_ceil(size_of::<PackedReading>());
+
+/// Collects the results of one part. When they fill its share of the memory, it waits until it is the part's turn.
+struct PartHandler<'a> {
     queries: &'a [PendingQuery],
-    send: &'a F,
+    batches: Vec<ResultBatch>,
+    bytes: usize,
+    bytes_max: usize,
+    sender: SyncSender<Vec<ResultBatch>>,
 }
 
-impl<F: Fn(&PendingQuery, ViewReading)> QueryHandler for BucketHandler<'_, F> {
+impl PartHandler<'_> {
+    fn send(&mut self) {
+        self.bytes = 0;
+        // Without a receiver, the task has failed already.
+        let _ = self.sender.send(std::mem::take(&mut self.batches));
+    }
+}
+
+impl Drop for PartHandler<'_> {
+    fn drop(&mut self) {
+        self.send();
+    }
+}
+
+impl QueryHandler for PartHandler<'_> {
     fn request_values(&self, query: usize) -> TypedRequestColumns {
         self.queries[query].sent.clone()
     }
 
-    fn on_result(&mut self, query: usize, reading: ViewReading) {
-        (self.send)(&self.queries[query], reading);
+    fn on_results(&mut self, batch: &ResultBatch) {
+        self.batches.push(batch.clone());
+        self.bytes += batch.bytes();
+        if self.bytes >= self.bytes_max {
+            self.send();
+        }
     }
 }
 
@@ -49,7 +79,7 @@ impl StepTask<'_> {
             }
         };
         let file = Arc::new(TemporaryFile::default());
-        // The queries take the other half.
+        // The queries and their results take the other half.
         let mut rows = file.buckets(KeyBuckets::LOCAL, self.options.memory / 2, 0);
         for message in inbox {
             match message? {
@@ -69,29 +99,51 @@ impl StepTask<'_> {
         drop(clocks);
 
         let mut totals = TrainingTotals::default();
-        let mut results = ItemSender::new("results", StepMessage::Results);
-        let mut sent = Ok(());
-        // Spark requires the same bytes from a task that it repeats, and several threads have no fixed order.
-        let mut unordered = Vec::new();
-        let shared = Mutex::new((&mut totals.summary, &mut results, &mut *outbox, &mut sent, &mut unordered));
-        let plan = &*self.plan;
         let threads = self.options.threads;
-        let send = &|query: &PendingQuery, reading: ViewReading| {
-            let (summary, results, outbox, sent, unordered) = &mut *shared.lock();
-            summary.add_reading(plan, query.read, &reading);
-            if threads > 1 {
-                unordered.push(((query.part, query.id), reading));
-            } else if sent.is_ok() {
-                **sent = results.push(outbox, query.part, (query.id, reading));
-            }
-        };
-        let new_handler = || BucketHandler { queries: &pending, send };
-        totals.replay = crate::replay(&queries, &rows, threads, new_handler)?;
+        let replay = TrainingReplay::new(&queries, &rows, threads);
+        // Spark requires the same bytes from a task that it repeats, so the results are sent in the order of the parts.
+        let (senders, receivers): (Vec<_>, Vec<_>) = replay.parts().map(|_| sync_channel(0)).unzip();
+        let bytes_max = self.options.memory / RESULTS_DIVISOR / threads;
+        let handlers = senders.into_iter().map(|sender| PartHandler {
+            queries: &pending,
+            batches: Vec::new(),
+            bytes: 0,
+            bytes_max,
+            sender,
+        });
+        totals.replay = std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().name("training".to_owned());
+            let replaying = thread
+                .spawn_scoped(scope, || crate::replay(&replay, threads, handlers))
+                .context("cannot start a thread")?;
+            self.send_results(receivers.into_iter().flatten().flatten(), &pending, &mut totals.summary, outbox)?;
+            replaying.join().unwrap_or_else(|panic| resume_unwind(panic))
+        })?;
         totals.spilled_bytes = file.len();
-        sent?;
-        unordered.sort_unstable_by_key(|(place, _)| *place);
-        unordered.into_iter().try_for_each(|((part, id), reading)| results.push(outbox, part, (id, reading)))?;
-        results.flush(outbox)?;
         outbox.send_totals(totals)
+    }
+
+    fn send_results(
+        &self,
+        batches: impl Iterator<Item = ResultBatch>,
+        queries: &[PendingQuery],
+        summary: &mut SummaryBuilder,
+        outbox: &mut StepOutbox,
+    ) -> anyhow::Result<()> {
+        let mut results = ItemSender::new("results", StepMessage::Results);
+        let mut bytes = 0;
+        for batch in batches {
+            for result in batch.results() {
+                let query = &queries[result.query];
+                summary.add_reading(&self.plan, query.read, result);
+                results.push(outbox, query.part, (query.id, result.to_reading()))?;
+            }
+            bytes += batch.bytes() * UNPACKED_FACTOR;
+            if bytes >= self.options.memory / RESULTS_DIVISOR {
+                results.flush(outbox)?;
+                bytes = 0;
+            }
+        }
+        results.flush(outbox)
     }
 }

@@ -154,6 +154,7 @@ impl AccumulatorSet {
 
     /// The intersection.
     #[must_use]
+    #[inline]
     pub fn intersection(self, other: Self) -> Self {
         Self {
             bits: self.bits & other.bits,
@@ -166,6 +167,7 @@ impl AccumulatorSet {
 
     /// Whether `other` is a subset.
     #[must_use]
+    #[inline]
     pub fn has(self, other: Self) -> bool {
         self.intersection(other) == other
     }

@@ -1,0 +1,118 @@
+//! Encodes a column of statuses as Parquet pages. They are half of all columns, and the Parquet library would look up
+//! the name of each in a dictionary, although it is given the indexes.
+
+use bytes::Bytes;
+use featuregrid_protocol::value::ValueStatus;
+use featuregrid_protocol::varint;
+use parquet::basic::Encoding;
+use parquet::column::page::{CompressedPage, Page, PageWriter};
+use parquet::column::writer::ColumnCloseResult;
+use parquet::errors::Result;
+use parquet::file::metadata::{ColumnChunkMetaData, OffsetIndexBuilder};
+use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
+use parquet::schema::types::ColumnDescPtr;
+
+use crate::results::StatusAndFlags;
+
+/// A column chunk of a dictionary and one page of data.
+pub(super) struct StatusChunk {
+    pub(super) bytes: Bytes,
+    pub(super) close: ColumnCloseResult,
+}
+
+pub(super) fn encode(column: ColumnDescPtr, marks: &[StatusAndFlags]) -> Result<StatusChunk> {
+    let mut out = TrackedWrite::new(Vec::new());
+    let mut writer = SerializedPageWriter::new(&mut out);
+    let [dictionary, data] = pages(marks).map(|page| {
+        let size = page.buffer().len();
+        writer.write_page(CompressedPage::new(page, size))
+    });
+    let data = dictionary.and(data)?;
+    let bytes = Bytes::from(out.into_inner()?);
+    let metadata = ColumnChunkMetaData::builder(column)
+        .set_encodings(vec![Encoding::PLAIN, Encoding::RLE, Encoding::RLE_DICTIONARY])
+        .set_num_values(marks.len() as i64)
+        .set_dictionary_page_offset(Some(0))
+        .set_data_page_offset(data.offset as i64)
+        .set_total_compressed_size(bytes.len() as i64)
+        .set_total_uncompressed_size(bytes.len() as i64)
+        .build()?;
+    // The other columns have an index of their pages, and readers expect one for all or none.
+    let mut offsets = OffsetIndexBuilder::new();
+    offsets.append_row_count(marks.len() as i64);
+    offsets.append_offset_and_size(data.offset as i64, data.compressed_size as i32);
+    let close = ColumnCloseResult {
+        bytes_written: bytes.len() as u64,
+        rows_written: marks.len() as u64,
+        metadata,
+        bloom_filter: None,
+        column_index: None,
+        offset_index: Some(offsets.build()),
+    };
+    Ok(StatusChunk { bytes, close })
+}
+
+fn pages(marks: &[StatusAndFlags]) -> [Page; 2] {
+    let mut names = Vec::new();
+    let mut name_count = 0u8;
+    let mut index_of = [None; ValueStatus::ALL.len()];
+    let mut indexes = Vec::with_capacity(marks.len());
+    for status in marks.iter().filter_map(|mark| mark.status()) {
+        indexes.push(*index_of[status as usize].get_or_insert_with(|| {
+            names.extend((status.name().len() as u32).to_le_bytes());
+            names.extend(status.name().bytes());
+            name_count += 1;
+            name_count - 1
+        }));
+    }
+    let levels = hybrid_run(&marks.iter().map(|mark| mark.status().is_some().into()).collect::<Vec<_>>(), 1);
+    let width = name_count.max(2).next_power_of_two().ilog2() as usize;
+    let data =
+        [&(levels.len() as u32).to_le_bytes()[..], &levels, &[width as u8], &hybrid_run(&indexes, width)].concat();
+    [
+        Page::DictionaryPage {
+            buf: names.into(),
+            num_values: name_count.into(),
+            encoding: Encoding::PLAIN,
+            is_sorted: false,
+        },
+        Page::DataPage {
+            buf: data.into(),
+            num_values: marks.len() as u32,
+            encoding: Encoding::RLE_DICTIONARY,
+            def_level_encoding: Encoding::RLE,
+            rep_level_encoding: Encoding::RLE,
+            statistics: None,
+        },
+    ]
+}
+
+/// One run of Parquet's hybrid encoding: a repeated value, or groups of eight values of `width` bits.
+fn hybrid_run(values: &[u8], width: usize) -> Vec<u8> {
+    let mut run = Vec::new();
+    let Some((first, rest)) = values.split_first() else { return run };
+    if values.starts_with(rest) {
+        varint::put(&mut run, (values.len() as u128) << 1);
+        run.push(*first);
+        return run;
+    }
+    varint::put(&mut run, (values.len().div_ceil(8) as u128) << 1 | 1);
+    for group in values.chunks(8) {
+        let bits = group.iter().rfold(0, |bits, value| bits << width | u64::from(*value));
+        run.extend((0..width).map(|byte| (bits >> (8 * byte)) as u8));
+    }
+    run
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runs_follow_the_specification() {
+        assert_eq!(hybrid_run(&[0, 1, 2, 3, 4, 5, 6, 7], 3), [3, 0b1000_1000, 0b1100_0110, 0b1111_1010]);
+        assert_eq!(hybrid_run(&[1, 0, 0, 0, 0, 0, 0, 0, 1], 1), [5, 1, 1]);
+        assert_eq!(hybrid_run(&[2; 100], 2), [0xc8, 1, 2]);
+        assert!(hybrid_run(&[], 1).is_empty());
+    }
+}

@@ -6,6 +6,7 @@
 mod backfill;
 mod draft;
 mod exploded;
+mod last_record;
 mod schemas;
 mod table;
 mod triggers;
@@ -24,6 +25,7 @@ use featuregrid_protocol::row::{EventId, RowBatch, RowPlace};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 pub(crate) use self::draft::DraftTimes;
+use self::last_record::LastRecord;
 use super::DecodedChunk;
 use super::extract::FieldExtractor;
 use super::fault::{FaultKind, FieldFault, FieldFaults};
@@ -178,6 +180,7 @@ pub struct RecordDecoder {
     projectors: Vec<ViewProjector>,
     position: PartitionPosition,
     open: OpenChunk,
+    last_record: LastRecord,
     faults: FieldFaults,
     unseen: Vec<FieldSlot>,
     last_event_time: Timestamp,
@@ -235,6 +238,7 @@ impl RecordDecoder {
             projectors,
             position: start,
             open,
+            last_record: LastRecord::default(),
             faults,
             unseen,
             last_event_time: Timestamp::MIN,
@@ -259,7 +263,13 @@ impl RecordDecoder {
         self.partition
     }
 
-    /// The current position. Its counters are those of the last cut.
+    /// That of the last record, if positions have fingerprints.
+    #[must_use]
+    pub fn leader_epoch(&self) -> Option<i32> {
+        self.last_record.leader_epoch().or(self.position.last.map(|last| last.leader_epoch))
+    }
+
+    /// The current position. Its counters and its last record are those of the last cut.
     #[must_use]
     pub fn position(&self) -> &PartitionPosition {
         &self.position
@@ -295,8 +305,10 @@ impl RecordDecoder {
     ) -> Option<RecordOutcome> {
         let max_before = self.position.max;
         let outcome = self.process(record.offset, |this| this.classify(record, inspect))?;
-        if record.leader_epoch.is_some() && self.source_plan().level >= FormatLevel::THREE {
-            self.position.last = record.fingerprint(self.source_plan().level);
+        if let Some(epoch) = record.leader_epoch
+            && self.source_plan().level >= FormatLevel::THREE
+        {
+            self.last_record.set(record, epoch);
         }
         if self.prepared.is_some() {
             self.prepare(record, outcome, max_before);
@@ -332,6 +344,7 @@ impl RecordDecoder {
 
     /// The partition's source in the active plan.
     #[must_use]
+    #[inline]
     pub fn source_plan(&self) -> &SourcePlan {
         source_of(&self.plan, self.partition)
     }
@@ -563,6 +576,7 @@ impl RecordDecoder {
         if self.open.from == self.position.next {
             return None;
         }
+        self.position.last = self.last_record.take_fingerprint(self.source_plan().level).or(self.position.last);
         let next =
             OpenChunk { rows: self.open.rows.empty_like(), ..OpenChunk::at(&self.position, self.projectors.len()) };
         let mut open = std::mem::replace(&mut self.open, next);
@@ -602,6 +616,7 @@ impl RecordDecoder {
     }
 }
 
+#[inline]
 fn source_of(plan: &Plan, partition: PartitionId) -> &SourcePlan {
     let Some(source) = plan.source(partition.source()) else {
         unreachable!("{partition} is read under {}, which does not have its source", plan.index)

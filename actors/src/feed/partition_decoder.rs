@@ -97,7 +97,7 @@ impl PartitionDecoder {
             self.needed_schema = Some(needed);
             return None;
         }
-        if self.position().last.is_some_and(|last| Some(last.leader_epoch) != record.leader_epoch) {
+        if self.interpreter.leader_epoch().is_some_and(|epoch| Some(epoch) != record.leader_epoch) {
             self.cut();
         }
         let outcome = self.interpreter.record(record);
@@ -163,7 +163,7 @@ impl PartitionDecoder {
         self.interpreter.position().next
     }
 
-    /// The current position. Its counters cover the records before the last cut.
+    /// The current position. Its counters and its last record are those of the last cut.
     #[must_use]
     pub fn position(&self) -> &PartitionPosition {
         self.interpreter.position()

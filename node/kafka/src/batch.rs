@@ -101,10 +101,13 @@ impl BatchQueue {
     }
 
     /// Takes up to [`POLL_RECORDS_MAX`] messages or errors; waits at most `wait` for the first. Delivers pending log
-    /// lines, then each message or error with its topic and partition.
-    pub(super) fn poll(&mut self, wait: Duration, mut to: impl PollHandler) {
+    /// lines, then each message or error with its topic and partition. While `is_paused`, it takes only log lines.
+    pub(super) fn poll(&mut self, wait: Duration, is_paused: bool, mut to: impl PollHandler) {
         let Self { queue, messages, waker, .. } = self;
         let count = waker.take_within(wait, || {
+            if is_paused {
+                return 0;
+            }
             // Without a timeout of its own, because it would wait until the array is full.
             // SAFETY: the array has room for as many pointers as are asked for.
             let count =

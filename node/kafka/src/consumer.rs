@@ -78,12 +78,9 @@ impl KafkaConsumer {
         Ok(consumer)
     }
 
-    /// Makes the client fetch exactly the partitions that are ready for it, and none while paused.
-    ///
-    /// librdkafka's own pause resumes at the client's position, which is one too high after a batch that reached the
-    /// end of a partition (2.12). The next record would be lost.
+    /// Makes the client fetch exactly the partitions that are ready for it.
     fn update_client(&mut self) -> Result<(), LogError> {
-        let ready = self.fetches.iter().filter(|(_, fetch)| fetch.is_fetching() && !self.paused);
+        let ready = self.fetches.iter().filter(|(_, fetch)| fetch.is_fetching());
         let ready = ready.map(|(partition, _)| *partition);
         if ready.clone().eq(self.assigned.iter().copied()) {
             return Ok(());
@@ -171,14 +168,16 @@ impl LogConsumer for KafkaConsumer {
 
     fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
         self.resume_fetches()?;
-        let Self { topics, identities, fetches, polled_at, queue, .. } = self;
-        queue.poll(wait, PollState { topics, identities, fetches, polled_at, sink });
+        let Self { topics, identities, fetches, polled_at, queue, paused, .. } = self;
+        queue.poll(wait, *paused, PollState { topics, identities, fetches, polled_at, sink });
         self.fetches.values_mut().find_map(|fetch| fetch.error.take()).map_or(Ok(()), Err)
     }
 
+    /// A paused consumer takes no messages, and the client stops fetching when its queue is full. So nothing is fetched
+    /// twice. librdkafka's own pause discards the queue, and may resume one offset too far (2.12).
     fn pause(&mut self, paused: bool) -> Result<(), LogError> {
         self.paused = paused;
-        self.update_client()
+        Ok(())
     }
 
     fn is_retrying(&self) -> bool {

@@ -348,6 +348,7 @@ fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::
     // A shard that replays the log runs for milliseconds at a time. By default, sockets would wait for 61 such turns.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .event_interval(4)
+        .thread_keep_alive(featuregrid_base::background::THREAD_KEEP_ALIVE)
         .enable_all()
         .build()
         .context("cannot start threads")?;

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use rustix::process::nice;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -10,11 +11,19 @@ use tokio::sync::oneshot;
 
 /// A tenth of the scheduling weight of other threads, so the work still progresses on a saturated machine.
 const NICENESS: i32 = 10;
+/// When an unused thread for blocking work ends. They take turns, so with tokio's ten seconds a trickle of work would
+/// keep all threads of a burst, and the memory that the allocator has for each.
+pub const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// One per process, never shut down: it drives connections that other runtimes use too.
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     LazyLock::force(&LOW_NICENESS);
-    Builder::new_multi_thread().thread_name("background").enable_all().on_thread_start(lower_priority).build()
+    Builder::new_multi_thread()
+        .thread_name("background")
+        .thread_keep_alive(THREAD_KEEP_ALIVE)
+        .enable_all()
+        .on_thread_start(lower_priority)
+        .build()
 });
 
 /// On Linux, niceness is per thread and inherited, so it is computed once, before any thread has it.

@@ -1,12 +1,13 @@
 //! The wall clock, which sets the evaluation time of a read, and a monotonic clock for timeouts. State never depends on
 //! either.
 
-use std::sync::OnceLock;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::{LazyLock, OnceLock};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::time::Timestamp;
 use rustix::time::{ClockId, Timespec, clock_gettime};
+use tokio::time::Instant;
 
 #[must_use]
 pub fn wall() -> Timestamp {
@@ -30,4 +31,14 @@ pub fn monotonic() -> MonotonicTime {
     let start = *START.get_or_init(|| clock_gettime(MONOTONIC));
     let elapsed = clock_gettime(MONOTONIC) - start;
     MonotonicTime(elapsed.tv_sec * 1_000_000 + elapsed.tv_nsec / 1_000)
+}
+
+/// Sleeps until the next multiple of `interval` since the first call. Periodic tasks then wake up together, which costs
+/// an idle process little more than one of them.
+pub async fn next_tick(interval: Duration) {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let start = *START;
+    let now = Instant::now();
+    let passed = (now - start).as_nanos() % interval.as_nanos();
+    tokio::time::sleep_until(now + interval - Duration::from_nanos(passed as u64)).await;
 }

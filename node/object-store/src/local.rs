@@ -24,11 +24,15 @@ use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
 
 use super::object::{BoxFuture, ObjectStore};
 
 /// The writers' lock file. No key has this name.
 const LOCK: &str = "LOCK";
+/// The threads that read manifests, and those that write them. A node asks for all manifests at once, and the allocator
+/// keeps megabytes for each thread.
+const MANIFEST_THREADS: usize = 4;
 
 /// A folder of objects. Clones are the same store.
 #[derive(Clone, Debug)]
@@ -40,6 +44,8 @@ struct StoreFolder {
     /// Held from the check of a condition to the end of its write: by the mutex within this process, by the file's lock
     /// among all.
     writing: Mutex<File>,
+    manifest_reads: Semaphore,
+    manifest_writes: Semaphore,
     obstacle: ObstacleReporter,
 }
 
@@ -49,7 +55,13 @@ impl LocalStore {
         fs::create_dir_all(root)?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(root.join(LOCK))?;
         let obstacle = ObstacleReporter::new(ObstacleCause::Disk);
-        Ok(Self(Arc::new(StoreFolder { root: root.to_owned(), writing: Mutex::new(lock), obstacle })))
+        Ok(Self(Arc::new(StoreFolder {
+            root: root.to_owned(),
+            writing: Mutex::new(lock),
+            manifest_reads: Semaphore::new(MANIFEST_THREADS),
+            manifest_writes: Semaphore::new(MANIFEST_THREADS),
+            obstacle,
+        })))
     }
 
     /// Runs `act` under the write lock, which excludes writers in all processes.
@@ -64,7 +76,16 @@ impl ObjectStore for LocalStore {
         let late = request.unanswered();
         let deadline = request.deadline();
         Box::pin(async move {
-            let done = tokio::task::spawn_blocking(move || folder.perform(request));
+            let done = async {
+                let _permit = match request {
+                    StoreRequest::Get { key: ObjectKey::Manifest(_), .. } => self.0.manifest_reads.acquire().await.ok(),
+                    StoreRequest::Put { key: ObjectKey::Manifest(_), .. } => {
+                        self.0.manifest_writes.acquire().await.ok()
+                    }
+                    _ => None,
+                };
+                tokio::task::spawn_blocking(move || folder.perform(request)).await
+            };
             let deadline = Duration::from_micros(deadline.0.unsigned_abs());
             match tokio::time::timeout(deadline, done).await {
                 Ok(Ok(reply)) => reply,

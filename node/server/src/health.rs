@@ -153,7 +153,7 @@ impl HealthMonitor {
     async fn run(self: Arc<Self>, is_leased: impl Fn() -> bool) {
         let draining = async {
             for round in 0u64.. {
-                tokio::time::sleep(DRAIN_INTERVAL).await;
+                clock::next_tick(DRAIN_INTERVAL).await;
                 self.drain();
                 if round % 5 == 4 {
                     self.sampler.next_second();

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::tables::{LoadError, TableStaging};
+use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
@@ -79,7 +80,7 @@ impl NodeTables {
             if let Some((backfill, why)) = plan.backfill().zip(self.run_loaders(&plan)) {
                 self.backfills.fail(backfill, why).await;
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            clock::next_tick(CHECK_INTERVAL).await;
         }
     }
 

@@ -186,7 +186,7 @@ async fn serve_until_stopped(
                 let is_ready = node.is_ready_in_outage().await && !security.awaits_keys();
                 set_leaving(!is_ready).await;
                 monitoring.inspect(|monitoring| monitoring.set_serving(is_ready));
-                tokio::time::sleep(LEAVING_CHECK_INTERVAL).await;
+                clock::next_tick(LEAVING_CHECK_INTERVAL).await;
             }
             std::future::pending().await
         };
@@ -198,7 +198,7 @@ async fn serve_until_stopped(
         tracing::info!("the state is rebuilt; the node answers reads");
         node.freshness.reset();
         while security.awaits_keys() {
-            tokio::time::sleep(LEAVING_CHECK_INTERVAL).await;
+            clock::next_tick(LEAVING_CHECK_INTERVAL).await;
         }
         server.set_serving().await;
         if let Some(cluster_members) = &node.cluster_members {
@@ -221,7 +221,7 @@ async fn serve_until_stopped(
         // Health follows `featuregrid drain` and its `--undo`, and the clock.
         let mut is_leaving = false;
         loop {
-            tokio::time::sleep(LEAVING_CHECK_INTERVAL).await;
+            clock::next_tick(LEAVING_CHECK_INTERVAL).await;
             if (cluster_members.is_leaving() || node.clock.require_right().is_err()) != is_leaving {
                 is_leaving = !is_leaving;
                 set_leaving(is_leaving).await;

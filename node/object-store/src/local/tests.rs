@@ -1,8 +1,11 @@
 //! Tests of conditional writes, also with concurrent writers, and of listings.
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use featuregrid_actors::ports::{RequestId, StoreReply, StoreRequest};
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::range::RangeId;
+use futures_util::FutureExt as _;
 
 use super::*;
 
@@ -75,4 +78,29 @@ fn one_concurrent_writer_wins_each_version() {
         assert_eq!(won.len(), 1, "round {round}");
         condition = PutCondition::Matches(won[0].clone());
     }
+}
+
+#[test]
+fn writes_of_all_manifests_wait_without_a_thread_each() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = LocalStore::open(folder.path()).unwrap();
+    let threads = Arc::new(AtomicUsize::new(0));
+    let started = Arc::clone(&threads);
+    let count = move || _ = started.fetch_add(1, Ordering::Relaxed);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().on_thread_start(count).build().unwrap();
+    let put = |range| StoreRequest::Put {
+        id: ID,
+        key: ObjectKey::Manifest(range),
+        body: Arc::default(),
+        condition: PutCondition::Absent,
+    };
+    let begin = |range| {
+        let _entered = runtime.enter();
+        let mut write = store.perform(put(range));
+        (&mut write).now_or_never();
+        write
+    };
+    store.between_writes(|| Ok(RangeId::split_evenly(64).into_iter().map(begin).collect::<Vec<_>>())).unwrap();
+    drop(runtime);
+    assert_eq!(threads.load(Ordering::Relaxed), MANIFEST_THREADS);
 }

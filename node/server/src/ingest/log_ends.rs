@@ -8,7 +8,6 @@ use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::{MonotonicTime, ObjectEtag, ObjectKey};
 use featuregrid_base::clock;
 use featuregrid_base::error::StoreTimeoutError;
-use featuregrid_base::retry::wait_until;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::get;
@@ -21,6 +20,8 @@ use crate::state::progress::IngestProgress;
 
 /// Write interval. The age of restored state is overestimated by at most this much.
 const WRITE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the other nodes check whether it is their turn.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// After this timeout, the write is left to the next interval.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -54,7 +55,9 @@ pub fn start_writer(
 async fn run(store: Arc<dyn ObjectStore>, progress: Arc<IngestProgress>, is_writer: impl Fn() -> bool) {
     let mut version: Option<ObjectEtag> = None;
     loop {
-        wait_until(&is_writer).await;
+        while !is_writer() {
+            clock::next_tick(CHECK_INTERVAL).await;
+        }
         let wall = clock::wall();
         let now = clock::monotonic();
         let samples = progress.log_end_samples().into_iter().map(|sample| (wall - (now - sample.at), sample.ends));

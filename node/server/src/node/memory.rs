@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use featuregrid_actors::host::ShardStatus;
 use featuregrid_actors::memory::{MemoryLoad, eviction_threshold};
-use featuregrid_base::memory;
 use featuregrid_base::obstacles::{self, ObstacleCause};
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use featuregrid_base::{clock, memory};
 
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;
@@ -46,6 +46,7 @@ pub(super) fn start(router: Arc<ReadRouter>, budget: usize) -> TaskHandle {
 async fn limit_shards(router: Arc<ReadRouter>, budget: usize) {
     // An earlier run may have lowered them.
     let mut was_lowered = true;
+    let mut last_state = 0;
     loop {
         let load = MemoryLoad { limit: memory::limit(), used: memory::measure(), budget, state: router.bytes() };
         let allowed = load.state_allowed();
@@ -58,6 +59,7 @@ async fn limit_shards(router: Arc<ReadRouter>, budget: usize) {
             shards.iter().for_each(|shard| _ = shard.set_limit(allowed / shards.len()));
         }
         was_lowered = is_lowered;
-        tokio::time::sleep(MEASURE_INTERVAL).await;
+        let is_idle = std::mem::replace(&mut last_state, load.state) == load.state;
+        clock::next_tick(if is_idle { 2 * MEASURE_INTERVAL } else { MEASURE_INTERVAL }).await;
     }
 }

@@ -13,9 +13,8 @@ use crate::cluster::ownership::SnapshotCommitError;
 /// Runs until it is aborted.
 pub(super) async fn run(context: &SnapshotContext) {
     let scheduler = &context.scheduler;
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     loop {
-        ticks.tick().await;
+        clock::next_tick(CHECK_INTERVAL).await;
         let begins = || scheduler.lock().begin_record(clock::monotonic());
         if !context.ownership.is_leased() || !begins() {
             continue;

@@ -2,6 +2,7 @@
 //! writes.
 
 pub(crate) mod counted;
+mod entry;
 pub mod file;
 pub mod topic;
 pub mod writer;
@@ -92,11 +93,11 @@ impl DeadLetter {
 
 pub trait DeadLetterStore: Send + Sync {
     /// Stores dead letters durably. Writing one again either has no effect or adds a duplicate with the same partition
-    /// and offset.
+    /// and offset. Returns the number of entries that it took.
     ///
     /// # Errors
     /// Some of them may have been stored.
-    fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError>;
+    fn write(&self, dead_letters: &[DeadLetter]) -> Result<usize, DeadLetterError>;
 
     /// Passes each dead letter to `take` once, until it returns `false`.
     fn for_each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError>;

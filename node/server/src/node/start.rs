@@ -107,7 +107,9 @@ impl Node {
         if !is_known {
             history::record_backlog(&*objects, &plan, &opened.progress).await;
         }
-        let dead_letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
+        let plans = Arc::clone(&started.plans);
+        let dead_letter_file =
+            Arc::new(DeadLetterFile::open(&settings.data.dead_letters(), move || plans.format_level())?);
         let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &started.plans)?;
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 

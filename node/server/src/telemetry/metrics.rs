@@ -125,6 +125,7 @@ pub struct NodeMetrics {
     backpressure: [SecondsCounter; CAUSES.len()],
     feed: BTreeMap<&'static str, IntCounter>,
     pub(crate) unverified_starts: IntCounter,
+    pub(crate) dead_letter_entries: IntCounter,
     feature_status: FeatureStatusMeter,
     /// Records of sampled traces, if a trace collector is configured.
     pub(crate) traced: Option<TracedRecords>,
@@ -160,6 +161,7 @@ pub(crate) struct SampledMetrics {
     pub(crate) lease_questions: IntCounter,
     pub(crate) merged_tiles: IntCounter,
     pub(crate) reloaded: IntCounter,
+    pub(crate) scanned_evicted: IntCounter,
     pub(crate) control_index: IntGauge,
     pub(crate) store: [IntCounter; ANSWERS.len()],
     pub(crate) store_bytes: [IntCounter; 2],
@@ -223,6 +225,10 @@ impl NodeMetrics {
         register(to, &names::EFFECTS_REFUSED, refused_effects.clone());
         let reloaded = IntCounter::default();
         register(to, &names::RELOADED, reloaded.clone());
+        let scanned_evicted = IntCounter::default();
+        register(to, &names::SCANNED_EVICTED, scanned_evicted.clone());
+        let dead_letter_entries = IntCounter::default();
+        register(to, &names::DEAD_LETTER_ENTRIES, dead_letter_entries.clone());
         let merged_tiles = IntCounter::default();
         register(to, &names::MERGED_TILES, merged_tiles.clone());
         let lease_questions = IntCounter::default();
@@ -263,6 +269,7 @@ impl NodeMetrics {
             lease_questions,
             merged_tiles,
             reloaded,
+            scanned_evicted,
             epoch: gauge(to, &names::RANGE_EPOCH, &[]),
             lease: gauge(to, &names::LEASE_VALID, &[]),
             control_index: gauge(to, &names::CONTROL_INDEX, &[]),
@@ -311,6 +318,7 @@ impl NodeMetrics {
             backpressure: CAUSES.map(|cause| of(&backpressure, &names::BACKPRESSURE, &[cause])),
             feed,
             unverified_starts,
+            dead_letter_entries,
             feature_status,
             traced: TracedRecords::if_enabled(),
             sampled,

@@ -110,6 +110,11 @@ pub const DEAD_LETTERS_WRITTEN: MetricDescriptor = counter(
     "Dead letters and late records written to the dead-letter topic or file; one that is written again after a \
      crash counts again",
 );
+pub const DEAD_LETTER_ENTRIES: MetricDescriptor = counter(
+    "featuregrid_dead_letter_entries_total",
+    &[],
+    "Entries inserted into the dead-letter file, each with a batch of dead letters, or records sent to their topic",
+);
 /// Rows of a view.
 pub const VIEW_ROWS: MetricDescriptor = counter(
     "featuregrid_view_rows_total",
@@ -314,6 +319,11 @@ pub const LEASE_ASKED: MetricDescriptor = counter(
 );
 pub const RELOADED: MetricDescriptor =
     counter("featuregrid_reloaded_entities_total", &[], "Evicted entities that were brought back into memory");
+pub const SCANNED_EVICTED: MetricDescriptor = counter(
+    "featuregrid_snapshot_evicted_reads_total",
+    &[],
+    "Evicted entities that were read from disk for a snapshot",
+);
 pub const MERGED_TILES: MetricDescriptor = counter(
     "featuregrid_merged_tiles_total",
     &[],
@@ -565,6 +575,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &FIELDS_BAD,
     &FIELDS_ROUNDED,
     &DEAD_LETTERS_WRITTEN,
+    &DEAD_LETTER_ENTRIES,
     &VIEW_ROWS,
     &EVENT_TO_FEATURE,
     &STAGE,
@@ -601,6 +612,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &LEASE_ASKED,
     &LOG_UNVERIFIED,
     &RELOADED,
+    &SCANNED_EVICTED,
     &MERGED_TILES,
     &CONTROL_INDEX,
     &STORE_REQUESTS,

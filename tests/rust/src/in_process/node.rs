@@ -237,7 +237,8 @@ async fn stop_closes_the_dead_letter_file_that_another_thread_held() {
             drop(file);
         });
         node.stop().await;
-        DeadLetterFile::open(&fixture.data.dead_letters()).unwrap();
+        DeadLetterFile::open(&fixture.data.dead_letters(), || featuregrid_protocol::format_level::FormatLevel::NEWEST)
+            .unwrap();
         writer.await.unwrap();
     }
 }

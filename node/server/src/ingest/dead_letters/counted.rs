@@ -18,8 +18,9 @@ impl CountedLetters {
 }
 
 impl DeadLetterStore for CountedLetters {
-    fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
-        self.inner.write(dead_letters)?;
+    fn write(&self, dead_letters: &[DeadLetter]) -> Result<usize, DeadLetterError> {
+        let entries = self.inner.write(dead_letters)?;
+        self.metrics.dead_letter_entries.inc_by(entries as u64);
         let mut counts: BTreeMap<_, u64> = BTreeMap::new();
         for dead_letter in dead_letters {
             *counts.entry((dead_letter.partition, &*dead_letter.reason)).or_default() += 1;
@@ -27,7 +28,7 @@ impl DeadLetterStore for CountedLetters {
         for ((partition, reason), count) in counts {
             self.metrics.count_dead_letters(partition, reason, count);
         }
-        Ok(())
+        Ok(entries)
     }
 
     fn for_each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {

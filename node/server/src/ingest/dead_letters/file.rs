@@ -1,20 +1,17 @@
 //! Dead letters in a redb file, and which of them were replayed.
 //!
-//! Layout (version 1): table `letters` maps (partition, offset) to a bincode record in the envelope of the codec; table
-//! `replayed` holds (partition, offset). A record that is read again writes the same row again, so replays change
-//! nothing.
+//! The table `letters` has each [entry](super::entry) under its partition and its last offset. The entries of a
+//! partition never overlap, and a record that is read again replaces its dead letter. `replayed` has positions.
 
 use std::path::Path;
 
-use featuregrid_base::log::RecordHeader;
 use featuregrid_base::memory;
-use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
+use featuregrid_protocol::codec::CodecError;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::time::Timestamp;
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
-use serde::{Deserialize, Serialize};
+use redb::{Database, ReadableDatabase, ReadableTable, Table, TableDefinition};
 
-use super::{DeadLetter, DeadLetterError, DeadLetterStore};
+use super::{DeadLetter, DeadLetterError, DeadLetterStore, entry};
 use crate::disk::database::{self, DatabaseFile};
 
 /// Page cache size. The file is written sequentially and rarely read.
@@ -22,34 +19,18 @@ const CACHE_BYTES_MAX: usize = 16 << 20;
 const DEAD_LETTERS: TableDefinition<'_, (u32, u64), &[u8]> = TableDefinition::new("letters");
 const REPLAYED: TableDefinition<'_, (u32, u64), ()> = TableDefinition::new("replayed");
 
-/// A dead letter without its position (the row key) and its payload (which follows in the row).
-#[derive(Debug, Serialize, Deserialize)]
-struct Head {
-    reason: String,
-    timestamp: Timestamp,
-    key: Option<Vec<u8>>,
-    headers: Vec<RecordHeader>,
-    has_payload: bool,
-}
-
-impl StoredRecord for Head {
-    const KIND: u16 = 5;
-    const VERSION: u16 = 1;
-    const NAME: &'static str = "dead letter";
-}
-
-#[derive(Debug)]
 pub struct DeadLetterFile {
     path: String,
     file: DatabaseFile,
+    level: Box<dyn Fn() -> FormatLevel + Send + Sync>,
 }
 
 impl DeadLetterFile {
-    /// Opens or creates the file.
+    /// Opens or creates the file. `level` returns the format level in force.
     ///
     /// # Errors
     /// [`DeadLetterError::File`].
-    pub fn open(path: &Path) -> Result<Self, DeadLetterError> {
+    pub fn open(path: &Path, level: impl Fn() -> FormatLevel + Send + Sync + 'static) -> Result<Self, DeadLetterError> {
         let path_text = path.display().to_string();
         let create_tables = |database: &Database| {
             let transaction = database.begin_write()?;
@@ -59,7 +40,7 @@ impl DeadLetterFile {
         };
         let opened = DatabaseFile::open(path, memory::share(256, CACHE_BYTES_MAX));
         match opened.and_then(|file| file.write(create_tables).map(|()| file)) {
-            Ok(file) => Ok(Self { path: path_text, file }),
+            Ok(file) => Ok(Self { path: path_text, file, level: Box::new(level) }),
             Err(error) => Err(file_error(path_text, error)),
         }
     }
@@ -104,31 +85,17 @@ fn file_error(path: String, error: redb::Error) -> DeadLetterError {
 }
 
 impl DeadLetterStore for DeadLetterFile {
-    fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
+    fn write(&self, dead_letters: &[DeadLetter]) -> Result<usize, DeadLetterError> {
+        let mut sorted: Vec<&DeadLetter> = dead_letters.iter().collect();
+        sorted.sort_by_key(|letter| (letter.partition, letter.offset));
         let write = |database: &Database| {
             let transaction = database.begin_write()?;
-            {
-                let mut table = transaction.open_table(DEAD_LETTERS)?;
-                for dead_letter in dead_letters {
-                    let head = Head {
-                        reason: dead_letter.reason.clone().into_owned(),
-                        timestamp: dead_letter.timestamp,
-                        key: dead_letter.key.clone(),
-                        headers: dead_letter.headers.clone(),
-                        has_payload: dead_letter.payload.is_some(),
-                    };
-                    let head = codec::encode(&head).map_err(damaged)?;
-                    let payload = dead_letter.payload.as_deref().unwrap_or_default();
-                    let length = HEAD_LENGTH + head.len() + payload.len();
-                    let mut value = table.insert_reserve((dead_letter.partition.0, dead_letter.offset), length)?;
-                    let (own_length, rest) = value.as_mut().split_at_mut(HEAD_LENGTH);
-                    own_length.copy_from_slice(&(head.len() as u32).to_le_bytes());
-                    let (own_head, own_payload) = rest.split_at_mut(head.len());
-                    own_head.copy_from_slice(&head);
-                    own_payload.copy_from_slice(payload);
-                }
-            }
-            database::commit(database, transaction)
+            let mut table = transaction.open_table(DEAD_LETTERS)?;
+            let partitions = sorted.chunk_by(|one, other| one.partition == other.partition);
+            let entries =
+                partitions.map(|letters| insert(&mut table, letters, (self.level)())).sum::<Result<_, _>>()?;
+            drop(table);
+            database::commit(database, transaction).map(|()| entries)
         };
         self.file.write(write).map_err(|error| file_error(self.path.clone(), error))
     }
@@ -138,8 +105,7 @@ impl DeadLetterStore for DeadLetterFile {
             let table = database.begin_read()?.open_table(DEAD_LETTERS)?;
             for row in table.iter()? {
                 let (key, value) = row?;
-                let (partition, offset) = key.value();
-                if !take(decode(PartitionId(partition), offset, value.value())?) {
+                if !decode(key.value(), value.value())?.into_iter().all(&mut *take) {
                     break;
                 }
             }
@@ -149,16 +115,46 @@ impl DeadLetterStore for DeadLetterFile {
     }
 }
 
-/// Bytes of the length before a head.
-const HEAD_LENGTH: usize = 4;
+/// Stores sorted dead letters of one partition, merged with the entries that they overlap. Returns how many entries it
+/// has inserted.
+fn insert(
+    table: &mut Table<'_, (u32, u64), &[u8]>,
+    added: &[&DeadLetter],
+    level: FormatLevel,
+) -> Result<usize, redb::Error> {
+    let (Some(first), Some(last)) = (added.first(), added.last()) else { return Ok(0) };
+    let partition = first.partition.0;
+    let mut overlapped = Vec::new();
+    for stored in table.range((partition, first.offset)..=(partition, Offset::MAX))? {
+        let (key, value) = stored?;
+        let letters = decode(key.value(), value.value())?;
+        if letters.first().is_some_and(|letter| letter.offset > last.offset) {
+            break;
+        }
+        overlapped.push(letters);
+    }
+    for last in overlapped.iter().filter_map(|letters| letters.last()) {
+        table.remove((partition, last.offset))?;
+    }
+    let mut merged: Vec<&DeadLetter> = added.iter().copied().chain(overlapped.iter().flatten()).collect();
+    merged.sort_by_key(|letter| letter.offset);
+    merged.dedup_by_key(|letter| letter.offset);
 
-fn decode(partition: PartitionId, offset: Offset, value: &[u8]) -> Result<DeadLetter, redb::Error> {
-    let short = || redb::Error::Corrupted(format!("the dead letter of {partition} {offset} is truncated"));
-    let (length, rest) = value.split_first_chunk::<HEAD_LENGTH>().ok_or_else(short)?;
-    let (head, payload) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(short)?;
-    let Head { reason, timestamp, key, headers, has_payload } = codec::decode(head).map_err(damaged)?;
-    let payload = has_payload.then(|| payload.to_vec());
-    Ok(DeadLetter { partition, offset, reason: reason.into(), timestamp, key, headers, payload, explanation: None })
+    let len_of = |left: &[&DeadLetter]| if level >= FormatLevel::FOUR { entry::batch_len(left) } else { 1 };
+    let mut left = merged.as_slice();
+    let mut bytes = Vec::new();
+    let mut entries = 0;
+    while let Some((letters @ [.., last], rest)) = left.split_at_checked(len_of(left)) {
+        entry::encode(letters, &mut bytes).map_err(damaged)?;
+        table.insert((partition, last.offset), bytes.as_slice())?;
+        entries += 1;
+        left = rest;
+    }
+    Ok(entries)
+}
+
+fn decode((partition, last): (u32, u64), entry: &[u8]) -> Result<Vec<DeadLetter>, redb::Error> {
+    entry::decode(PartitionId(partition), last, entry).map_err(damaged)
 }
 
 fn damaged(error: CodecError) -> redb::Error {
@@ -167,12 +163,52 @@ fn damaged(error: CodecError) -> redb::Error {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use featuregrid_protocol::time::Timestamp;
+    use rand::{RngExt, SeedableRng};
+
     use super::*;
+
+    #[test]
+    fn overlapping_writes_of_both_levels_list_each_dead_letter_once_and_in_order() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut random = rand::rngs::StdRng::seed_from_u64(82);
+        let mut expected = BTreeMap::new();
+        for level in [FormatLevel::THREE, FormatLevel::FOUR, FormatLevel::FOUR] {
+            let file = DeadLetterFile::open(&folder.path().join("letters"), move || level).unwrap();
+            for round in 0..8 {
+                let from = random.random_range(0..200);
+                let letter = |offset| DeadLetter {
+                    partition: PartitionId(random.random_range(0..2)),
+                    offset,
+                    reason: "late".into(),
+                    timestamp: Timestamp(round),
+                    key: (offset % 3 > 0).then(|| vec![1; offset as usize % 5]),
+                    headers: Vec::new(),
+                    payload: (offset % 7 > 0)
+                        .then(|| vec![offset as u8; if offset == 100 { 300_000 } else { random.random_range(0..50) }]),
+                    explanation: None,
+                };
+                let letters: Vec<_> = (from..from + 60).map(letter).collect();
+                let entries = file.write(&letters).unwrap();
+                assert!(if level == FormatLevel::THREE { entries >= 60 } else { entries <= 6 }, "{entries}");
+                expected.extend(letters.into_iter().map(|it| ((it.partition, it.offset), it)));
+                let mut left = expected.values();
+                file.for_each(&mut |letter| {
+                    assert!(left.next() == Some(&letter), "at {}", letter.offset);
+                    true
+                })
+                .unwrap();
+                assert_eq!(left.len(), 0);
+            }
+        }
+    }
 
     #[test]
     fn a_replay_changes_nothing() {
         let folder = tempfile::tempdir().unwrap();
-        let file = DeadLetterFile::open(&folder.path().join("letters")).unwrap();
+        let file = DeadLetterFile::open(&folder.path().join("letters"), || FormatLevel::NEWEST).unwrap();
         let dead_letter = |offset, reason: &'static str, payload: Option<&[u8]>| DeadLetter {
             partition: PartitionId(1),
             offset,

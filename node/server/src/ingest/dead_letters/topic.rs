@@ -142,11 +142,11 @@ impl DeadLetterTopic {
 }
 
 impl DeadLetterStore for DeadLetterTopic {
-    fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
+    fn write(&self, dead_letters: &[DeadLetter]) -> Result<usize, DeadLetterError> {
         let is_open = |it: &&DeadLetter| !self.acknowledged.lock().contains(&(it.partition, it.offset));
         self.send(&dead_letters.iter().filter(is_open).collect::<Vec<_>>(), Omissions::default())?;
         self.acknowledged.lock().clear();
-        Ok(())
+        Ok(dead_letters.len())
     }
 
     fn for_each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {

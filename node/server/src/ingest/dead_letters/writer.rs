@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::thread::Thread;
+use std::time::{Duration, Instant};
 
 use featuregrid_base::memory;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
@@ -19,6 +20,8 @@ const WAITING_MAX: usize = 16_384;
 const WAITING_BYTES_MAX: usize = 64 << 20;
 /// How long the dead letters of a backlog collect. Without a pause, commits take a tenth of the CPU time of a node.
 const BACKLOG_LINGER: Duration = Duration::from_millis(20);
+/// The least time between the beginnings of two writes, so that a steady share of bad records is written in batches.
+const WRITE_SPACING: Duration = Duration::from_millis(10);
 /// How long a stop waits for the last write. Unwritten dead letters are not lost: their records are read again.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -32,6 +35,8 @@ struct Queue {
     submitted: DeadLetterTicket,
     /// The submissions up to this one are written without delay.
     urgent: DeadLetterTicket,
+    /// The threads to unpark when the queued dead letters are written.
+    submitters: Vec<Thread>,
     closed: bool,
     has_ended: bool,
 }
@@ -89,6 +94,7 @@ impl DeadLetterWriter {
             dead_letters.iter().filter_map(|dead_letter| dead_letter.payload.as_ref()).map(Vec::len).sum::<usize>();
         queue.dead_letters.extend(dead_letters);
         queue.submitted += 1;
+        queue.submitters.push(std::thread::current());
         let ticket = queue.submitted;
         drop(queue);
         if is_first {
@@ -134,6 +140,7 @@ impl Drop for DeadLetterWriter {
 fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
     let obstacle = ObstacleReporter::new(ObstacleCause::DeadLetters);
     let is_done = |queue: &Queue| shared.written.load(Ordering::Acquire) == queue.submitted;
+    let mut next_write = Instant::now();
     let mut queue = shared.queue.lock();
     loop {
         shared.changed.wait_while(&mut queue, |queue| is_done(queue) && !queue.closed);
@@ -142,6 +149,9 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
         }
         let may_linger = |queue: &mut Queue| queue.urgent <= shared.written.load(Ordering::Acquire) && !queue.closed;
         shared.changed.wait_while_for(&mut queue, may_linger, BACKLOG_LINGER);
+        shared.changed.wait_while_until(&mut queue, |queue| !queue.closed, next_write);
+        next_write = Instant::now() + WRITE_SPACING;
+        let submitters = std::mem::take(&mut queue.submitters);
         let dead_letters = std::mem::take(&mut queue.dead_letters);
         queue.bytes = 0;
         let ticket = queue.submitted;
@@ -163,12 +173,14 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
         obstacle.clear();
         shared.is_failing.store(false, Ordering::Relaxed);
         shared.written.store(ticket, Ordering::Release);
+        submitters.iter().for_each(Thread::unpark);
         shared.changed.notify_all();
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use featuregrid_protocol::format_level::FormatLevel;
     use featuregrid_protocol::ids::PartitionId;
     use featuregrid_protocol::time::Timestamp;
 
@@ -178,7 +190,7 @@ mod tests {
     #[test]
     fn ticket_completes_after_its_dead_letters_are_written() {
         let folder = tempfile::tempdir().unwrap();
-        let file = Arc::new(DeadLetterFile::open(&folder.path().join("letters")).unwrap());
+        let file = Arc::new(DeadLetterFile::open(&folder.path().join("letters"), || FormatLevel::NEWEST).unwrap());
         let writer = DeadLetterWriter::start(Arc::clone(&file) as Arc<dyn DeadLetterStore>).unwrap();
         let count = || {
             let mut count = 0;

@@ -1,0 +1,118 @@
+//! Stored format of an entry of the dead-letter file: the length of a head, the head, and the payloads.
+//!
+//! An entry holds one dead letter, or from format level 4 on several of one partition, in order of offset.
+
+use std::borrow::Cow;
+
+use featuregrid_base::log::RecordHeader;
+use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::DeadLetter;
+
+/// redb rounds a large entry up to a power of two.
+const BATCH_BYTES: usize = 250 << 10;
+
+/// A dead letter without its position and its payload.
+#[derive(Debug, Serialize, Deserialize)]
+struct LetterHead<'a> {
+    reason: Cow<'static, str>,
+    timestamp: Timestamp,
+    key: Option<Cow<'a, [u8]>>,
+    headers: Cow<'a, [RecordHeader]>,
+    has_payload: bool,
+}
+
+impl StoredRecord for LetterHead<'_> {
+    const KIND: u16 = 5;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "dead letter";
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct BatchedHead<'a> {
+    offset: Offset,
+    payload_bytes: usize,
+    head: LetterHead<'a>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct BatchHead<'a>(Vec<BatchedHead<'a>>);
+
+impl StoredRecord for BatchHead<'_> {
+    const KIND: u16 = 70;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "batch of dead letters";
+}
+
+fn payload(letter: &DeadLetter) -> &[u8] {
+    letter.payload.as_deref().unwrap_or_default()
+}
+
+fn head(letter: &DeadLetter) -> LetterHead<'_> {
+    LetterHead {
+        reason: letter.reason.clone(),
+        timestamp: letter.timestamp,
+        key: letter.key.as_deref().map(Cow::Borrowed),
+        headers: Cow::Borrowed(&letter.headers),
+        has_payload: letter.payload.is_some(),
+    }
+}
+
+/// How many of the first dead letters share an entry; at least one.
+pub(super) fn batch_len(letters: &[&DeadLetter]) -> usize {
+    // The constants cover the lengths, the reason, the offset and the timestamp.
+    let of_header = |(name, value): &RecordHeader| name.len() + value.as_ref().map_or(0, Vec::len) + 8;
+    let mut bytes = 0;
+    let fitting = letters.iter().take_while(|it| {
+        bytes += payload(it).len()
+            + it.key.as_ref().map_or(0, Vec::len)
+            + it.headers.iter().map(of_header).sum::<usize>()
+            + 48;
+        bytes <= BATCH_BYTES
+    });
+    fitting.count().max(1)
+}
+
+/// Replaces the content of `entry`.
+pub(super) fn encode(letters: &[&DeadLetter], entry: &mut Vec<u8>) -> Result<(), CodecError> {
+    let batched =
+        letters.iter().map(|it| BatchedHead { offset: it.offset, payload_bytes: payload(it).len(), head: head(it) });
+    let head = match letters {
+        [only] => codec::encode(&head(only))?,
+        _ => codec::encode(&BatchHead(batched.collect()))?,
+    };
+    entry.clear();
+    entry.extend_from_slice(&(head.len() as u32).to_le_bytes());
+    entry.extend_from_slice(&head);
+    letters.iter().for_each(|letter| entry.extend_from_slice(payload(letter)));
+    Ok(())
+}
+
+/// `last` is the offset of the last dead letter.
+pub(super) fn decode(partition: PartitionId, last: Offset, entry: &[u8]) -> Result<Vec<DeadLetter>, CodecError> {
+    const TRUNCATED: CodecError = CodecError::Incomplete(LetterHead::NAME);
+    let (length, rest) = entry.split_first_chunk().ok_or(TRUNCATED)?;
+    let (head, mut payloads) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or(TRUNCATED)?;
+    let heads = match codec::decode(head) {
+        Err(CodecError::Kind { .. }) => codec::decode::<BatchHead<'_>>(head)?.0,
+        only => vec![BatchedHead { offset: last, payload_bytes: payloads.len(), head: only? }],
+    };
+    let letter = |BatchedHead { offset, payload_bytes, head }| {
+        let LetterHead { reason, timestamp, key, headers, has_payload } = head;
+        let payload = payloads.split_off(..payload_bytes).ok_or(TRUNCATED)?;
+        Ok(DeadLetter {
+            partition,
+            offset,
+            reason,
+            timestamp,
+            key: key.map(Cow::into_owned),
+            headers: headers.into_owned(),
+            payload: has_payload.then(|| payload.to_vec()),
+            explanation: None,
+        })
+    };
+    heads.into_iter().map(letter).collect()
+}

@@ -129,7 +129,10 @@ fn put_cells(shape: &LadderShape, form: CellForm, cells: &[u64], collections: &[
 /// [`CorruptState`] if the bytes are not an output of [`encode`].
 pub(crate) fn decode(shape: &LadderShape, key: &[u8], bytes: &[u8]) -> Result<StandalonePage, CorruptState> {
     let mut input = ByteReader(bytes);
-    let mut memory = StandalonePage { words: vec![0; initial_words(shape, key)], ..StandalonePage::default() };
+    let mut memory = StandalonePage::default();
+    // A page has about as many words as its encoding has bytes.
+    memory.words.reserve(initial_words(shape, key) + bytes.len());
+    memory.words.resize(initial_words(shape, key), 0);
     let mut page = EntityPage::create(shape, &mut memory, key);
     if let Some(table) = &shape.table {
         return page.take_versions(table, input).map(|()| memory);
@@ -234,11 +237,13 @@ fn take_cells(
 ) -> Result<u64, CorruptState> {
     let shape = page.shape;
     let mut rows = 0;
-    let mut counts = Vec::with_capacity(shape.cells.columns());
+    let mut counts = Vec::new();
     for column in 0..shape.cells.columns() {
         let spec = shape.cells.cell_spec(column);
         let cell = cell::take_cell(spec, input)?;
-        counts.push(cell.n);
+        if !shape.collection_specs.is_empty() {
+            counts.push(cell.n);
+        }
         if column == 0 {
             rows = cell.n;
         }

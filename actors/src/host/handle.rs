@@ -16,6 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare};
 use crate::shard::{StoredKey, TableSection, ascending};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
+use crate::snapshot::compaction::SnapshotScope;
 
 use super::mailbox::ShardMailbox;
 use super::message::{RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadReply, ShardStatus};
@@ -185,15 +186,15 @@ impl ShardHandle {
         self.mailbox.send(ShardMessage::SetLimit(bytes))
     }
 
-    /// Takes a snapshot of a range at its offsets when the message is processed: a full one, or the changes since
-    /// `since`. `None` if the range is absent or already being scanned. The scan runs in slices between other messages.
+    /// Takes a snapshot of a range at its offsets when the message is processed.
+    /// `None` if the range is absent or already being scanned. The scan runs in slices between other messages.
     /// Few run concurrently, so it takes no permit.
     pub async fn scan(
         &self,
         range: RangeId,
-        since: Option<OffsetVector>,
+        scope: impl Into<SnapshotScope>,
     ) -> Result<Option<ScannedRange>, ShardStopped> {
-        self.call(|reply| ShardMessage::Scan(range, since, reply)).await
+        self.call(|reply| ShardMessage::Scan(range, scope.into(), reply)).await
     }
 
     /// Whether a range received rows since these offsets; `None` if unknown.

@@ -19,6 +19,7 @@ use crate::shard::{
 };
 use crate::shard::{InstallError, RestoreSlice, StoredKey, TableSection};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
+use crate::snapshot::compaction::SnapshotScope;
 
 use crate::window::AsOf;
 
@@ -115,6 +116,8 @@ pub struct ShardStatus {
     pub evicted_bytes: u64,
     /// How many times an evicted entity was brought back into memory.
     pub reloaded: u64,
+    /// How many times one was read for a snapshot.
+    pub scanned_evicted: u64,
     /// Bytes of pages and index in memory.
     pub bytes: usize,
     /// The part of them that cannot be evicted.
@@ -163,9 +166,8 @@ pub enum ShardMessage {
     Split(u8),
     /// Evict entities at this size from now on.
     SetLimit(usize),
-    /// Take a full snapshot of a range, or the changes since these offsets. `None` if the range is absent or already
-    /// being scanned.
-    Scan(RangeId, Option<OffsetVector>, oneshot::Sender<Option<ScannedRange>>),
+    /// Take a snapshot of a range. `None` if the range is absent or already being scanned.
+    Scan(RangeId, SnapshotScope, oneshot::Sender<Option<ScannedRange>>),
     /// Run the next slice of a range's snapshot scan.
     Slice(RangeId),
     /// Whether a range received rows since these offsets; `None` if unknown.

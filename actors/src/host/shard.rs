@@ -196,8 +196,8 @@ impl Actor for ShardActor {
                 state.shard.set_limit(bytes);
                 state.enforce_memory_limit()?;
             }
-            ShardMessage::Scan(range, since, reply) => {
-                if state.shard.shard_mut().begin_scan(range, since.as_ref()).is_some() {
+            ShardMessage::Scan(range, scope, reply) => {
+                if state.shard.shard_mut().begin_scan_of(range, &scope).is_some() {
                     state.scans.insert(range, reply);
                     myself.cast(ShardMessage::Slice(range))?;
                 } else {
@@ -364,6 +364,7 @@ impl ShardState {
             evicted: shard.evicted(),
             evicted_bytes: self.shard.evicted_bytes(),
             reloaded: self.shard.reloaded(),
+            scanned_evicted: self.shard.scanned_evicted(),
             bytes: shard.bytes(),
             index_bytes: shard.index_bytes(),
             merged_tiles: shard.merged_tiles(),

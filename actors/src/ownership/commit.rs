@@ -23,7 +23,7 @@ use crate::ports::{
     MonotonicTime, ObjectEtag, ObjectKey, PutCondition, PutOutcome, RequestIdAllocator, StoreReply, StoreRequest,
     StoredObject,
 };
-use crate::shard::RangeSnapshot;
+use crate::shard::{RangeSnapshot, ScannedRange};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionedManifest {
@@ -42,6 +42,8 @@ pub struct EncodedSnapshot {
     pub index: ControlIndex,
     /// `None` for a base; otherwise the part is a delta with the changes after these offsets.
     pub since: Option<OffsetVector>,
+    /// Whether `since` are the offsets of the base, and the other deltas are no longer needed.
+    pub replaces_deltas: bool,
     pub part: Arc<[u8]>,
 }
 
@@ -52,7 +54,15 @@ impl EncodedSnapshot {
     /// When memory for compression runs out.
     pub fn of(state: &RangeSnapshot) -> io::Result<Self> {
         let RangeHead { positions, index, since, .. } = state.head.clone();
-        Ok(Self { positions, index, since, part: state.encode()?.into() })
+        Ok(Self { positions, index, since, replaces_deltas: false, part: state.encode()?.into() })
+    }
+
+    /// Like [`Self::of`], and sorts the pages first.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn of_scan(scanned: ScannedRange) -> io::Result<Self> {
+        Ok(Self { replaces_deltas: scanned.replaces_deltas, ..Self::of(&scanned.into_snapshot())? })
     }
 }
 
@@ -234,6 +244,9 @@ impl ManifestCommit {
 /// Adds a snapshot to the manifest and prepares the upload of its part.
 fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> Result<ConditionalWrite, CommitError> {
     let range = next.range;
+    if snapshot.replaces_deltas {
+        next.parts.truncate(1);
+    }
     let parts_v = next.parts_offsets();
     let want = next.index;
     let v = all_offsets(&snapshot.positions);

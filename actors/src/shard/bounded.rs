@@ -17,6 +17,9 @@ use featuregrid_protocol::snapshot::{seal_pages, unseal_pages};
 
 use super::{EvictedRecord, ScanProgress, Shard, StoredKey, TableSection};
 
+/// The pages that are evicted at a time. They are in memory twice meanwhile.
+const EVICTED_BYTES_MAX: usize = 2 << 20;
+
 /// Storage for evicted entities. Each record is written once, under an increasing number.
 ///
 /// It need not be durable: after any error the shard is restored from its snapshots.
@@ -102,13 +105,14 @@ pub struct BoundedShard {
     /// `None`: everything stays in memory.
     bound: Option<MemoryBound>,
     reloaded: u64,
+    scanned_evicted: u64,
 }
 
 impl BoundedShard {
     /// `shard` must have no evicted entities.
     #[must_use]
     pub fn new(shard: Shard, bound: Option<MemoryBound>) -> Self {
-        Self { shard, bound, reloaded: 0 }
+        Self { shard, bound, reloaded: 0, scanned_evicted: 0 }
     }
 
     /// For operations that access no page.
@@ -131,6 +135,12 @@ impl BoundedShard {
     #[must_use]
     pub fn reloaded(&self) -> u64 {
         self.reloaded
+    }
+
+    /// How many times an evicted entity was read for a snapshot.
+    #[must_use]
+    pub fn scanned_evicted(&self) -> u64 {
+        self.scanned_evicted
     }
 
     /// The rows of an undated table that have these hashes, in ascending order. It reloads none. `None` unless the
@@ -189,7 +199,10 @@ impl BoundedShard {
             bytes = self.shard.bytes();
         }
         let was_above = bytes > most;
-        while bytes > most && self.shard.index_bytes() < bytes && self.evict((bytes - most).max(EVICTED_BYTES_MIN))? {
+        while bytes > most
+            && self.shard.index_bytes() < bytes
+            && self.evict((bytes - most).clamp(EVICTED_BYTES_MIN, EVICTED_BYTES_MAX))?
+        {
             let before = std::mem::replace(&mut bytes, self.shard.bytes());
             if bytes >= before {
                 // Only index and event ids are left.
@@ -216,6 +229,7 @@ impl BoundedShard {
         if !store.has_room() {
             return Ok(false);
         }
+        self.shard.compact_next();
         let records = self.shard.evict(bytes);
         let sealed: Vec<_> = records.iter().map(|record| (record.number, seal_pages(&record.pages))).collect();
         store.write(&sealed, &self.shard.take_obsolete_records())?;
@@ -253,6 +267,7 @@ impl BoundedShard {
             return Ok(self.shard.scan(range, words));
         }
         let records = self.read(&numbers)?;
+        self.scanned_evicted += numbers.len() as u64;
         self.shard.add_scan_pages(range, records.into_iter().flat_map(|record| record.pages));
         Ok(Some(ScanProgress::More))
     }

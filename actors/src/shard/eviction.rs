@@ -81,6 +81,8 @@ pub(super) struct ClockHand {
 pub(super) struct EvictionState {
     hand: ClockHand,
     next: u64,
+    /// The index of the range whose pages were compacted last.
+    compacted: usize,
     /// Records that can be deleted.
     obsolete: Vec<u64>,
 }
@@ -180,6 +182,20 @@ impl Shard {
         }
         self.ranges.iter_mut().for_each(RangeState::shrink);
         records
+    }
+
+    /// Compacts the pages of the next range, if the slab needs that. As the index of evicted entities grows, the pages
+    /// must give up memory, but a single one keeps its chunk.
+    pub(super) fn compact_next(&mut self) {
+        if self.ranges.is_empty() || !self.slab.is_fragmented() {
+            return;
+        }
+        self.records.compacted = (self.records.compacted + 1) % self.ranges.len();
+        self.ranges[self.records.compacted]
+            .tables
+            .iter_mut()
+            .flatten()
+            .for_each(|entry| self.slab.compact(&mut entry.slot));
     }
 
     /// Removes all pages with this hash from memory; `None` if they are all empty.

@@ -23,7 +23,7 @@ use super::eviction::EvictedIndex;
 use super::hot_keys::HotKeyTracker;
 use super::layout::PlanLayout;
 use super::mark::PageMark;
-use super::scan::{FIRST_GENERATION, GenerationStarts, SnapshotScan};
+use super::scan::{BaseStart, FIRST_GENERATION, GenerationStarts, SnapshotScan};
 use super::slab::{PageSlab, SlabSlot};
 use crate::dedup::recent::RecentDuplicates;
 use crate::dedup::{DedupHorizon, KnownIds};
@@ -65,6 +65,8 @@ pub(crate) struct RangeState {
     /// The generation in which the last row arrived.
     pub(crate) changed: u32,
     pub(crate) marks: GenerationStarts,
+    /// `None` unless one delta can describe all changes since then.
+    pub(crate) base: Option<BaseStart>,
     pub(crate) scan: Option<Box<SnapshotScan>>,
     /// Not part of the canonical state: replicas may sample different rows.
     pub(crate) hot_keys: HotKeyTracker,
@@ -99,6 +101,7 @@ impl RangeState {
             generation: FIRST_GENERATION,
             changed: 0,
             marks,
+            base: None,
             scan: None,
             hot_keys: HotKeyTracker::default(),
             tails: BTreeMap::new(),

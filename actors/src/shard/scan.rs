@@ -6,7 +6,7 @@
 //! commit only enlarges the next delta, and the rows that a standby applied before its promotion are in its first delta
 //! (trace C3).
 
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -22,6 +22,7 @@ use super::range::first_id_after;
 use super::range::{PageEntry, PageTable, RangeState};
 use super::slab::PageSlab;
 use super::snapshot::{RangeSnapshot, canonical};
+use crate::snapshot::compaction::SnapshotScope;
 use crate::window::LadderBounds;
 
 /// Generation starts retained besides the oldest. After more consecutive failed commits, the next delta may be larger
@@ -54,12 +55,21 @@ impl GenerationStarts {
     }
 }
 
+/// The start of the generation of the last full scan.
+#[derive(Clone, Debug)]
+pub(crate) struct BaseStart {
+    generation: u32,
+    offsets: OffsetVector,
+    index: ControlIndex,
+}
+
 pub(crate) const FIRST_GENERATION: u32 = 1;
 
 /// A running snapshot scan.
 #[derive(Debug)]
 pub(crate) struct SnapshotScan {
     head: RangeHead,
+    replaces_deltas: bool,
     generation: u32,
     /// The scan includes pages changed in or after this generation.
     from: u32,
@@ -87,6 +97,8 @@ pub enum ScanProgress {
 #[derive(Debug)]
 pub struct ScannedRange {
     head: RangeHead,
+    /// See [`SnapshotScope::SinceBase`].
+    pub replaces_deltas: bool,
     pages: Vec<(KeyHash, SnapshotPage)>,
 }
 
@@ -117,6 +129,11 @@ impl Shard {
     /// incremental, unless the changes since then are no longer known. `None` if the range is absent or already being
     /// scanned.
     pub fn begin_scan(&mut self, range: RangeId, since: Option<&OffsetVector>) -> Option<&RangeHead> {
+        self.begin_scan_of(range, &since.cloned().into())
+    }
+
+    /// Like [`Self::begin_scan`], for any scope.
+    pub fn begin_scan_of(&mut self, range: RangeId, scope: &SnapshotScope) -> Option<&RangeHead> {
         let at = self.find_range(range)?;
         if self.ranges[at].scan.is_some() {
             return None;
@@ -126,7 +143,7 @@ impl Shard {
         let positions = self.frontiers.positions(state.frontier).clone();
         let mut bounds = Vec::new();
         state.layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
-        let scan = SnapshotScan::begin(state, positions, bounds, since);
+        let scan = SnapshotScan::begin(state, positions, bounds, scope);
         Some(&state.scan.insert(Box::new(scan)).head)
     }
 
@@ -161,7 +178,7 @@ impl Shard {
     pub fn take_scan(&mut self, range: RangeId) -> Option<ScannedRange> {
         let at = self.find_range(range)?;
         let scan = self.ranges[at].scan.take_if(|scan| scan.is_done())?;
-        Some(ScannedRange { head: scan.head, pages: scan.pages })
+        Some(ScannedRange { head: scan.head, replaces_deltas: scan.replaces_deltas, pages: scan.pages })
     }
 
     /// Whether a range received rows after `v`; `None` if that is no longer known or the range is absent.
@@ -192,11 +209,24 @@ impl SnapshotScan {
         state: &mut RangeState,
         positions: PartitionPositions,
         bounds: Vec<LadderBounds>,
-        since: Option<&OffsetVector>,
+        scope: &SnapshotScope,
     ) -> Self {
-        let settled = since.and_then(|since| state.marks.trim_to(since));
-        if let Some((from, _)) = &settled {
-            state.deletions.retain(|(generation, _), _| generation >= from);
+        let index = state.layout.plan.index;
+        let settled = match scope {
+            SnapshotScope::All => None,
+            SnapshotScope::Since(since) => state.marks.trim_to(since),
+            // A switch of plans changes pages without marking them, and a restore repeats it between two parts.
+            SnapshotScope::SinceBase(offsets) => state
+                .base
+                .clone()
+                .filter(|base| base.offsets == *offsets && base.index == index)
+                .map(|base| (base.generation, base.offsets)),
+        };
+        if let Some((from, _)) = &settled
+            && state.deletions.extract_if(.., |(generation, _), _| generation < from).count() > 0
+        {
+            // From now on, only the stored deltas tell of these deletions.
+            state.base = None;
         }
         // A delta cannot remove a page (trace T7).
         let is_dropped = |((_, table), at): (&(u32, SourceId), &Timestamp)| *at <= t_max(&positions, *table);
@@ -204,19 +234,16 @@ impl SnapshotScan {
         let settled = settled.filter(|_| !needs_base);
         state.generation += 1;
         state.marks.begin(state.generation, all_offsets(&positions));
+        if settled.is_none() {
+            state.base = Some(BaseStart { generation: state.generation, offsets: all_offsets(&positions), index });
+        }
+        let replaces_deltas = settled.is_some() && matches!(scope, SnapshotScope::SinceBase(_));
         let (from, since) = settled.map_or((0, None), |(from, since)| (from, Some(since)));
         let is_first_delta = state.generation == FIRST_GENERATION + 1 && since.is_some();
         let from =
             if mutations::enabled(Mutation::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
         let ids = ids(state, &positions, since.as_ref());
-        let mut head = RangeHead {
-            range: state.range,
-            index: state.layout.plan.index,
-            positions,
-            since,
-            rows: state.rows_by_view(),
-            ids,
-        };
+        let mut head = RangeHead { range: state.range, index, positions, since, rows: state.rows_by_view(), ids };
         if mutations::enabled(Mutation::TornSnapshot)
             && let Some(position) = head.positions.values_mut().find(|position| position.next > 0)
         {
@@ -227,7 +254,20 @@ impl SnapshotScan {
         let records = state.evicted.changed_since(from);
         let pages = Vec::new();
         let leaving = Vec::new();
-        Self { head, generation, from, bounds, left, ladder: 0, bucket: 0, pages, records, bytes: 0, leaving }
+        Self {
+            head,
+            replaces_deltas,
+            generation,
+            from,
+            bounds,
+            left,
+            ladder: 0,
+            bucket: 0,
+            pages,
+            records,
+            bytes: 0,
+            leaving,
+        }
     }
 
     fn is_done(&self) -> bool {

@@ -127,6 +127,27 @@ impl PageSlab {
         }
     }
 
+    /// Whether free slots take more than a sixteenth of the memory, beside the last chunk of each class.
+    pub(crate) fn is_fragmented(&self) -> bool {
+        let last_chunks = self.open.iter().filter(|open| !open.is_empty()).count() * CHUNK_WORDS.end();
+        self.reserved_words - self.used_words > self.used_words / 16 + last_chunks
+    }
+
+    /// Moves a page to a lower chunk, if one has room. Once all pages have been offered that, the others are released.
+    pub(crate) fn compact(&mut self, slot: &mut SlabSlot) {
+        let class = usize::from(slot.class);
+        if self.open[class].first().is_none_or(|lowest| *lowest >= slot.chunk) {
+            return;
+        }
+        let new = self.allocate(words_of(class));
+        let mut chunk = self.take(new);
+        let (from, to) = span(new);
+        chunk[from..to].copy_from_slice(self.words(*slot));
+        self.put(new, chunk);
+        self.free(SlabSlot { heap: NO_HEAP, ..*slot });
+        *slot = SlabSlot { heap: slot.heap, ..new };
+    }
+
     fn allocate_heap(&mut self) -> u32 {
         self.free_heaps.pop().unwrap_or_else(|| {
             self.heaps.push(PageHeap::default());
@@ -274,6 +295,21 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn compaction_releases_the_chunks_that_few_pages_have_kept() {
+        let mut slab = PageSlab::default();
+        let mut slots: Vec<_> =
+            (0..40_000).map(|number| (number, slab.allocate(20 + number as usize % 3 * 20))).collect();
+        slots.iter().for_each(|(number, slot)| slab.words_mut(*slot).fill(*number));
+        slots.extract_if(.., |(number, _)| *number % 5 > 0).for_each(|(_, slot)| slab.free(slot));
+        assert!(slab.is_fragmented());
+        // As in a hash table, their order is not that of the chunks.
+        slots.sort_by_key(|(number, _)| number * 7919 % 40_009);
+        (0..2).for_each(|_| slots.iter_mut().for_each(|(_, slot)| slab.compact(slot)));
+        assert!(!slab.is_fragmented());
+        assert!(slots.iter().all(|(number, slot)| slab.words(*slot).iter().all(|word| word == number)));
+    }
 
     #[test]
     fn a_slot_wastes_at_most_an_eighth() {

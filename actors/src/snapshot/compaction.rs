@@ -22,6 +22,36 @@ pub fn next_delta_start(manifest: &Manifest) -> Option<OffsetVector> {
     (!base_is_due(&manifest.parts) && !manifest.has_inherited_parts()).then(|| manifest.parts_offsets())
 }
 
+/// Which pages a snapshot should have. If the shard no longer knows the changes, it takes all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SnapshotScope {
+    All,
+    /// Those that have changed after these offsets.
+    Since(OffsetVector),
+    /// Those that have changed after the base at these offsets. The part replaces all deltas.
+    SinceBase(OffsetVector),
+}
+
+impl SnapshotScope {
+    /// Many small deltas are replaced by one. So the quiet entities of a range, which may be on disk, are written again
+    /// only after changes of half their size.
+    #[must_use]
+    pub fn next(manifest: &Manifest) -> Self {
+        let is_small =
+            |base: &SnapshotPart| !manifest.has_inherited_parts() && manifest.bytes() - base.bytes <= base.bytes / 2;
+        match (next_delta_start(manifest), manifest.parts.first()) {
+            (None, Some(base)) if is_small(base) => Self::SinceBase(base.v.clone()),
+            (since, _) => since.into(),
+        }
+    }
+}
+
+impl From<Option<OffsetVector>> for SnapshotScope {
+    fn from(since: Option<OffsetVector>) -> Self {
+        since.map_or(Self::All, Self::Since)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use featuregrid_protocol::position::OffsetVector;

@@ -113,7 +113,13 @@ impl EngineTestNode {
     pub(crate) fn snapshot(&self) -> EncodedSnapshot {
         let positions: PartitionPositions =
             self.next.0.iter().map(|(p, next)| (*p, PartitionPosition::start(*next))).collect();
-        EncodedSnapshot { positions, index: self.newest(), since: None, part: Arc::from(self.newest().0.to_le_bytes()) }
+        EncodedSnapshot {
+            positions,
+            index: self.newest(),
+            since: None,
+            replaces_deltas: false,
+            part: Arc::from(self.newest().0.to_le_bytes()),
+        }
     }
 
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {

@@ -102,7 +102,7 @@ impl ModelProcess {
 
     fn snapshot(&self, next: u64) -> EncodedSnapshot {
         let index = self.engine.manifest(self.range()).map(|manifest| manifest.index).unwrap_or_default();
-        EncodedSnapshot { positions: positions(next), index, since: None, part: Arc::from([]) }
+        EncodedSnapshot { positions: positions(next), index, since: None, replaces_deltas: false, part: Arc::from([]) }
     }
 
     pub(super) fn owns(&self) -> bool {

@@ -25,7 +25,13 @@ fn known() -> VersionedManifest {
 }
 
 fn snapshot(at: &[(u32, u64)]) -> EncodedSnapshot {
-    EncodedSnapshot { positions: positions(at), index: ControlIndex(2), since: None, part: Arc::from(&b"pages"[..]) }
+    EncodedSnapshot {
+        positions: positions(at),
+        index: ControlIndex(2),
+        since: None,
+        replaces_deltas: false,
+        part: Arc::from(&b"pages"[..]),
+    }
 }
 
 fn begin(change: ManifestChange) -> Result<ManifestCommit, CommitError> {

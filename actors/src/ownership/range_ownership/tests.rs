@@ -172,7 +172,13 @@ fn cancelled() -> OwnershipEffect {
 
 fn snapshot(next: u64) -> EncodedSnapshot {
     let positions = [(PartitionId(0), PartitionPosition::start(next))].into();
-    EncodedSnapshot { positions, index: ControlIndex(0), since: None, part: Arc::from(&b"pages"[..]) }
+    EncodedSnapshot {
+        positions,
+        index: ControlIndex(0),
+        since: None,
+        replaces_deltas: false,
+        part: Arc::from(&b"pages"[..]),
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ use proptest::prelude::*;
 
 use super::support::{FrameSchedule, ShardTestLog, events, key_bytes, plans, schedules, shard};
 use crate::shard::{RangeSnapshot, ScanProgress, Shard};
+use crate::snapshot::compaction::SnapshotScope;
 use crate::window::AsOf;
 
 /// An operation between two frames.
@@ -17,6 +18,8 @@ use crate::window::AsOf;
 enum TestStep {
     /// Starts a full or incremental scan.
     Begin { base: bool },
+    /// Starts a scan that is to replace the deltas.
+    BeginSinceBase,
     /// Continues the scan.
     Slice { words: usize },
     /// Finishes the scan. `commits` is whether the manifest write succeeds.
@@ -34,6 +37,7 @@ enum TestStep {
 fn acts() -> impl Strategy<Value = Vec<Vec<TestStep>>> {
     let act = prop_oneof![
         3 => any::<bool>().prop_map(|base| TestStep::Begin { base }),
+        2 => Just(TestStep::BeginSinceBase),
         4 => (0usize..200).prop_map(|words| TestStep::Slice { words }),
         3 => any::<bool>().prop_map(|commits| TestStep::End { commits }),
         3 => (0u8..4).prop_map(|key| TestStep::Read { key }),
@@ -60,8 +64,12 @@ impl StoredRange {
     fn end(&mut self, shard: &mut Shard, commits: bool, fresh: impl Fn() -> Shard) -> Result<(), TestCaseError> {
         let Some(expected) = self.expected.take() else { return Ok(()) };
         while shard.scan(self.range, 100) == Some(ScanProgress::More) {}
-        let snapshot = shard.take_scan(self.range).unwrap().into_snapshot();
+        let scanned = shard.take_scan(self.range).unwrap();
         let mut parts = self.parts.clone();
+        if scanned.replaces_deltas {
+            parts.truncate(1);
+        }
+        let snapshot = scanned.into_snapshot();
         if snapshot.head.since.is_none() {
             prop_assert_eq!(&snapshot, &expected);
             parts.clear();
@@ -98,6 +106,13 @@ proptest! {
                         let since = stored.since().filter(|_| !base);
                         if let Some(head) = scanned.begin_scan(stored.range, since.as_ref()) {
                             prop_assert_eq!(head.since.is_some(), since.is_some());
+                            stored.expected = reference.snapshot(stored.range);
+                        }
+                    }
+                    TestStep::BeginSinceBase => {
+                        let base = stored.parts.first().map(|base| offsets(&base.head.positions));
+                        let scope = base.map_or(SnapshotScope::All, SnapshotScope::SinceBase);
+                        if scanned.begin_scan_of(stored.range, &scope).is_some() {
                             stored.expected = reference.snapshot(stored.range);
                         }
                     }

@@ -20,7 +20,7 @@ use std::time::Duration;
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_actors::snapshot::compaction::next_delta_start;
+use featuregrid_actors::snapshot::compaction::SnapshotScope;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_base::{background, clock};
@@ -37,8 +37,8 @@ use super::ownership::{OwnershipHandle, SnapshotCommitError};
 use crate::machine::affordable;
 use crate::routing::ReadRouter;
 
-/// Scheduling interval, well below the shortest snapshot interval.
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// How late a snapshot may begin.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum interval between warnings about failed snapshots.
 const WARN_INTERVAL: Span = Span::seconds(30);
 
@@ -193,10 +193,9 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
     let mut views = context.router.replicas().subscribe();
     let mut attempts: JoinSet<(RangeId, Result<AttemptOutcome, SnapshotAttemptError>)> = JoinSet::new();
     let mut last_warning = MonotonicTime::MIN;
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     loop {
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = clock::next_tick(CHECK_INTERVAL) => {}
             _ = views.changed() => {
                 let ranges = views.borrow_and_update().restored_owned();
                 scheduler.lock().set_ranges(clock::monotonic(), applied(), &ranges);
@@ -264,9 +263,8 @@ impl SnapshotContext {
         if may_idle && changed.is_some_and(|changed| !changed.has_rows) {
             return Ok(AttemptOutcome::Idle);
         }
-        let since = next_delta_start(&manifest);
         let scanned = shard
-            .scan(range, since)
+            .scan(range, SnapshotScope::next(&manifest))
             .await
             .map_err(|_| SnapshotAttemptError::ShardRestarting)?
             .ok_or(SnapshotAttemptError::ShardRestarting)?;
@@ -276,7 +274,7 @@ impl SnapshotContext {
         let most = scanned.bytes() / 4 * 5 + ids + BLOCK_BYTES;
         let mut reservation =
             self.durability.pending_uploads.reserve(most).await.ok_or(SnapshotAttemptError::ShardRestarting)?;
-        let encoded = background::run(move || EncodedSnapshot::of(&scanned.into_snapshot())).await;
+        let encoded = background::run(move || EncodedSnapshot::of_scan(scanned)).await;
         let snapshot = encoded.flatten().map_err(SnapshotAttemptError::Encode)?;
         if snapshot.part.len() > PART_BYTES_MAX {
             return Err(SnapshotAttemptError::TooLarge(snapshot.part.len()));

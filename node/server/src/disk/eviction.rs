@@ -18,8 +18,8 @@ use redb::{Builder, StorageBackend};
 use self::blocks::RecordBlocks;
 use crate::telemetry::{NodeMetrics, PipelineStage};
 
-/// Largest size of redb's page cache for one shard; the OS caches the rest.
-const CACHE_BYTES_MAX: usize = 8 << 20;
+/// Largest size of redb's page cache for one shard. It has the inner pages, and the OS caches the rest.
+const CACHE_BYTES_MAX: usize = 2 << 20;
 /// Disk space that eviction leaves free for other writers.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 

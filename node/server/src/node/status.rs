@@ -105,6 +105,8 @@ pub struct NodeStatus {
     pub evicted_bytes: u64,
     /// How many times an evicted entity was brought back into memory.
     pub reloaded: u64,
+    /// How many times one was read for a snapshot.
+    pub scanned_evicted: u64,
     /// How many times reads have merged the collections of a closed tile.
     pub merged_tiles: u64,
     /// Bytes at which reading pauses.
@@ -196,6 +198,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         evicted: shards.iter().map(|shard| shard.evicted as u64).sum(),
         bytes: shards.iter().map(|shard| shard.bytes as u64).sum(),
         reloaded: shards.iter().map(|shard| shard.reloaded).sum(),
+        scanned_evicted: shards.iter().map(|shard| shard.scanned_evicted).sum(),
         merged_tiles: shards.iter().map(|shard| shard.merged_tiles).sum(),
         evicted_bytes: shards.iter().map(|shard| shard.evicted_bytes).sum(),
         memory_budget: node.memory_budget as u64,

@@ -3,7 +3,7 @@
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::shard::{ScanProgress, Shard};
-use featuregrid_actors::snapshot::compaction::next_delta_start;
+use featuregrid_actors::snapshot::compaction::SnapshotScope;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -17,7 +17,7 @@ impl SimNode {
         while let Some(range) = scheduler.begin(now, 0) {
             match controller.engine.manifest(range) {
                 Some(manifest) if is_idle(shard, manifest) => scheduler.finish_idle(now, range),
-                Some(it) if shard.begin_scan(range, next_delta_start(it).as_ref()).is_some() => scans.push(range),
+                Some(it) if shard.begin_scan_of(range, &SnapshotScope::next(it)).is_some() => scans.push(range),
                 _ => scheduler.finish(now, range, false),
             }
         }
@@ -59,5 +59,5 @@ fn is_idle(shard: &Shard, manifest: &Manifest) -> bool {
 }
 
 fn encode(shard: &mut Shard, range: RangeId) -> Option<EncodedSnapshot> {
-    EncodedSnapshot::of(&shard.take_scan(range)?.into_snapshot()).ok()
+    EncodedSnapshot::of_scan(shard.take_scan(range)?).ok()
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use redb::{Database, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition};
+use redb::{Database, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition};
 
 /// By the number of its first record. Each record has its length before it; a removed one may have the length 0.
 const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");
@@ -22,6 +22,8 @@ struct BlockRecords {
 
 #[derive(Debug)]
 pub(super) struct RecordBlocks {
+    /// Stays open between two writes.
+    reading: Option<ReadOnlyTable<u64, &'static [u8]>>,
     database: Database,
     blocks: BTreeMap<u64, BlockRecords>,
     bytes: u64,
@@ -29,7 +31,7 @@ pub(super) struct RecordBlocks {
 
 impl RecordBlocks {
     pub(super) fn new(database: Database) -> Self {
-        Self { database, blocks: BTreeMap::new(), bytes: 0 }
+        Self { reading: None, database, blocks: BTreeMap::new(), bytes: 0 }
     }
 
     /// The size of the stored records, with the removed ones that still take space.
@@ -39,6 +41,7 @@ impl RecordBlocks {
 
     /// Adds records with consecutive numbers, and removes others.
     pub(super) fn write(&mut self, records: &[(u64, Vec<u8>)], removed: &[u64]) -> Result<(), redb::Error> {
+        self.reading = None;
         let writing = self.database.begin_write()?;
         let mut table = writing.open_table(BLOCKS)?;
         let mut records = records.iter().peekable();
@@ -88,14 +91,20 @@ impl RecordBlocks {
     }
 
     /// The records with these ascending numbers; `None` if one is missing.
-    pub(super) fn read(&self, numbers: &[u64]) -> Result<Option<Vec<Vec<u8>>>, redb::Error> {
-        let table = self.database.begin_read()?.open_table(BLOCKS)?;
+    pub(super) fn read(&mut self, numbers: &[u64]) -> Result<Option<Vec<Vec<u8>>>, redb::Error> {
         let located = numbers.iter().map(|number| self.find(*number).map(|(first, _)| (first, number - first)));
         let Some(located) = located.collect::<Option<Vec<_>>>() else { return Ok(None) };
+        let table = match &mut self.reading {
+            Some(table) => table,
+            closed => closed.insert(self.database.begin_read()?.open_table(BLOCKS)?),
+        };
         let mut records = Vec::with_capacity(numbers.len());
         for neighbours in located.chunk_by(|one, other| one.0 == other.0) {
             let Some(block) = table.get(neighbours[0].0)? else { return Ok(None) };
-            let found = neighbours.iter().filter_map(|(_, at)| split(block.value()).nth(*at as usize));
+            let mut stored = (0..).zip(split(block.value()));
+            let found = neighbours
+                .iter()
+                .filter_map(|(_, wanted)| stored.find_map(|(at, record)| (at == *wanted).then_some(record)));
             records.extend(found.map(<[u8]>::to_vec));
         }
         Ok(Some(records).filter(|records| records.len() == numbers.len()))

@@ -92,6 +92,7 @@ impl SampledMetrics {
             gauge.set(bytes);
         }
         raise(&self.reloaded, state.reloaded);
+        raise(&self.scanned_evicted, state.scanned_evicted);
         let admission = node.router.admission().status();
         self.refused_reads.iter().zip(admission.refused).for_each(|(counter, count)| raise(counter, count));
         self.reads_in_flight.set(admission.in_flight as u64);

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
@@ -83,6 +83,8 @@ struct WriteCounters {
     /// The time until which all sources are complete.
     complete_until: Mutex<Option<Timestamp>>,
     round_ended: Notify,
+    /// Whether a caller waits for the next round, in which no partition is left to another node.
+    is_flush_due: AtomicBool,
 }
 
 /// Totals written since the node started, and the current lag.
@@ -177,15 +179,15 @@ impl HistoryWriter {
 
     /// Writes pending events now, without waiting for the interval to end.
     pub fn flush_now(&self) {
+        self.counters.is_flush_due.store(true, Ordering::Relaxed);
         self.thread.wake();
     }
 }
 
 /// Records when offsets become visible.
 async fn sample_visibility(context: Arc<HistoryContext>, visibility: VisibilityByPartition) {
-    let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
     loop {
-        ticks.tick().await;
+        clock::next_tick(SAMPLE_INTERVAL).await;
         let mut visible_offsets = (context.visible_offsets)();
         if context.has_only_tables {
             let plan = context.plans.latest();
@@ -222,11 +224,15 @@ enum ScanItem<'r, 'a> {
 impl WriterThread<'_> {
     fn run(mut self) {
         let every = Duration::from_micros(self.settings.interval.0.unsigned_abs());
+        let mut earlier_goals = <[OffsetVector; 2]>::default();
         while self.cancellation.pause(every) {
             // A round ends at the offsets of its start. On a busy topic, it would otherwise never end.
             let goal = (self.context.visible_offsets)();
             // Round robin, one file each, so that a lagging partition does not delay the rest.
             let mut behind = self.context.progress.partitions();
+            if !self.counters.is_flush_due.swap(false, Ordering::Relaxed) {
+                behind.retain(|partition| !self.follows_reader(*partition, earlier_goals[0].get(*partition)));
+            }
             while !behind.is_empty() {
                 behind.retain(|partition| match self.next_file(*partition) {
                     Ok(is_more) => is_more && self.counters.ends.lock().get(partition) < goal.0.get(partition),
@@ -236,9 +242,36 @@ impl WriterThread<'_> {
                     }
                 });
             }
+            earlier_goals.rotate_left(1);
+            earlier_goals[1] = goal;
             self.publish_coverage();
             self.counters.round_ended.notify_waiters();
             self.delete_expired();
+        }
+    }
+
+    /// Whether the partition is left to the node that reads it for this one, because its files have reached `expected`.
+    /// If all nodes wrote, each would read and encode the whole log.
+    fn follows_reader(&mut self, partition: PartitionId, expected: Offset) -> bool {
+        let HistoryContext { plans, progress, store, .. } = &*self.context;
+        let plan = plans.latest();
+        let is_shared = progress.is_fed_remotely(partition) && self.visibility.lock().contains_key(&partition);
+        let Some(source) = plan.source(partition.source()).filter(|_| is_shared) else { return false };
+        let Ok(Some(chain)) = self.runtime.block_on(HistoryChain::find(Arc::clone(store), &source.name, partition))
+        else {
+            return false;
+        };
+        let is_followed = chain.end().next >= expected;
+        self.keep(partition, chain);
+        is_followed
+    }
+
+    fn keep(&mut self, partition: PartitionId, chain: HistoryChain) {
+        let end = chain.end().next;
+        self.chains.insert(partition, chain);
+        self.counters.ends.lock().insert(partition, end);
+        if let Some(visibility) = self.visibility.lock().get_mut(&partition) {
+            visibility.discard_before(end);
         }
     }
 
@@ -282,12 +315,7 @@ impl WriterThread<'_> {
         };
         let written =
             self.record_start(&chain, partition).and_then(|()| self.append(&mut chain, partition, &visibility));
-        let end = chain.end().next;
-        self.chains.insert(partition, chain);
-        self.counters.ends.lock().insert(partition, end);
-        if let Some(visibility) = self.visibility.lock().get_mut(&partition) {
-            visibility.discard_before(end);
-        }
+        self.keep(partition, chain);
         written
     }
 

@@ -30,6 +30,17 @@ pub fn used_by_this_thread() -> Duration {
     from_stat("/proc/thread-self/stat")
 }
 
+/// The time of the living threads of a process, by their names without a final number.
+pub(crate) fn by_thread(process: u32) -> impl Iterator<Item = (String, Duration)> {
+    std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().filter_map(|task| {
+        let folder = task.ok()?.path();
+        let name = std::fs::read_to_string(folder.join("comm")).ok()?;
+        // Unlike `stat`, it has nanoseconds.
+        let nanos = std::fs::read_to_string(folder.join("schedstat")).ok()?.split(' ').next()?.parse().ok()?;
+        Some((name.trim_end_matches(|it: char| !it.is_alphabetic()).to_owned(), Duration::from_nanos(nanos)))
+    })
+}
+
 fn from_stat(path: &str) -> Duration {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     // The command name may contain any character, so parse from its closing parenthesis.

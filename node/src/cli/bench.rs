@@ -120,7 +120,7 @@ pub(super) enum BenchCommand {
     /// Measure clusters of one, two and three nodes.
     ///
     /// Measures CPU time per event and read, latency, the moves when a node joins, and how soon a lost node is detected
-    /// and replaced.
+    /// and replaced. Clusters with the settings of production then report their CPU time by thread, idle and per event.
     #[command(name = "grid")]
     Cluster(cluster::ClusterBenchArguments),
 }

@@ -24,3 +24,10 @@ def test_entities_beyond_the_budget_keep_their_sums_through_a_restart():
     few, many = report["cases"]
     assert few["evicted"] == 0 < many["evicted"]
     assert few["compared"] == many["compared"] == 2000 and report["differing"] == 0
+
+
+def test_grid_reports_the_threads_of_a_cluster_with_history_and_late_events(kafka):
+    flags = ["--seconds", 1, "--rate", 200, "--nodes", 2, "--deadline", "30s"]
+    report = result_of("bench", "grid", "--brokers", kafka.address, *flags)["production_2"]
+    assert {"reader", "dead-letters", "history", "lease"} <= set(report["cpu_us_per_event"]["by_thread"])
+    assert "lease" in report["idle_cores_per_node"]["by_thread"]

@@ -1,7 +1,9 @@
 //! Benchmark of the CPU cost and latency of clusters, and of how fast they detect and replace a failed node. Nodes,
 //! clients and load share this machine.
 
-use std::collections::BTreeMap;
+mod production;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -46,6 +48,10 @@ pub struct ClusterBenchSettings {
     pub duration: Duration,
     /// Deadline of a read.
     pub deadline: Duration,
+    /// The sizes of the clusters with the settings of production.
+    pub production_nodes: BTreeSet<usize>,
+    /// The events that each of them gets.
+    pub events: u64,
 }
 
 impl ClusterBenchSettings {
@@ -63,17 +69,15 @@ pub async fn measure(settings: &ClusterBenchSettings) -> anyhow::Result<Value> {
 
 async fn measure_in(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::Result<Value> {
     let topic = create_filled_topic(&settings.brokers, HISTORY, BenchFormat::Json).await?;
-    let bench = ClusterBench {
-        definitions: SimulatedWorkload::Payments.definitions_for_topic(&topic),
-        log: Arc::new(KafkaLog::new(&settings.brokers, SourceTopics::one(&topic))?),
-        folder,
-        settings,
-    };
+    let definitions = SimulatedWorkload::Payments.definitions_for_topic(&topic);
+    let bench =
+        ClusterBench { log: Arc::new(KafkaLog::new(&settings.brokers, SourceTopics::one(&topic))?), folder, settings };
     let mut report = json!({
         "workload": format!("W1, {} events/s, reads of 1 x 30 features, {RANGES} ranges, 2 copies", settings.rate),
     });
     for nodes in 1..=NODES {
-        let mut injector = bench.start_cluster(nodes).await?;
+        let mut injector =
+            bench.start_cluster(bench.prepare_cluster(&nodes.to_string(), &definitions, nodes)?, nodes).await?;
         let cluster = &injector.cluster;
         let events = bench.cpu_per_event(cluster).await?;
         let client = Client::connect(&cluster.addresses(), settings.timeouts())?;
@@ -90,31 +94,39 @@ async fn measure_in(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::R
         }
         ensure!(injector.fenced == 0, "a node has lost its lease; measure on a machine that is less busy");
     }
+    for &nodes in &settings.production_nodes {
+        report[format!("production_{nodes}")] = bench.measure_production(nodes).await?;
+    }
     Ok(report)
 }
 
 struct ClusterBench<'a> {
-    definitions: String,
     log: Arc<dyn EventLog>,
     folder: &'a Path,
     settings: &'a ClusterBenchSettings,
 }
 
 impl ClusterBench<'_> {
-    /// Starts a cluster and waits until it has caught up.
-    async fn start_cluster(&self, nodes: usize) -> anyhow::Result<FaultInjector> {
+    /// Its folder and its store are below `name`.
+    fn prepare_cluster(&self, name: &str, definitions: &str, nodes: usize) -> anyhow::Result<LocalCluster> {
         let below = |given: FlagValue| match given.name {
-            "store.url" => FlagValue { value: format!("{}/{nodes}", given.value), ..given },
+            "store.url" => FlagValue { value: format!("{}/{name}", given.value), ..given },
             _ => given,
         };
         let common = LocalClusterSettings {
-            folder: &self.folder.join(nodes.to_string()),
-            definitions: &self.definitions,
+            folder: &self.folder.join(name),
+            definitions,
             brokers: &self.settings.brokers,
             store: self.settings.store.iter().cloned().map(below).collect(),
             tls: None,
         };
-        let mut injector = FaultInjector::start_cluster(common, nodes).await?;
+        LocalCluster::new(common, nodes)
+    }
+
+    /// Starts a cluster and waits until it has caught up.
+    async fn start_cluster(&self, cluster: LocalCluster, nodes: usize) -> anyhow::Result<FaultInjector> {
+        let mut injector = FaultInjector::new(cluster, nodes);
+        injector.start_nodes(1..=nodes).await?;
         injector.poll_interval = POLL_INTERVAL;
         injector.require(FaultInjector::is_balanced, "ranges are still moving").await?;
         // Wait for the initial snapshots, which cost more than later ones.

@@ -12,8 +12,12 @@ use crate::load::producer::append;
 
 /// Creates a topic with a random name, and returns the name and the log.
 pub(super) async fn create_empty_topic(brokers: &str) -> anyhow::Result<(String, KafkaLog)> {
+    create_partitioned_topic(brokers, PARTITIONS).await
+}
+
+pub(super) async fn create_partitioned_topic(brokers: &str, partitions: u32) -> anyhow::Result<(String, KafkaLog)> {
     let topic = format!("featuregrid-bench-{:016x}", entropy::number());
-    create_topic(brokers, &topic, PARTITIONS).await?;
+    create_topic(brokers, &topic, partitions).await?;
     let log = KafkaLog::new(brokers, SourceTopics::one(&topic))?;
     Ok((topic, log))
 }

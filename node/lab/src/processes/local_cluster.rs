@@ -29,6 +29,7 @@ pub const RANGES: u32 = 64;
 pub const REPLICAS: u32 = 2;
 /// The number of a node that is no member of a cluster. Members are numbered from 1.
 pub const SINGLE_NODE: usize = 0;
+const SNAPSHOT_INTERVAL: &str = "FEATUREGRID_STORE__SNAPSHOT_INTERVAL";
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The ports of a node; they stay the same across restarts.
@@ -116,8 +117,14 @@ impl LocalCluster {
         let flags = [("--seeds", seeds.as_str()), ("--history-every", "off"), ("--health-every", "5s")];
         cluster.flags.extend(flags.map(|(flag, value)| (flag, value.into())));
         cluster.environment.insert("FEATUREGRID_GOSSIP__KEYS".to_owned(), ClusterKeyring::new_key());
-        cluster.environment.insert("FEATUREGRID_STORE__SNAPSHOT_INTERVAL".to_owned(), "5s".to_owned());
+        cluster.environment.insert(SNAPSHOT_INTERVAL.to_owned(), "5s".to_owned());
         Ok(cluster)
+    }
+
+    /// Turns the event history on, and takes snapshots and profiles as rarely as a node does by default.
+    pub(crate) fn use_default_intervals(&mut self) {
+        self.flags.retain(|(flag, _)| !flag.ends_with("-every"));
+        self.environment.remove(SNAPSHOT_INTERVAL);
     }
 
     fn ports_of(&mut self, node: usize) -> std::io::Result<&NodePorts> {
@@ -226,6 +233,15 @@ impl LocalCluster {
         summary.owned.len() == nodes
             && summary.is_owned()
             && summary.held >= self.ranges * self.copies.min(nodes as u32)
+    }
+
+    /// The CPU time of the running nodes, by the name of the thread.
+    pub fn cpu_by_thread(&self) -> BTreeMap<String, Duration> {
+        let mut totals = BTreeMap::new();
+        for (name, time) in self.running.values().filter_map(Child::id).flat_map(cpu::by_thread) {
+            *totals.entry(name).or_default() += time;
+        }
+        totals
     }
 
     /// Total CPU time of the running nodes.

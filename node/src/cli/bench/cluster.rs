@@ -23,6 +23,12 @@ pub(in crate::cli) struct ClusterBenchArguments {
     /// Length of each measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
+    /// Sizes of the clusters with the event history, 256 ranges, 24 partitions and 1 % late events.
+    #[arg(long, value_delimiter = ',', default_value = "3", value_parser = clap::value_parser!(u8).range(1..=32))]
+    nodes: Vec<u8>,
+    /// Number of events that each of these gets at full speed [default: 20 times --rate times --seconds].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    events: Option<u64>,
     /// Deadline of a read.
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "250ms")]
     deadline: Duration,
@@ -36,6 +42,8 @@ pub(super) async fn run(arguments: ClusterBenchArguments) -> anyhow::Result<Exit
         brokers: arguments.brokers,
         store: arguments.store.overrides(),
         rate: arguments.rate,
+        production_nodes: arguments.nodes.into_iter().map(usize::from).collect(),
+        events: arguments.events.unwrap_or(arguments.rate.saturating_mul(arguments.seconds).saturating_mul(20)),
         deadline: arguments.deadline,
         duration: Duration::from_secs(arguments.seconds),
     };

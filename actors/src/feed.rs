@@ -15,10 +15,12 @@
 //! order. The [`FeedSender`] does not depend on range ownership.
 //!
 //! Server and simulator drive one [`PartitionFeed`] per partition, and stop them at the [`ActivationBarrier`]. A feed
-//! consists of a [`PartitionDecoder`], a [`sender`], a [`receiver`] and the [`reader_selection`].
+//! consists of a [`PartitionDecoder`], a [`sender`], a [`receiver`] and the [`reader_selection`]. The feeds of a thread
+//! share a [`FeedOutbox`].
 
 pub mod reader_selection;
 mod barrier;
+mod outbox;
 mod partition;
 mod partition_decoder;
 mod statistics;
@@ -41,6 +43,7 @@ pub use messages::{
     FeedMessage, FrameAck, FrameNack, NackReason, SubscribeRequest, SubscriptionAccepted, SubscriptionRefusalReason,
     SubscriptionRefused, ToReader, ToReceiver, UnsubscribeRequest,
 };
+pub use outbox::{FeedBundle, FeedOutbox};
 pub use partition::{FeedAction, PartitionFeed};
 pub use partition_decoder::PartitionDecoder;
 pub use reader_selection::ReaderSelection;

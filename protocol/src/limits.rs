@@ -92,17 +92,19 @@ pub const SHARD_BATCH_BYTES_MAX: usize = 256 << 10;
 pub const SHARD_BATCH_FRAMES_MAX: usize = 64;
 /// Read batches in flight to one shard. Its other queries have as many again.
 pub const SHARD_READ_BATCHES_MAX: usize = 64;
-/// How often an idle log reader sends an empty frame, which proves that no frame was lost.
+/// How often a log reader sends an empty frame while it waits for an acknowledgement. It reveals a lost frame.
 pub const IDLE_FRAME_EVERY: Span = Span::millis(100);
+/// A subscription that lacks nothing gets an empty frame after this long, to show that both sides still exist.
+pub const KEEPALIVE_EVERY: Span = Span::seconds(5);
 /// Minimum interval between NACKs per group. After a gap, every frame in flight arrives out of order, and each NACK
 /// would resend all of them.
 pub const NACK_EVERY: Span = Span::millis(50);
-/// A receiver resubscribes after this long without a frame for a group: three idle frames were lost, or the log reader
+/// A receiver resubscribes after waiting this long for a frame: three idle frames were lost, or the log reader
 /// restarted and lost the subscription.
 pub const RESUBSCRIBE_AFTER: Span = Span::millis(300);
 /// After a mismatch with a log reader, the next one counts only after this long, since its frames may be in flight.
 pub const MISMATCH_EVERY: Span = Span::millis(300);
-/// A subscription is dropped after this long without a message (30 missed replies to idle frames). A live subscriber
+/// A subscription is dropped after waiting this long for a reply (30 idle frames). A live subscriber
 /// resubscribes.
 pub const SUBSCRIPTION_TIMEOUT: Span = Span::seconds(3);
 /// Subscriptions of one partition: 16 nodes with 256 ranges each, all at different offsets.

@@ -6,6 +6,7 @@ mod replay;
 mod seeds;
 mod shrink;
 mod size;
+mod traffic;
 mod windows;
 
 use std::io::IsTerminal as _;
@@ -46,6 +47,8 @@ pub enum SimSubcommand {
     Replay(replay::PlanReplayArguments),
     /// Reduce a failing plan to the faults that it needs, and make them and the run short.
     Shrink(shrink::ShrinkArguments),
+    /// Count the messages and the requests to the object store as a cluster grows, idle and under load.
+    Traffic(traffic::TrafficArguments),
     /// Compare random definitions over random events with the reference implementation.
     Windows(windows::WindowsArguments),
     /// Explore all sequences of ownership changes of one range between two nodes, within a size.
@@ -153,6 +156,10 @@ pub fn execute(subcommand: &SimSubcommand) -> ExitCode {
         SimSubcommand::Run(arguments) => seeds::run(arguments),
         SimSubcommand::Replay(arguments) => replay::run(arguments),
         SimSubcommand::Shrink(arguments) => shrink::run(arguments),
+        SimSubcommand::Traffic(arguments) => {
+            traffic::run(arguments);
+            Ok(true)
+        }
         SimSubcommand::Windows(arguments) => windows::run(arguments),
         SimSubcommand::Model(arguments) => model::run(arguments),
         SimSubcommand::Golden { check } => golden(check.as_deref()),

@@ -3,7 +3,8 @@
 //!
 //! - Environment: [`crate::environment`], [`clock`], [`log`], `gossip`, `schemas`, `sinks`, [`faults`].
 //! - Participants: `node` and its [`ports`], [`message`], [`plan_cache`], [`producer`], [`clients`], `changes`.
-//! - Observation: [`observer`], [`recording`], [`mod@reference`], [`inspection`], `supervision`, [`durable`].
+//! - Observation: [`observer`], [`recording`], [`mod@reference`], [`inspection`], `supervision`, [`durable`],
+//!   [`traffic`].
 
 pub mod clock;
 pub mod durable;
@@ -18,6 +19,7 @@ pub mod ports;
 mod schemas;
 mod sinks;
 mod supervision;
+pub mod traffic;
 mod activation;
 mod changes;
 pub mod clients;
@@ -204,6 +206,8 @@ struct SimWorld<'p, 't> {
     outage_since: Option<SimMicros>,
     /// When the last needed request that the store does not answer times out. For a part that takes a minute.
     last_timeout: SimMicros,
+    /// Set in a run that only counts, and checks no state.
+    traffic: Option<traffic::TrafficCounts>,
 }
 
 impl<'p, 't> SimWorld<'p, 't> {
@@ -260,14 +264,19 @@ impl<'p, 't> SimWorld<'p, 't> {
             outage: 0,
             outage_since: None,
             last_timeout: 0,
+            traffic: None,
         }
     }
 
-    fn run(mut self) -> RunReport {
+    fn start_nodes(&mut self) {
         for node in 0..self.plan.cluster.nodes {
             let at = self.random.between(0, 300_000);
             self.heap.push(at, SimEvent::Start { node: NodeId(node) });
         }
+    }
+
+    fn run(mut self) -> RunReport {
+        self.start_nodes();
         for (at, fault) in self.plan.faults.iter().enumerate() {
             self.heap.push(i64::from(fault.at_ms) * 1_000, SimEvent::Fault(at));
         }
@@ -318,7 +327,12 @@ impl<'p, 't> SimWorld<'p, 't> {
             SimEvent::Deliver { to, message } => match self.machines[to.0 as usize].state {
                 MachineState::On => {
                     let message = Arc::unwrap_or_clone(message);
-                    self.with_node(to, |node, context| node.on_message(context, message));
+                    // These are most of all steps, and change no replica.
+                    let is_inspected = !matches!(message, SimMessage::Feed(_) | SimMessage::Alive { .. });
+                    self.call_node(to, |node, context| node.on_message(context, message));
+                    if is_inspected {
+                        self.inspect_table(to);
+                    }
                 }
                 MachineState::Frozen => self.machines[to.0 as usize].deferred.push(SimEvent::Deliver { to, message }),
                 MachineState::Off | MachineState::Suspended => {}
@@ -366,7 +380,8 @@ impl<'p, 't> SimWorld<'p, 't> {
         let genesis = ControlChange::genesis(level, self.plan.cluster.ranges, v0, definitions);
         let mut stream =
             RandomStream::new(self.plan.seed).fork(&self.plan.scenario).fork(&format!("node {node} {process}"));
-        let engine = OwnershipEngine::new(node, stream.next(), Some(genesis)).with_garbage_settings(GARBAGE);
+        let engine = OwnershipEngine::new(node, stream.next(), Some(genesis));
+        let engine = if self.traffic.is_some() { engine } else { engine.with_garbage_settings(GARBAGE) };
         let ends = OffsetVector(self.log.partitions().iter().map(|(partition, log)| (*partition, log.end())).collect());
         machine.node = Some(SimNode::new(node, engine, &self.plan.cluster, ends, stream));
         self.start_sinks(node);
@@ -374,8 +389,14 @@ impl<'p, 't> SimWorld<'p, 't> {
         self.heap.push(now, SimEvent::Tick { node, process });
     }
 
-    /// Calls a node and performs the resulting actions.
+    /// Like [`Self::call_node`], and checks its replicas afterwards.
     fn with_node(&mut self, id: NodeId, act: impl FnOnce(&mut SimNode, &mut SimNodeContext<'_>)) {
+        self.call_node(id, act);
+        self.inspect_table(id);
+    }
+
+    /// Calls a node and performs the resulting actions.
+    fn call_node(&mut self, id: NodeId, act: impl FnOnce(&mut SimNode, &mut SimNodeContext<'_>)) {
         let now = self.heap.now();
         let machine = &mut self.machines[id.0 as usize];
         let Some(node) = &mut machine.node else { return };
@@ -402,13 +423,17 @@ impl<'p, 't> SimWorld<'p, 't> {
             self.perform(id, me, process, act);
         }
         self.actions = acts;
-        self.inspect_table(id);
     }
 
     fn perform(&mut self, id: NodeId, me: featuregrid_protocol::ids::Incarnation, process: u64, act: SimAction) {
         let now = self.heap.now();
+        self.traffic.iter_mut().for_each(|traffic| traffic.add(&act));
         match act {
             SimAction::Send(to, message) => self.send(id, to, message),
+            // The network treats each message by itself, which includes all that can happen to a bundle.
+            SimAction::SendBundle(bundle) => {
+                bundle.messages.into_iter().for_each(|it| self.send(id, bundle.to, SimMessage::Feed(it)))
+            }
             SimAction::Store(request) => self.send_to_store(id, process, request),
             SimAction::Sink(command) => self.schedule_sink(id, process, sinks::SinkStep::Begin(*command)),
             SimAction::Observed(effect) => self.observe_effect(me, effect),
@@ -496,7 +521,7 @@ impl<'p, 't> SimWorld<'p, 't> {
                     (None, false) => "unknown_lost",
                 });
                 self.durable.on_arrived(request);
-                if done {
+                if done && self.traffic.is_none() {
                     self.on_written(key, class, body);
                 }
                 reply
@@ -621,6 +646,7 @@ impl<'p, 't> SimWorld<'p, 't> {
         let now = self.heap.now();
         if now >= self.quiet_until
             && let Some(partition) = self.producer.append(now, &mut self.log)
+            && self.traffic.is_none()
             && let Some(record) = self.log.partitions().get(&partition).and_then(|log| log.history().last())
         {
             self.observer.note(now, partition.0, "append", record.offset, || format!("{partition} {}", record.offset));

@@ -1,7 +1,7 @@
 //! Messages between receivers and log readers. Any message may be lost, duplicated, delayed or reordered.
 
-use featuregrid_protocol::codec::{FingerprintList, known_fingerprints};
-use featuregrid_protocol::frame::Frame;
+use featuregrid_protocol::codec::FingerprintList;
+use featuregrid_protocol::frame::{DecodedChunk, Frame};
 use featuregrid_protocol::ids::{Generation, Incarnation, Offset, PartitionId};
 use featuregrid_protocol::position::{PartitionPosition, RecordFingerprint};
 use featuregrid_protocol::range::RangeSet;
@@ -138,17 +138,20 @@ impl FeedMessage {
         }
     }
 
-    /// See [`StoredRecord::fingerprints`](featuregrid_protocol::codec::StoredRecord::fingerprints).
+    /// That of a frame.
     #[must_use]
-    pub fn fingerprints(&self) -> Option<FingerprintList> {
+    pub fn chunk(&self) -> Option<&DecodedChunk> {
+        if let Self::ToReceiver { message: ToReceiver::Frame(frame), .. } = self { Some(&frame.chunk) } else { None }
+    }
+
+    /// The contents of [`Self::fingerprint_slots`], which are not part of its encoding.
+    #[must_use]
+    pub fn fingerprints(&self) -> FingerprintList {
         match self {
             Self::ToReader(
                 ToReader::Subscribe(SubscribeRequest { position, .. }) | ToReader::Nack(FrameNack { position, .. }),
-            ) => known_fingerprints([position.last]),
-            Self::ToReceiver { message: ToReceiver::Frame(Frame { chunk, .. }), .. } => {
-                known_fingerprints([chunk.last_before, chunk.last_after])
-            }
-            Self::ToReader(_) | Self::ToReceiver { .. } => None,
+            ) => vec![position.last],
+            _ => self.chunk().map_or_else(Vec::new, |chunk| vec![chunk.last_before, chunk.last_after]),
         }
     }
 

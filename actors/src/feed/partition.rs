@@ -114,9 +114,13 @@ impl PartitionFeed {
         both.flat_map(FeedStatistics::by_name).filter(|(_, count)| *count > 0)
     }
 
-    #[must_use]
-    pub fn is_attached(&self, range: RangeId) -> bool {
+    fn is_attached(&self, range: RangeId) -> bool {
         self.receiver.position(range).is_some()
+    }
+
+    /// The ranges that it feeds, by group.
+    pub fn attached(&self) -> impl Iterator<Item = &RangeSet> {
+        self.receiver.groups().map(|(_, set, _)| set)
     }
 
     /// The decoder's next offset, if this node reads the partition.
@@ -227,7 +231,7 @@ impl PartitionFeed {
         self.is_switching_to_local =
             wanted == self.me.node && standing.current != wanted && !self.prepare_local_reader(end, actions);
         self.subscribe_to(now, if self.is_switching_to_local { standing.current } else { wanted }, actions);
-        self.with_receiver(now, actions, |receiver, out| receiver.on_tick(now, out));
+        self.with_receiver(now, actions, |receiver, out| receiver.on_tick(now, end, out));
         if !self.is_switching_to_local
             && self.local_reader.as_ref().is_some_and(|local_reader| local_reader.sender.subscriptions() == 0)
         {

@@ -139,7 +139,8 @@ impl FeedReceiver {
 
     fn subscribe(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<ReceiverEffect>) {
         let Some(group) = self.groups.get_mut(&generation) else { return };
-        group.last_subscribed = now;
+        group.waiting_since = now;
+        group.last_received = None;
         let set = (*group.set).clone();
         let position = group.position.clone();
         let message = SubscribeRequest { partition: self.partition, subscriber: self.me, generation, set, position };

@@ -3,8 +3,8 @@
 //! steps.
 //!
 //! The caller invokes an input method with its monotonic time, executes the returned [`OwnershipEffect`]s in order, and
-//! calls [`OwnershipEngine::tick`] at least every 50 ms. Each effect is returned once, and late replies are dropped by
-//! their id.
+//! calls [`OwnershipEngine::tick`] at least every 50 ms, or at [`OwnershipEngine::rests_until`]. Each effect is
+//! returned once, and late replies are dropped by their id.
 //!
 //! Parts: `start` (boot sequence), `dispatch` (input dispatch), `ranges` (genesis and splits), `idle_ranges` and `part_references`.
 
@@ -72,6 +72,8 @@ pub struct OwnershipEngine {
     unreported: Vec<Incarnation>,
     /// By index; empty until genesis is known.
     ownerships: Vec<RangeOwnership>,
+    /// The index under which all of them were found at rest, if none has had an input since.
+    ranges_at_rest: Option<ControlIndex>,
     /// That of the first of them.
     first_range_machine_id: u32,
     v0: OffsetVector,
@@ -120,6 +122,7 @@ impl OwnershipEngine {
             coordinator: None,
             unreported: Vec::new(),
             ownerships: Vec::new(),
+            ranges_at_rest: None,
             first_range_machine_id: RANGE_MACHINE_IDS,
             v0: OffsetVector::default(),
             takeovers: BTreeMap::new(),
@@ -206,6 +209,11 @@ impl OwnershipEngine {
         self.ownerships.get(range.index()).filter(|_| self.ownerships.len() == 1 << range.bits)
     }
 
+    #[must_use]
+    pub fn range_count(&self) -> usize {
+        self.ownerships.len()
+    }
+
     /// All ranges of the cluster; empty until genesis is known.
     #[must_use]
     pub fn ranges(&self) -> Vec<RangeId> {
@@ -227,6 +235,25 @@ impl OwnershipEngine {
     /// The incarnations that made this node abort an entry, and will do so again until their leases are fenced.
     pub fn blocking_proposals(&self) -> impl Iterator<Item = Incarnation> {
         self.unreported.iter().filter(|incarnation| !self.fenced.contains_key(incarnation)).copied()
+    }
+
+    /// Whether no range is being claimed, written or transferred.
+    #[must_use]
+    pub fn are_ranges_at_rest(&self) -> bool {
+        self.ranges_at_rest == Some(self.index())
+    }
+
+    /// When the next tick is needed, if only the lease and the control log are being polled.
+    #[must_use]
+    pub fn rests_until(&self) -> Option<MonotonicTime> {
+        let is_at_rest = self.is_running()
+            && self.are_ranges_at_rest()
+            && self.proposal.is_none()
+            && self.coordinator.is_none()
+            && self.takeovers.is_empty()
+            && self.restores.is_empty();
+        let lease = self.lease.as_ref().filter(|_| is_at_rest)?;
+        Some(lease.rests_until()?.min(self.participant.as_ref()?.rests_until()?))
     }
 
     // Inputs.
@@ -326,6 +353,7 @@ impl OwnershipEngine {
     pub fn set_desired(&mut self, now: MonotonicTime, ranges: &RangeSet) -> Vec<OwnershipEffect> {
         let all = self.ranges();
         self.dispatch(now, |engine, _| {
+            engine.ranges_at_rest = None;
             for (ownership, range) in engine.ownerships.iter_mut().zip(all) {
                 ownership.set_desired(ranges.contains(range));
             }

@@ -181,6 +181,12 @@ impl LeaseHolder {
         }
     }
 
+    /// When the next renewal is due, unless one is under way.
+    #[must_use]
+    pub fn rests_until(&self) -> Option<MonotonicTime> {
+        matches!(self.state, HolderState::Held { renewing: None, .. }).then(|| self.last_attempt + LEASE_RENEW_EVERY)
+    }
+
     /// The cluster is at format level 3: the next renewal is the last one that needs a write.
     pub fn renew_by_reading(&mut self) {
         self.renewal = LeaseRenewal::Read;

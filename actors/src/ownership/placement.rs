@@ -9,6 +9,7 @@
 mod rebalancer;
 mod claims;
 mod discovery;
+mod heartbeats;
 mod rendezvous;
 
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 pub use claims::AnnouncedClaims;
 pub use discovery::AwaitedMembers;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
+pub use heartbeats::{HeartbeatChange, HeartbeatSchedule, PeerRotation};
 pub use rebalancer::Rebalancer;
 pub use rendezvous::{Placement, PlacementCandidate, fallback_owner, reader_of};
 use serde::{Deserialize, Serialize};

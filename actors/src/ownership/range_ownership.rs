@@ -151,6 +151,21 @@ impl RangeOwnership {
         self.pending_write.is_some() && (self.known.is_none() || self.has_index_below(index))
     }
 
+    /// Whether [`Self::advance`] has nothing to do at any time, until an input arrives or another `index` is in force.
+    #[must_use]
+    pub fn is_at_rest(&self, index: ControlIndex) -> bool {
+        self.pending_write.is_none()
+            && self.active_transfer.is_none()
+            && self.blocked_by.is_none()
+            && !self.has_index_below(index)
+            && !self.wants_claim()
+            && !self.duplicate_process
+    }
+
+    fn wants_claim(&self) -> bool {
+        (self.desired || self.is_inheriting()) && self.known.is_none()
+    }
+
     fn has_index_below(&self, index: ControlIndex) -> bool {
         self.known.as_ref().is_some_and(|known| known.manifest.index < index)
     }
@@ -380,13 +395,17 @@ impl RangeOwnership {
             self.blocked_by = None;
             self.claim_due = context.now;
         }
+        // Otherwise the node would ask for the lease of a healthy owner for ever.
+        if !self.wants_claim() && self.active_transfer.is_none() {
+            self.blocked_by = None;
+        }
         let waits = match &self.active_transfer {
             Some(ActiveTransfer::Outgoing(source)) => source.phase() != TransferPhase::Moved,
             Some(ActiveTransfer::Incoming(_)) => true,
             None => false,
         };
         let is_due = context.may_reconcile && self.claim_due <= context.now;
-        if is_due && (self.desired || self.is_inheriting()) && self.known.is_none() && !waits {
+        if is_due && self.wants_claim() && !waits {
             self.claim(context, None);
         }
         match &mut self.pending_write {

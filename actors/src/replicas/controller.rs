@@ -106,7 +106,14 @@ impl RangeController {
         self.table.advance(now);
     }
 
-    /// Call it at least every 50 ms.
+    /// When the next tick or rebalancing is needed, if nothing is under way.
+    #[must_use]
+    pub fn rests_until(&self) -> Option<MonotonicTime> {
+        let until = self.engine.rests_until().filter(|_| self.table.is_at_rest() && self.handovers.is_empty())?;
+        Some(until.min(self.rebalancer.due()))
+    }
+
+    /// Call it at least every 50 ms, or at [`Self::rests_until`].
     pub fn tick(&mut self, now: MonotonicTime) {
         self.drive(now, OwnershipEngine::tick);
         self.table.advance(now);

@@ -32,6 +32,8 @@ pub struct ReplicaTable {
     retry_at: MonotonicTime,
     commands: VecDeque<ReplicaCommand>,
     has_changed: bool,
+    /// Whether [`Self::advance`] has nothing to do until the next input.
+    is_at_rest: bool,
 }
 
 impl ReplicaTable {
@@ -49,6 +51,7 @@ impl ReplicaTable {
             retry_at: MonotonicTime::MIN,
             commands: VecDeque::new(),
             has_changed: true,
+            is_at_rest: false,
         }
     }
 
@@ -100,12 +103,14 @@ impl ReplicaTable {
         self.restores.values_mut().for_each(|restore| restore.is_void = true);
         self.settled_at = now + PLACEMENT_SETTLED_AFTER;
         self.has_changed = true;
+        self.is_at_rest = false;
         self.commands.push_back(ReplicaCommand::Split(bits));
     }
 
     pub fn set_demands(&mut self, now: MonotonicTime, demand: impl Fn(RangeId) -> ReplicaDemand) {
         for entry in &mut self.entries {
             let before = std::mem::replace(&mut entry.demand, demand(entry.range));
+            self.is_at_rest &= before == entry.demand;
             if (before == ReplicaDemand::Hold) != (entry.demand == ReplicaDemand::Hold) {
                 self.settled_at = now + PLACEMENT_SETTLED_AFTER;
             }
@@ -114,6 +119,7 @@ impl ReplicaTable {
 
     pub fn on_restored(&mut self, now: MonotonicTime, id: RestoreId, positions: RangePositions) {
         let Some(restore) = self.restores.remove(&id) else { return };
+        self.is_at_rest = false;
         let is_part = |entry: &ReplicaEntry| entry.stage == ReplicaStage::Restoring(id);
         if !restore.is_void && self.ranges_where(is_part).iter().eq(positions.keys().copied()) {
             self.change(is_part, |entry| entry.stage = ReplicaStage::CatchingUp(id));
@@ -161,6 +167,7 @@ impl ReplicaTable {
             }
         }
         self.has_changed = true;
+        self.is_at_rest = false;
         self.detach(attached);
     }
 
@@ -170,9 +177,18 @@ impl ReplicaTable {
         self.retry_at = MonotonicTime::MIN;
     }
 
+    #[must_use]
+    pub fn is_at_rest(&self) -> bool {
+        self.is_at_rest
+    }
+
     /// Starts the restores and drains that are due.
     pub fn advance(&mut self, now: MonotonicTime) {
+        if self.is_at_rest {
+            return;
+        }
         let is_settled = now >= self.settled_at;
+        self.is_at_rest = is_settled && now >= self.retry_at;
         // The first replicas are restored together, so that the log is read once for all of them.
         if now >= self.retry_at && (self.has_started || self.entries.iter().all(|entry| entry.has_shard)) {
             self.restore(RestoreCause::Recovery, |entry| entry.is_recovering);
@@ -227,6 +243,7 @@ impl ReplicaTable {
             change(entry);
             ranges.insert(entry.range);
             self.has_changed = true;
+            self.is_at_rest = false;
         }
         ranges
     }

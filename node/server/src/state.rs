@@ -8,3 +8,4 @@ pub mod rebuild;
 pub mod recovery;
 pub mod replicas;
 pub mod visibility;
+mod sample_demand;

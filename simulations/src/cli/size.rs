@@ -10,7 +10,7 @@ use crate::scenarios::random::{self, ClusterSize};
 #[derive(Debug, clap::Args)]
 pub(super) struct SizeArguments {
     /// Number of nodes of a random scenario [default: 3 or 4].
-    #[arg(long, value_parser = clap::value_parser!(u32).range(2..=32))]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(2..=128))]
     nodes: Option<u32>,
     /// Number of ranges of a random scenario, a power of two [default: 8].
     #[arg(long, value_parser = parse_ranges)]

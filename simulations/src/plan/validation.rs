@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 
 use super::{RunPlan, SimFaultKind};
 
-const NODES_MAX: u32 = 64;
+const NODES_MAX: u32 = 128;
 const PARTITIONS_MAX: u32 = 256;
 /// `add_partition` stops there.
 const ADDED_PARTITIONS_MAX: u32 = 8;

@@ -1,22 +1,23 @@
-//! A substitute for gossip: missing heartbeats cause suspicion. Errors here cost only time (law 5).
+//! A substitute for gossip: all nodes signal each other, and silence causes suspicion. Errors cost only time (law 5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::placement::AwaitedMembers;
 use featuregrid_actors::ownership::placement::{
-    AnnouncedClaims, MemberIntent, MemberLiveness, PlacementCandidate, PlacementMember,
+    AnnouncedClaims, HeartbeatChange, HeartbeatSchedule, MemberIntent, MemberLiveness, PlacementCandidate,
+    PlacementMember,
 };
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::ports::{
     ListOutcome, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply, StoreRequest,
 };
-use featuregrid_actors::replicas::{RangeController, ReplicaState, ReplicaView};
-use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, PartitionId};
+use featuregrid_actors::replicas::RangeController;
+use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
-use super::message::SimMessage;
+use super::message::{SimHeartbeat, SimMessage};
 use super::ports::SimAction;
 use super::ports::SimNodeContext;
 
@@ -30,7 +31,8 @@ const MEMBER_EXPIRY: Span = Span::seconds(10);
 #[derive(Clone, Debug, Default)]
 pub(super) struct SimGossip {
     /// The last heartbeat of the newest incarnation of each node.
-    heard: BTreeMap<NodeId, (Incarnation, MonotonicTime, Arc<ReplicaView>)>,
+    heard: BTreeMap<NodeId, (Incarnation, MonotonicTime, Arc<SimHeartbeat>)>,
+    schedule: HeartbeatSchedule,
     pub(super) claims: AnnouncedClaims,
     /// All members, including this node, as of its last own heartbeat; empty until it has had time to hear others.
     pub(super) members: Vec<PlacementMember>,
@@ -62,17 +64,27 @@ impl SimGossip {
         is_listing
     }
 
-    pub(super) fn on_heartbeat(
+    /// As in the server, a node is no member before its first heartbeat.
+    pub(super) fn on_alive(
         &mut self,
         now: MonotonicTime,
         from: Incarnation,
-        owned: Vec<(RangeId, Epoch)>,
-        view: Arc<ReplicaView>,
-    ) {
-        if self.heard.get(&from.node).is_none_or(|(known, ..)| from >= *known) {
-            self.heard.insert(from.node, (from, now, view));
+        heartbeat: Option<Arc<SimHeartbeat>>,
+    ) -> HeartbeatChange {
+        match (self.heard.get_mut(&from.node), heartbeat) {
+            (Some((known, at, last)), heartbeat)
+                if *known == from && heartbeat.as_ref().is_none_or(|it| it == last) =>
+            {
+                *at = now
+            }
+            (known, Some(heartbeat)) if known.as_ref().is_none_or(|(known, ..)| from >= *known) => {
+                self.claims.update(from, heartbeat.owned.iter().copied());
+                self.heard.insert(from.node, (from, now, heartbeat));
+                return HeartbeatChange::Role;
+            }
+            _ => {}
         }
-        self.claims.update(from, owned);
+        HeartbeatChange::None
     }
 
     /// Sends heartbeats and detects failures, when that is due.
@@ -83,15 +95,10 @@ impl SimGossip {
         let view = controller.view();
         let with_epoch = |range| Some((range, controller.engine.manifest(range)?.epoch));
         let owned: Vec<_> = view.owned.iter().filter_map(with_epoch).collect();
-        let nodes = context.cluster.nodes + context.cluster.spare_nodes;
-        for node in (0..nodes).map(NodeId).filter(|node| *node != me.node) {
-            context.send(node, SimMessage::Heartbeat { from: me, owned: owned.clone(), view: Arc::clone(view) });
-        }
+        let serves = view.has_started && view.recovering.is_empty();
+        let heartbeat = Arc::new(SimHeartbeat { owned, held: view.serving(), serves });
         let is_discovering = !self.heard.contains_key(&me.node);
-        self.on_heartbeat(context.mono, me, owned, Arc::clone(view));
-        if is_discovering {
-            return;
-        }
+        let change = self.on_alive(context.mono, me, Some(Arc::clone(&heartbeat)));
         let suspect = Span::millis(i64::from(context.cluster.suspect_ms));
         let member = |&(incarnation, at, _): &(Incarnation, MonotonicTime, _)| {
             let liveness = match context.mono - at {
@@ -104,12 +111,19 @@ impl SimGossip {
             Some(PlacementMember { incarnation, liveness, zone: Arc::default(), weight, intent: MemberIntent::Stay })
         };
         let members: Vec<_> = self.heard.values().filter_map(member).collect();
+        let peers = members.iter().map(|it| (it.incarnation, it.liveness)).collect();
+        let recipients = self.schedule.recipients(me.node, peers, change);
+        for node in (0..context.cluster.nodes + context.cluster.spare_nodes).map(NodeId).filter(|node| *node != me.node)
+        {
+            // Real gossip would introduce the two to each other.
+            let is_due = recipients.contains(&node) || !serves || !self.heard.contains_key(&node);
+            context.send(node, SimMessage::Alive { from: me, heartbeat: is_due.then(|| Arc::clone(&heartbeat)) });
+        }
+        if is_discovering {
+            return;
+        }
         let waited = context.mono - *self.joined.get_or_insert(context.mono);
-        let serves = |it: &PlacementMember| {
-            it.liveness < MemberLiveness::Down
-                && self.heard[&it.node()].2.has_started
-                && self.heard[&it.node()].2.recovering.is_empty()
-        };
+        let serves = |it: &PlacementMember| it.liveness < MemberLiveness::Down && self.heard[&it.node()].2.serves;
         if !self.members.is_empty() || !self.awaited.are_missing(waited, &members, members.iter().any(serves)) {
             self.members = members;
         }
@@ -124,7 +138,7 @@ impl SimGossip {
 
     /// The nodes other than `me` that advertise a range.
     pub(super) fn holders(&self, me: NodeId, range: RangeId) -> Vec<NodeId> {
-        let serves = |node: &NodeId| *node != me && self.heard[node].2.state(range) == ReplicaState::Serving;
+        let serves = |node: &NodeId| *node != me && self.heard[node].2.held.contains(range);
         self.living().map(PlacementMember::node).filter(serves).collect()
     }
 

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use featuregrid_actors::feed::messages::{FeedMessage, ToReader, ToReceiver};
 use featuregrid_actors::ownership;
-use featuregrid_actors::replicas::ReplicaView;
+use serde::Serialize;
+
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_oracle::ReferenceAsOf;
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::range::{RangeId, RangeSet};
 
 use crate::environment::net::MessageClass;
 
@@ -20,8 +21,8 @@ pub enum SimMessage {
     Ownership { from: Incarnation, to: Incarnation, message: ownership::OwnershipMessage },
     /// Protocol A.
     Feed(FeedMessage),
-    /// Liveness signal, with the ranges that the node owns and serves.
-    Heartbeat { from: Incarnation, owned: Vec<(RangeId, Epoch)>, view: Arc<ReplicaView> },
+    /// The substitute for gossip, with a heartbeat if one is due.
+    Alive { from: Incarnation, heartbeat: Option<Arc<SimHeartbeat>> },
     /// A forwarded read.
     Read(SimRead),
 }
@@ -43,10 +44,18 @@ impl SimMessage {
                 FeedMessage::ToReceiver { message: ToReceiver::Frame(_), .. } => MessageClass::Frame,
                 FeedMessage::ToReceiver { .. } => MessageClass::Subscribed,
             },
-            Self::Heartbeat { .. } => MessageClass::Heartbeat,
+            Self::Alive { .. } => MessageClass::Heartbeat,
             Self::Read(_) => MessageClass::Read,
         }
     }
+}
+
+/// What a node tells others about its ranges.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct SimHeartbeat {
+    pub owned: Vec<(RangeId, Epoch)>,
+    pub held: RangeSet,
+    pub serves: bool,
 }
 
 #[derive(Clone, Debug)]

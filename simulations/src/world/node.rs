@@ -14,7 +14,7 @@ mod snapshots;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::feed::ActivationBarrier;
+use featuregrid_actors::feed::{ActivationBarrier, FeedOutbox};
 use featuregrid_actors::ownership::ProgressSource;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ownership::engine::OwnershipEngine;
@@ -26,7 +26,7 @@ use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::time::Span;
+use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::gossip::SimGossip;
 use super::message::{SimMessage, SimRead};
@@ -47,6 +47,9 @@ pub(super) struct SimNode {
     pub(super) gossip: SimGossip,
     pub(super) sinks: Option<sinks::SimSinks>,
     pub(super) backfill: backfill::SimBackfill,
+    outbox: FeedOutbox,
+    /// When the feeds last ticked.
+    ticked: Timestamp,
     barrier: ActivationBarrier,
     held: Option<(ControlIndex, SimMicros)>,
     tasks: replicas::ReplicaTasks,
@@ -75,6 +78,8 @@ impl SimNode {
             readers: BTreeMap::new(),
             gossip: SimGossip::default(),
             barrier: ActivationBarrier::default(),
+            outbox: FeedOutbox::default(),
+            ticked: Timestamp::MIN,
             sinks: None,
             backfill: backfill::SimBackfill::default(),
             held: None,
@@ -101,7 +106,7 @@ impl SimNode {
             SimMessage::Feed(message) => self.with_reader(context, message.partition(), |reader, context, _, out| {
                 reader.feed.on_message(context.feed, message, out)
             }),
-            SimMessage::Heartbeat { from, owned, view } => self.gossip.on_heartbeat(context.mono, from, owned, view),
+            SimMessage::Alive { from, heartbeat } => _ = self.gossip.on_alive(context.mono, from, heartbeat),
             SimMessage::Read(read) => self.on_read(context, read, false),
         }
     }
@@ -128,7 +133,9 @@ impl SimNode {
         if controller.may_start_replicas() {
             controller.start_replicas(context.mono);
         }
-        controller.tick(context.mono);
+        if controller.rests_until().is_none_or(|until| until <= context.mono) {
+            controller.tick(context.mono);
+        }
     }
 
     /// The applied offsets of a local replica.

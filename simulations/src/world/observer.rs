@@ -23,6 +23,11 @@ impl<'t> RunObserver<'t> {
         Self { report: RunReport::default(), invariants: invariants::all(), hasher: Xxh3::new(), trace }
     }
 
+    /// For a run that only counts.
+    pub(super) fn drop_invariants(&mut self) {
+        self.invariants.clear();
+    }
+
     /// Increments a coverage counter.
     pub fn mark(&mut self, name: &'static str) {
         self.mark_many(name, 1);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_actors::decode::DecodedChunk;
-use featuregrid_actors::feed::PartitionDecoder;
+use featuregrid_actors::feed::{FeedBundle, PartitionDecoder};
 use featuregrid_actors::ownership::OwnershipEffect;
 use featuregrid_actors::ports::{MonotonicTime, StoreRequest};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, Nonce, Offset, PartitionId};
@@ -53,6 +53,7 @@ pub struct SimNodeContext<'a> {
 #[derive(Clone, Debug)]
 pub enum SimAction {
     Send(NodeId, SimMessage),
+    SendBundle(FeedBundle),
     Store(StoreRequest),
     Sink(Box<featuregrid_actors::sinks::SinkCommand>),
     /// Frames have waited for the sinks since this time.

@@ -4,8 +4,10 @@ use featuregrid_actors::ownership::{OwnershipEffect, ProposalOutcome};
 use featuregrid_actors::shard::Shard;
 use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::{RING_CHUNKS_MAX, SUBSCRIPTIONS_MAX};
 use featuregrid_protocol::mutations::{self, Mutation};
+use featuregrid_protocol::range::{RangeId, RangeSet};
 
 use super::SimWorld;
 use crate::invariants::{ObservedFact, ReplicaFacts};
@@ -56,11 +58,17 @@ impl SimWorld<'_, '_> {
     pub(super) fn inspect_table(&mut self, id: NodeId) {
         let now = self.heap.now();
         let machine = &self.machines[id.0 as usize];
-        let Some(node) = &machine.node else { return };
+        let Some(node) = machine.node.as_ref().filter(|_| self.traffic.is_none()) else { return };
         let mono = machine.clock.monotonic(now);
         let view = node.controller.view();
         let engine = &node.controller.engine;
         let mut held = node.shard.iter().flat_map(Shard::ranges).peekable();
+        let bits = RangeId::bits_of(view.states().len().max(1));
+        let mut is_fed = vec![false; 1 << bits];
+        for range in node.readers.values().flat_map(|reader| reader.feed.attached()).flat_map(RangeSet::iter) {
+            let [first, last] = [range.prefix, range.last()].map(|hash| RangeId::of(KeyHash(hash), bits).index());
+            is_fed[first..=last].fill(true);
+        }
         let facts = view.states().map(|(range, state)| {
             let has_state = held.next_if_eq(&range).is_some();
             let owned_in = engine.manifest(range).map(|manifest| manifest.epoch);
@@ -71,7 +79,7 @@ impl SimWorld<'_, '_> {
                 owned_in,
                 may_have_effects: owned_in.is_some() && engine.may_have_effects(mono, range),
                 has_state,
-                is_fed_without_state: !has_state && node.readers.values().any(|reader| reader.feed.is_attached(range)),
+                is_fed_without_state: !has_state && is_fed[range.index()],
             }
         });
         self.observer.observe(now, &ObservedFact::Replicas { node: node.me, replicas: &facts.collect::<Vec<_>>() });

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from .actions import ACTIONS, AddTable, CancelTableChange, Crash, Import, OnTime, Overload, Rebuild, Split
+from .actions import ACTIONS, AddTable, CancelTableChange, Crash, Import, OnTime, Overload, Rebuild, Rest, Split
 from .generator import Mixed, MostlyTables, generate
 from .soak import Ledger, chosen_seeds, run_seeds
 
@@ -37,6 +37,11 @@ def test_three_nodes_have_a_digest_after_a_table_that_never_loaded(three_nodes):
 @pytest.mark.parametrize("form", ["one_node", "three_nodes"])
 def test_changes_end_under_a_storm_of_reads(request, form):
     outcome = request.getfixturevalue(form).run([Overload(during=it()) for it in (OnTime, Import, Split, Rebuild)])
+    assert not outcome.fault, outcome
+
+
+def test_three_nodes_wake_up_for_each_change(three_nodes):
+    outcome = three_nodes.run([Rest(), Split(), Rest(), Crash(during=Rebuild(), millis=60), Rest()])
     assert not outcome.fault, outcome
 
 

@@ -49,7 +49,7 @@ impl FeedReceiver {
             return self.mismatch(now, generation, None, out);
         }
         if let Some(group) = self.groups.get_mut(&generation) {
-            group.last_received = now;
+            group.last_received = Some(now);
         }
         match self.locate(generation, frame) {
             FrameLocation::Behind => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::limits::{KEEPALIVE_EVERY, RESUBSCRIBE_AFTER};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
@@ -13,9 +14,10 @@ use crate::feed::throttle::RequestThrottle;
 pub(super) struct RangeGroup {
     pub(super) set: Arc<RangeSet>,
     pub(super) position: PartitionPosition,
-    /// When the last frame or confirmation of this generation arrived.
-    pub(super) last_received: Timestamp,
-    pub(super) last_subscribed: Timestamp,
+    /// When the last frame or confirmation arrived; `None` until the first after a request to subscribe.
+    pub(super) last_received: Option<Timestamp>,
+    /// The last request to subscribe, or the last tick at which no frame was due.
+    pub(super) waiting_since: Timestamp,
     /// The offset of the last reported gap.
     pub(super) gap_at: Offset,
     pub(super) gap_reported: RequestThrottle,
@@ -24,14 +26,23 @@ pub(super) struct RangeGroup {
 }
 
 impl RangeGroup {
+    /// Whether it has all records before `end`, and has heard of its log reader recently.
+    pub(super) fn is_at_rest(&self, now: Timestamp, end: Offset) -> bool {
+        self.position.next >= end && self.last_received.is_some_and(|at| now - RESUBSCRIBE_AFTER - at < KEEPALIVE_EVERY)
+    }
+
+    pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
+        now - self.waiting_since.max(self.last_received.unwrap_or(Timestamp::MIN)) >= RESUBSCRIBE_AFTER
+    }
+
     pub(super) fn new(set: Arc<RangeSet>, position: PartitionPosition, now: Timestamp) -> Self {
         let gap_reported = RequestThrottle::default();
         Self {
             set,
             gap_at: position.next,
             position,
-            last_received: now,
-            last_subscribed: now,
+            last_received: None,
+            waiting_since: now,
             gap_reported,
             skipped: false,
         }

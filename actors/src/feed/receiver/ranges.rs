@@ -110,7 +110,7 @@ impl FeedReceiver {
 
     fn on_included(&mut self, now: Timestamp, answer: &SubscriptionAccepted) {
         if let Some(group) = self.groups.get_mut(&answer.generation) {
-            group.last_received = now;
+            group.last_received = Some(now);
         }
     }
 

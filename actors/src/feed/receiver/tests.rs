@@ -64,7 +64,7 @@ fn groups(receiver: &FeedReceiver) -> Vec<(u64, usize, Offset)> {
 
 fn ticks(receiver: &mut FeedReceiver, millis: i64) -> Vec<String> {
     let mut out = Vec::new();
-    receiver.on_tick(at(millis), &mut out);
+    receiver.on_tick(at(millis), u64::MAX, &mut out);
     summarize(out)
 }
 

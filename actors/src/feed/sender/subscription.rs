@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use featuregrid_protocol::ids::{Incarnation, Offset};
-use featuregrid_protocol::limits::FRAME_CREDITS;
+use featuregrid_protocol::limits::{FRAME_CREDITS, KEEPALIVE_EVERY};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
@@ -43,6 +43,8 @@ pub(super) struct FeedSubscription {
     pub(super) acked: Offset,
     pub(super) last_received: Timestamp,
     pub(super) last_sent: Timestamp,
+    /// The last tick at which no reply was due.
+    pub(super) rested: Timestamp,
 }
 
 impl FeedSubscription {
@@ -57,7 +59,15 @@ impl FeedSubscription {
             outstanding: VecDeque::with_capacity(FRAME_CREDITS),
             last_received: now,
             last_sent: now,
+            rested: now,
         }
+    }
+
+    /// Whether the subscriber has acknowledged all that there is, and was heard of recently.
+    pub(super) fn is_at_rest(&self, now: Timestamp) -> bool {
+        self.stage == SubscriptionStage::Live
+            && self.outstanding.is_empty()
+            && now - self.last_received < KEEPALIVE_EVERY
     }
 
     pub(super) fn has_credit(&self) -> bool {

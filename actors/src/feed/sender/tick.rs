@@ -10,19 +10,24 @@ use featuregrid_protocol::time::Timestamp;
 use super::{FeedSender, SenderEffect};
 
 impl FeedSender {
-    /// Call it at least every [`IDLE_FRAME_EVERY`]. A subscription idle for that long gets an empty frame at its
-    /// cursor, even without credit. The frame reveals a lost last frame as a gap, and its acknowledgement replaces lost
-    /// ones.
+    /// Call it at least every [`IDLE_FRAME_EVERY`]. A subscription that is idle for that long and not at rest gets an
+    /// empty frame at its cursor, even without credit. The frame reveals a lost last frame as a gap, and its
+    /// acknowledgement replaces lost ones.
     pub fn on_tick(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
-        let silent = |last_received| now - last_received >= SUBSCRIPTION_TIMEOUT;
-        let gone: Vec<Generation> =
-            self.subscriptions.iter().filter(|(_, who)| silent(who.last_received)).map(|(name, _)| *name).collect();
+        self.subscriptions.values_mut().filter(|it| it.is_at_rest(now)).for_each(|it| it.rested = now);
+        let silent = |since| now - since >= SUBSCRIPTION_TIMEOUT;
+        let gone: Vec<Generation> = self
+            .subscriptions
+            .iter()
+            .filter(|(_, who)| silent(who.last_received.max(who.rested)))
+            .map(|(name, _)| *name)
+            .collect();
         for name in gone {
             self.statistics.subscriptions_expired += 1;
             self.remove_subscription(name, out);
         }
         for (name, subscription) in &mut self.subscriptions {
-            if now - subscription.last_sent < IDLE_FRAME_EVERY {
+            if subscription.is_at_rest(now) || now - subscription.last_sent < IDLE_FRAME_EVERY {
                 continue;
             }
             subscription.last_sent = now;

@@ -242,7 +242,7 @@ impl FeedTestWorld {
             let mut to_sender = Vec::new();
             let mut to_receiver = Vec::new();
             self.nodes[number].sender.on_tick(self.now, &mut to_sender);
-            self.nodes[number].receiver.on_tick(self.now, &mut to_receiver);
+            self.nodes[number].receiver.on_tick(self.now, self.log.end(), &mut to_receiver);
             self.send(number, to_sender);
             self.perform(to_receiver);
         }

@@ -113,6 +113,12 @@ impl ControlParticipant {
         (self.caught_up && matches!(self.state, ParticipantState::Watching)).then_some(self.next)
     }
 
+    /// When the next poll is due, unless an entry is being followed.
+    #[must_use]
+    pub fn rests_until(&self) -> Option<MonotonicTime> {
+        self.free_index().map(|_| self.due)
+    }
+
     /// The latest active entry and its activation offsets.
     #[must_use]
     pub fn active(&self) -> Option<&(ControlIndex, ActivationPoint)> {

@@ -68,6 +68,7 @@ impl OwnershipEngine {
     }
 
     pub(super) fn ownership_mut(&mut self, range: RangeId) -> Option<&mut RangeOwnership> {
+        self.ranges_at_rest = None;
         let all = self.ownerships.len();
         self.ownerships.get_mut(range.index()).filter(|_| all == 1 << range.bits)
     }
@@ -91,6 +92,7 @@ impl OwnershipEngine {
     ) -> Option<T> {
         let leased = self.may_write(now);
         let index = self.index();
+        self.ranges_at_rest = None;
         let ownership = self.ownerships.get_mut(at)?;
         Some(act(
             ownership,
@@ -231,9 +233,13 @@ impl OwnershipEngine {
         if self.step == BootStep::Running {
             self.advance_takeovers(now, out);
             self.coordinate(now, out);
-            self.advance_ranges(now, out);
+            if !self.are_ranges_at_rest() {
+                self.advance_ranges(now, out);
+            }
+            self.collect_garbage(now, out);
         }
-        if self.ownerships.iter().any(RangeOwnership::has_duplicate_process)
+        if !self.are_ranges_at_rest()
+            && self.ownerships.iter().any(RangeOwnership::has_duplicate_process)
             && let Some(lease) = &mut self.lease
         {
             lease.end(LeaseLoss::DuplicateProcess);
@@ -371,9 +377,7 @@ impl OwnershipEngine {
             may_cut &= !delays(ownership);
         }
         let Some(me) = self.incarnation() else { return };
-        if leased {
-            self.collect_garbage(now, me, out);
-        }
+        self.ranges_at_rest = self.ownerships.iter().all(|it| it.is_at_rest(index)).then_some(index);
         let blocking: BTreeSet<Incarnation> = self.ownerships.iter().filter_map(RangeOwnership::blocked_by).collect();
         for incarnation in blocking {
             let Some(takeover) = self.takeover(now, incarnation) else { continue };
@@ -384,7 +388,8 @@ impl OwnershipEngine {
         }
     }
 
-    fn collect_garbage(&mut self, now: MonotonicTime, me: Incarnation, out: &mut Vec<OwnershipEffect>) {
+    fn collect_garbage(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+        let Some(me) = self.incarnation().filter(|_| self.may_write(now)) else { return };
         if self.collector.is_none() {
             self.collector = Some(GarbageCollector::new(now, me, self.garbage_settings, self.new_request_ids()));
         }

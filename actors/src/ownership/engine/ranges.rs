@@ -30,6 +30,7 @@ impl OwnershipEngine {
         let layout = layout.filter(|layout| layout.ranges as usize != self.ownerships.len());
         let (Some(layout), Some(me)) = (layout.cloned(), self.incarnation()) else { return };
         self.v0 = layout.v0;
+        self.ranges_at_rest = None;
         let parents = std::mem::take(&mut self.ownerships);
         // A late reply to a parent must not reach a child.
         self.first_range_machine_id += parents.len() as u32;

@@ -1,13 +1,15 @@
 //! The range ownership that nodes announce. It is only a hint; the manifests are authoritative.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::range::{RangeId, split_keys};
 
 /// The announced claim with the highest epoch, for each range. A child has that of its parent until it is announced.
+/// Clones share the claims, so copying and comparing unchanged ones takes no time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AnnouncedClaims(BTreeMap<RangeId, AnnouncedClaim>);
+pub struct AnnouncedClaims(Arc<BTreeMap<RangeId, AnnouncedClaim>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct AnnouncedClaim {
@@ -20,15 +22,18 @@ struct AnnouncedClaim {
 impl AnnouncedClaims {
     /// Records the complete set of ranges that `from` owns. Claims with an outdated epoch are ignored.
     pub fn update(&mut self, from: Incarnation, owned: impl IntoIterator<Item = (RangeId, Epoch)>) {
-        self.0.values_mut().filter(|claim| claim.incarnation == from).for_each(|claim| claim.is_current = false);
+        Arc::make_mut(&mut self.0)
+            .values_mut()
+            .filter(|claim| claim.incarnation == from)
+            .for_each(|claim| claim.is_current = false);
         for (range, epoch) in owned {
             if self.bits() < range.bits {
-                self.0.values_mut().for_each(|claim| claim.is_current = false);
-                split_keys(&mut self.0, range.bits);
+                Arc::make_mut(&mut self.0).values_mut().for_each(|claim| claim.is_current = false);
+                split_keys(Arc::make_mut(&mut self.0), range.bits);
             }
             let claim = AnnouncedClaim { epoch, incarnation: from, is_current: self.bits() <= range.bits };
             for range in range.split(self.bits()) {
-                let known = self.0.entry(range).or_insert(claim);
+                let known = Arc::make_mut(&mut self.0).entry(range).or_insert(claim);
                 if epoch >= known.epoch {
                     *known = claim;
                 }

@@ -33,6 +33,8 @@ pub struct Rebalancer {
     /// Ranges without a known live owner, and since when.
     orphans: BTreeMap<RangeId, MonotonicTime>,
     placement: Placement,
+    /// The claims of the last run, if it found every range in its place and nothing to wait for.
+    settled: Option<AnnouncedClaims>,
     /// False while the node has not reached the log, without which an owner can do nothing.
     pub may_claim: bool,
 }
@@ -51,6 +53,7 @@ impl Rebalancer {
             unknown_blockers: BTreeMap::new(),
             orphans: BTreeMap::new(),
             placement: Placement::default(),
+            settled: None,
             may_claim: true,
         }
     }
@@ -68,6 +71,11 @@ impl Rebalancer {
             self.members.iter().filter(|it| it.liveness < MemberLiveness::Down && it.intent != MemberIntent::Leave);
         let absent = self.absent.values().map(|(member, _)| member.candidate(true));
         there.map(|member| member.candidate(member.intent == MemberIntent::Pause)).chain(absent).collect()
+    }
+
+    #[must_use]
+    pub fn due(&self) -> MonotonicTime {
+        self.due
     }
 
     /// Whether [`Self::rebalance`] would do something.
@@ -88,12 +96,29 @@ impl Rebalancer {
             return Vec::new();
         }
         self.due = now + REBALANCE_EVERY;
+        let is_at_rest = engine.are_ranges_at_rest() && engine.blocking_proposals().next().is_none();
+        if self.settled.as_ref() == Some(claims)
+            && self.members == members
+            && is_at_rest
+            && self.placement.range_count() == engine.range_count()
+        {
+            return Vec::new();
+        }
         self.update_members(now, members);
         let mut effects = self.report_failures(now, engine);
         let ranges = engine.ranges();
         let desired = self.desired_ranges(now, &ranges, claims, |range| engine.manifest(range).is_some());
         effects.extend(engine.set_desired(now, &if self.may_claim { desired } else { RangeSet::default() }));
         effects.extend(self.start_transfers(now, &ranges, engine));
+        let is_in_place =
+            |range: &RangeId| engine.manifest(*range).is_some() == (self.placement.owner(*range) == Some(self.me));
+        let is_settled = self.may_claim
+            && self.absent.is_empty()
+            && self.orphans.is_empty()
+            && self.unknown_blockers.is_empty()
+            && members.iter().all(|member| member.liveness == MemberLiveness::Alive)
+            && ranges.iter().all(is_in_place);
+        self.settled = is_settled.then(|| claims.clone());
         effects
     }
 

@@ -66,6 +66,10 @@ impl Placement {
         Self(orders.iter().zip(owners).map(placed).collect())
     }
 
+    pub(super) fn range_count(&self) -> usize {
+        self.0.len()
+    }
+
     /// The nodes that should hold a range, the owner first.
     #[must_use]
     pub fn replicas(&self, range: RangeId) -> &[NodeId] {
@@ -173,8 +177,11 @@ fn replicas_of(candidates: &[&PlacementCandidate], order: &[usize], owner: usize
     let mut zones = BTreeSet::from([&candidates[owner].zone]);
     for needs_new_zone in [true, false] {
         for at in order {
+            if taken.len() >= replicas {
+                return taken;
+            }
             let is_new = zones.insert(&candidates[*at].zone);
-            if taken.len() < replicas && !taken.contains(at) && (is_new || !needs_new_zone) {
+            if !taken.contains(at) && (is_new || !needs_new_zone) {
                 taken.push(*at);
             }
         }

@@ -18,14 +18,17 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::feed::FeedMessage;
+use featuregrid_actors::feed::FeedBundle;
 use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::{
-    AnnouncedClaims, AwaitedMembers, MemberIntent, PlacementCandidate, PlacementMember,
+    AnnouncedClaims, AwaitedMembers, HeartbeatChange, HeartbeatSchedule, MemberIntent, PeerRotation,
+    PlacementCandidate, PlacementMember,
 };
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_protocol::client::UnresponsiveNodes;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -49,7 +52,7 @@ use self::server::{AttachedNode, PeerServer, SealedCalls};
 use super::gossip;
 use super::gossip::{ClusterKeyring, GossipProfile, GossipService, MemberId};
 use super::ownership::{ClusterView, OwnershipHandle};
-use super::snapshots::offsets::durable;
+use super::snapshots::offsets::DurableCache;
 use crate::ingest::context::FeedPeers;
 use crate::listening::BoundPort;
 use crate::routing::{RemoteFuture, RemoteReads, RemoteReply, RemoteRequest};
@@ -118,6 +121,8 @@ pub struct ClusterMembers {
     /// The incarnation, and when it joined.
     joined: OnceLock<(Incarnation, Instant)>,
     awaited: Mutex<AwaitedMembers>,
+    heartbeats: Mutex<HeartbeatSchedule>,
+    durable: Mutex<DurableCache>,
     dialer: NodeDialer,
     gossip: Mutex<Option<GossipService>>,
     runtime: tokio::runtime::Handle,
@@ -157,6 +162,8 @@ impl ClusterMembers {
             read_client: Arc::new(PeerReadClient::new(Arc::clone(&membership), Arc::clone(&keyring), dialer.clone())),
             dialer,
             awaited: Mutex::default(),
+            heartbeats: Mutex::default(),
+            durable: Mutex::default(),
             requests,
             settings,
             name,
@@ -239,7 +246,7 @@ impl ClusterMembers {
         }
         // The node may exit before the next heartbeat is due.
         if let Some((me, _)) = self.joined.get() {
-            self.broadcast_heartbeat(*me);
+            self.send_heartbeat(*me);
         }
     }
 
@@ -291,11 +298,13 @@ impl ClusterMembers {
             .for_each(|member_id| self.links.send(member_id.incarnation.node, PeerMessage::SnapshotNow));
     }
 
-    /// Tells the other nodes a time that the object store confirms. Needs format level 3.
-    pub fn announce_verified_time(&self, time: Timestamp) {
-        for member_id in self.membership.peers() {
-            self.links.send(member_id.incarnation.node, PeerMessage::VerifiedTime(time));
-        }
+    /// Tells the next two nodes a time that the object store confirms. Needs format level 3.
+    pub fn announce_verified_time(&self, time: Timestamp, rotation: &mut PeerRotation) {
+        let peers = self.membership.peers();
+        let next = || rotation.next_peer(self.node(), peers.iter().map(|peer| peer.incarnation.node));
+        std::iter::from_fn(next)
+            .take(peers.len().min(2))
+            .for_each(|node| self.links.send(node, PeerMessage::VerifiedTime(time)));
     }
 
     /// When such a time last arrived, and how far the local clock was ahead of it.
@@ -340,7 +349,7 @@ impl ClusterMembers {
         let router = node.as_ref().map(|node| node.router());
         let held = router.map(|router| router.replicas().view().serving()).unwrap_or_default();
         let index = router.map_or(ControlIndex(0), |router| router.plan().index);
-        let durable = router.map(|router| durable(&owned, router.progress())).unwrap_or_default();
+        let durable = router.map(|router| self.durable.lock().get(&owned, router.progress())).unwrap_or_default();
         Heartbeat {
             from: me,
             name: self.name.clone(),
@@ -356,14 +365,16 @@ impl ClusterMembers {
         }
     }
 
-    /// Sends a heartbeat to all members and records it locally.
-    fn broadcast_heartbeat(&self, me: Incarnation) {
+    /// Records a heartbeat locally, and sends it to the members that are due.
+    fn send_heartbeat(&self, me: Incarnation) {
+        // The lock keeps an older heartbeat from overtaking a newer one.
+        let mut schedule = self.heartbeats.lock();
         let heartbeat = self.heartbeat(me);
-        self.membership.record_heartbeat(heartbeat.clone());
-        for member_id in self.membership.peers() {
-            if member_id.incarnation.node != me.node {
-                self.links.send(member_id.incarnation.node, PeerMessage::Heartbeat(heartbeat.clone()));
-            }
+        let change = self.membership.record_heartbeat(heartbeat.clone());
+        // A node that starts has rounds in quick succession, while the others may not know it yet.
+        let change = if heartbeat.serves { change } else { HeartbeatChange::Role };
+        for node in schedule.recipients(me.node, self.membership.liveness(), change) {
+            self.links.send(node, PeerMessage::Heartbeat(heartbeat.clone()));
         }
     }
 }
@@ -401,7 +412,7 @@ impl ClusterView for ClusterMembers {
 
     fn is_discovery_done(&self) -> bool {
         let Some((me, since)) = self.joined.get() else { return false };
-        self.broadcast_heartbeat(*me);
+        self.send_heartbeat(*me);
         let waited = Span::millis(since.elapsed().as_millis() as i64);
         let has_lasting_peer =
             self.all().iter().any(|it| it.serves && it.is_up() && it.member.intent == MemberIntent::Stay);
@@ -436,8 +447,12 @@ impl FeedPeers for ClusterMembers {
         self.membership.readers()
     }
 
-    fn send_feed(&self, to: NodeId, message: FeedMessage) {
-        self.feeds.send(to, PeerMessage::Feed(message));
+    fn send_feed(&self, FeedBundle { to, messages }: FeedBundle, level: FormatLevel) {
+        if level >= FormatLevel::FOUR {
+            self.feeds.send(to, PeerMessage::FeedBundle(messages));
+        } else {
+            messages.into_iter().for_each(|message| self.feeds.send(to, PeerMessage::Feed(message)));
+        }
     }
 }
 
@@ -477,12 +492,16 @@ pub fn start_heartbeats(cluster_members: Arc<ClusterMembers>, replicas: Publishe
 
 async fn send_heartbeats(cluster_members: Arc<ClusterMembers>, replicas: PublishedReplicas) {
     loop {
-        let advertised = replicas.view().serving();
+        let advertised = replicas.view();
         if let Some((me, _)) = cluster_members.joined.get() {
-            cluster_members.broadcast_heartbeat(*me);
+            cluster_members.send_heartbeat(*me);
         }
-        let _ =
-            tokio::time::timeout(HEARTBEAT_INTERVAL, replicas.wait_until(|view| view.serving() != advertised)).await;
+        let changed =
+            replicas.wait_until(|view| !std::ptr::eq(view, &*advertised) && view.serving() != advertised.serving());
+        tokio::select! {
+            () = clock::next_tick(HEARTBEAT_INTERVAL) => {}
+            _ = changed => {}
+        }
     }
 }
 

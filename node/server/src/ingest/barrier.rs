@@ -1,6 +1,7 @@
 //! Shares the [`ActivationBarrier`] between threads, and lets stopped ones sleep.
 
 use std::sync::Arc;
+use std::thread::{Thread, ThreadId};
 use std::time::Duration;
 
 use featuregrid_actors::feed::{ActivationBarrier, BarrierSlot};
@@ -14,6 +15,8 @@ const WAKE_INTERVAL: Duration = Duration::from_millis(20);
 pub struct ReaderBarrier {
     state: Mutex<ActivationBarrier>,
     opened: Condvar,
+    /// The participants, which may be waiting for the log.
+    threads: Mutex<Vec<Thread>>,
 }
 
 /// A thread's registration with the barrier. Deregisters on drop.
@@ -21,18 +24,22 @@ pub struct ReaderBarrier {
 pub struct BarrierParticipant {
     barrier: Arc<ReaderBarrier>,
     slot: BarrierSlot,
+    thread: ThreadId,
 }
 
 impl ReaderBarrier {
-    /// Registers a thread.
+    /// Registers the calling thread.
     #[must_use]
     pub fn join(self: &Arc<Self>) -> BarrierParticipant {
-        BarrierParticipant { barrier: Arc::clone(self), slot: self.state.lock().join() }
+        let thread = std::thread::current();
+        self.threads.lock().push(thread.clone());
+        BarrierParticipant { barrier: Arc::clone(self), thread: thread.id(), slot: self.state.lock().join() }
     }
 
     /// Stops each thread before its next iteration.
     pub fn close(&self) {
         self.state.lock().close();
+        self.threads.lock().iter().for_each(Thread::unpark);
     }
 
     /// The highest next offsets that any thread has read or applied; `None` until all threads have stopped.
@@ -65,6 +72,7 @@ impl BarrierParticipant {
 impl Drop for BarrierParticipant {
     fn drop(&mut self) {
         self.barrier.state.lock().leave(self.slot);
+        self.barrier.threads.lock().retain(|thread| thread.id() != self.thread);
     }
 }
 

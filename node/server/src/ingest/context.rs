@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use featuregrid_actors::feed::FeedMessage;
+use featuregrid_actors::feed::FeedBundle;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::ownership::placement::PlacementCandidate;
 use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_base::log::EventLog;
-use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{Incarnation, PartitionId};
 use featuregrid_protocol::position::RangePositions;
 use featuregrid_protocol::range::RangeSet;
 use tokio::runtime::Handle;
@@ -41,8 +42,8 @@ pub enum ReaderCommand {
 pub trait FeedPeers: Send + Sync {
     /// The nodes eligible to read partitions for the cluster, including this one.
     fn candidates(&self) -> Vec<PlacementCandidate>;
-    /// Sends a feed message, best effort.
-    fn send_feed(&self, to: NodeId, message: FeedMessage);
+    /// Sends feed messages, best effort, as nodes at this level read them.
+    fn send_feed(&self, bundle: FeedBundle, level: FormatLevel);
 }
 
 #[derive(Clone)]

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
-use featuregrid_actors::feed::{FeedMessage, ToReader};
+use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_base::log::{EventLog, LogError};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -51,15 +51,6 @@ impl ReaderChannel {
         self.wake();
     }
 
-    fn send_message(&self, message: FeedMessage) {
-        // Every frame is acknowledged, and a subscriber has credit for several.
-        let can_wait = matches!(message, FeedMessage::ToReader(ToReader::Ack(_)));
-        let _ = self.messages.try_send(message);
-        if !can_wait {
-            self.wake();
-        }
-    }
-
     /// Ends the thread's wait for the log. After each change of its ranges, a node gets no rows until its new
     /// subscription is answered, so a poll timeout on both sides would delay all of its ranges.
     fn wake(&self) {
@@ -85,12 +76,18 @@ impl ReaderChannels {
         }
     }
 
-    /// Routes a feed message to the thread of the partition with this discovery index.
-    pub fn route_message(&self, discovery_index: usize, message: FeedMessage) {
+    /// Routes feed messages to the threads of their partitions, and wakes each thread after its last one.
+    pub fn route_messages(&self, messages: Vec<FeedMessage>, discovery_index: impl Fn(PartitionId) -> Option<usize>) {
         let reader_channels = self.0.lock();
-        if let Some(channel) = reader_channels.get(&(discovery_index % reader_channels.len().max(1))) {
-            channel.send_message(message);
+        let mut receiving = BTreeMap::new();
+        for message in messages {
+            let reader = discovery_index(message.partition()).map(|index| index % reader_channels.len().max(1));
+            if let Some((reader, channel)) = reader.and_then(|reader| reader_channels.get_key_value(&reader)) {
+                let _ = channel.messages.try_send(message);
+                receiving.insert(reader, channel);
+            }
         }
+        receiving.into_values().for_each(ReaderChannel::wake);
     }
 
     pub fn broadcast(&self, command: impl Fn() -> ReaderCommand) {
@@ -235,7 +232,7 @@ fn find_expired(log: &dyn EventLog, wanted: &[(PartitionId, Offset)]) -> Vec<(Pa
 mod tests {
     use std::time::Instant;
 
-    use featuregrid_actors::feed::UnsubscribeRequest;
+    use featuregrid_actors::feed::{ToReader, UnsubscribeRequest};
     use featuregrid_protocol::ids::Generation;
 
     use super::*;
@@ -248,7 +245,7 @@ mod tests {
         let partition = PartitionId(0);
         let request = UnsubscribeRequest { partition, generation: Generation::default() };
         let began = Instant::now();
-        channels.route_message(0, FeedMessage::ToReader(ToReader::Unsubscribe(request)));
+        channels.route_messages(vec![FeedMessage::ToReader(ToReader::Unsubscribe(request))], |_| Some(0));
         std::thread::park_timeout(WAIT);
         channels.send(0, ReaderCommand::Discovered(partition));
         std::thread::park_timeout(WAIT);

@@ -27,6 +27,10 @@ use super::transactions;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 
+/// A node is idle after this long without a new record, and without a use of the samples.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
+const IDLE_INTERVAL: Duration = Duration::from_micros(LOG_POLL_INTERVAL_MAX.0.unsigned_abs());
+
 #[derive(Debug, thiserror::Error)]
 enum WatchError {
     #[error(transparent)]
@@ -147,13 +151,26 @@ impl TopicWatcher {
         let mut backoff = RetryPolicy::OUTAGE.backoff();
         // The last sample is from the beginning of the start, and bounds the staleness of the first replies.
         let mut delay = Duration::ZERO;
+        let mut ends = self.progress.log_ends();
+        let mut last_active = Instant::now();
         while cancellation.pause(delay) {
             let began = Instant::now();
             delay = match runtime.block_on(self.poll(&obstacle)) {
                 Ok(()) => {
                     obstacle.clear();
                     backoff.reset();
-                    poll_interval(self.progress.partition_count()).saturating_sub(began.elapsed())
+                    let earlier_ends = std::mem::replace(&mut ends, self.progress.log_ends());
+                    let may_rest = earlier_ends == ends && last_active.elapsed() >= IDLE_AFTER;
+                    let is_wanted = self.progress.demand.take(may_rest);
+                    if is_wanted || earlier_ends != ends {
+                        last_active = began;
+                    }
+                    let interval = if may_rest && !is_wanted {
+                        IDLE_INTERVAL
+                    } else {
+                        poll_interval(self.progress.partition_count())
+                    };
+                    interval.saturating_sub(began.elapsed())
                 }
                 Err(error) => {
                     error.report(&obstacle);

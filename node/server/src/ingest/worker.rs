@@ -6,6 +6,7 @@
 //! the loop, and with it fetching.
 
 mod dispatch;
+mod timing;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::{DecodedChunk, RecordOutcome};
-use featuregrid_actors::feed::{FeedAction, FeedMessage, PartitionFeed};
+use featuregrid_actors::feed::{FeedAction, FeedBundle, FeedMessage, FeedOutbox, PartitionFeed};
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::memory::{FULL_PERCENT, MemoryLoad, SHORT_PERCENT};
 use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
@@ -28,7 +29,6 @@ use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
 use featuregrid_protocol::position::RangePositions;
 use featuregrid_protocol::range::split_keys;
 use featuregrid_protocol::time::Timestamp;
@@ -45,12 +45,6 @@ use crate::telemetry::input_problems::ProblemSampler;
 use crate::telemetry::watchdog::WatchedLoop;
 use crate::telemetry::{BackpressureCause, PartitionMeter, PipelineStage, PollTally};
 
-/// Poll timeout. Ticks and commands are handled between polls.
-const POLL_WAIT: Duration = Duration::from_millis(20);
-/// Poll timeout in a cluster, for the feed messages that do not end a poll: acknowledgements, and all on an embedded log.
-const POLL_WAIT_SHARED: Duration = Duration::from_millis(10);
-/// Poll timeout while chunks wait for their dead letters or a replay runs.
-const POLL_WAIT_SHORT: Duration = Duration::from_millis(1);
 /// Maximum feed messages handled per iteration.
 const FEED_MESSAGES_MAX: usize = 256;
 /// How long the loop waits for dead letters before it holds their partition, which discards the fetched records.
@@ -85,6 +79,9 @@ pub struct IngestWorker {
     /// Partitions that are not read yet, with the end each shall reach before the next is begun.
     later: VecDeque<(PartitionId, Offset)>,
     replays: ActiveReplays,
+    outbox: FeedOutbox,
+    /// Whether the last poll was full. Throughput matters more than freshness then.
+    has_backlog: bool,
     ticked: Instant,
     pauses: PauseState,
     /// While memory is full: the time up to which the wait was added to the metrics.
@@ -144,6 +141,8 @@ impl IngestWorker {
             attached: RangePositions::new(),
             later,
             replays: ActiveReplays::default(),
+            outbox: FeedOutbox::default(),
+            has_backlog: false,
             ticked: Instant::now(),
             full_since: None,
         };
@@ -167,6 +166,7 @@ impl IngestWorker {
                 self.handle_command(command);
             }
             self.receive_messages();
+            self.send(FeedOutbox::take_urgent);
             self.watch_memory();
             self.read();
             self.update_schema_waits();
@@ -184,11 +184,21 @@ impl IngestWorker {
                 }
                 self.perform(partition, actions);
             }
-            if self.ticked.elapsed() >= Duration::from_micros(IDLE_FRAME_EVERY.0.unsigned_abs()) {
+            if self.until_tick().is_zero() {
                 self.ticked = Instant::now();
                 self.tick();
                 self.flush_shards();
+                self.send(FeedOutbox::take_all);
+            } else {
+                self.send(FeedOutbox::take_urgent);
             }
+        }
+    }
+
+    fn send(&mut self, take: fn(&mut FeedOutbox, Timestamp) -> Vec<FeedBundle>) {
+        let Some(peers) = &self.context.peers else { return };
+        for bundle in take(&mut self.outbox, now()) {
+            peers.send_feed(bundle, self.context.plans.format_level());
         }
     }
 
@@ -215,20 +225,15 @@ impl IngestWorker {
         self.feeds.values().all(|state| state.halted || state.feed.next().is_none())
     }
 
-    /// Handles feed messages from other nodes, unless consumption is paused. A thread that polls no log waits here.
+    /// Handles feed messages from other nodes, unless consumption is paused.
     fn receive_messages(&mut self) {
-        let is_idle = self.is_idle();
         if self.pauses.is_paused() {
-            if is_idle {
-                std::thread::park_timeout(POLL_WAIT);
-            }
             return;
         }
-        let take = || self.inbox.messages.try_iter().take(FEED_MESSAGES_MAX).collect::<Vec<_>>();
-        let mut received = take();
-        if is_idle && received.is_empty() {
-            std::thread::park_timeout(POLL_WAIT);
-            received = take();
+        let received: Vec<_> = self.inbox.messages.try_iter().take(FEED_MESSAGES_MAX).collect();
+        if received.len() == FEED_MESSAGES_MAX {
+            // The next poll must not wait, because more may be queued.
+            std::thread::current().unpark();
         }
         for received in received {
             let partition = received.partition();
@@ -328,18 +333,12 @@ impl IngestWorker {
         if self.needs_assignment {
             self.assign();
         }
-        let is_writing = self.context.dead_letters.as_ref().is_some_and(|writer| !writer.is_failing());
-        let waits =
-            (is_writing && self.feeds.values().any(|state| !state.decoded.is_empty())) || !self.replays.is_empty();
-        // The sinks cannot end a poll, but they can unpark the thread.
-        let parks = !self.is_idle() && self.feeds.values().any(|state| !state.paced.is_empty());
-        let wait = match &self.context.peers {
-            // A consumer without partitions still queues log lines.
-            _ if self.is_idle() || parks => Duration::ZERO,
-            _ if waits => POLL_WAIT_SHORT,
-            Some(_) => POLL_WAIT_SHARED,
-            None => POLL_WAIT,
-        };
+        let wait = self.poll_wait();
+        if let Some(pause) = self.outbox.pause(now()).filter(|_| !self.has_backlog) {
+            return std::thread::park_timeout(wait.min(Duration::from_micros(pause.0.unsigned_abs())));
+        }
+        // Other threads cannot end a poll of the embedded log. A consumer without partitions still queues log lines.
+        let parks = self.is_idle() || self.feeds.values().any(|state| !state.paced.is_empty());
         let feeds = &mut self.feeds;
         let schemas = &self.context.schemas;
         let progress = &self.context.progress;
@@ -350,7 +349,7 @@ impl IngestWorker {
         let mut newest = Timestamp::MAX;
         let mut replayed = 0;
         let mut records = 0;
-        let polled = self.consumer.poll(wait, &mut |event| match event {
+        let polled = self.consumer.poll(if parks { Duration::ZERO } else { wait }, &mut |event| match event {
             LogEvent::Record(partition, record) => {
                 records += 1;
                 let Some(state) = feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
@@ -400,8 +399,9 @@ impl IngestWorker {
             }
         });
         if parks && records == 0 {
-            std::thread::park_timeout(POLL_WAIT_SHORT);
+            std::thread::park_timeout(wait);
         }
+        self.has_backlog = records >= POLL_RECORDS_MAX;
         self.context.progress.rebuild.add_records(replayed);
         self.context.metrics.unverified_starts.inc_by(self.consumer.take_unverified());
         if let Some((at, wall)) = begun {
@@ -415,8 +415,8 @@ impl IngestWorker {
             Some(writer) if !dead_letters.is_empty() => writer.submit(dead_letters),
             _ => 0,
         };
-        // A full poll is part of a backlog, in which throughput matters more than freshness.
-        if let Some(writer) = self.context.dead_letters.as_ref().filter(|_| records < POLL_RECORDS_MAX) {
+
+        if let Some(writer) = self.context.dead_letters.as_ref().filter(|_| !self.has_backlog) {
             writer.hurry();
         }
         for state in self.feeds.values_mut() {
@@ -582,11 +582,7 @@ impl IngestWorker {
                 }
                 FeedAction::PullReplay(id) => self.replays.request_chunk(partition, id),
                 FeedAction::CloseReplay(id) => self.replays.close(partition, id),
-                FeedAction::Send(to, received) => {
-                    if let Some(others) = &self.context.peers {
-                        others.send_feed(to, received);
-                    }
-                }
+                FeedAction::Send(to, message) => self.outbox.push(to, message),
                 FeedAction::Read | FeedAction::StopReading => {
                     self.needs_assignment = true;
                     if let Some(state) = self.feeds.get_mut(&partition) {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_actors::ownership::placement::PeerRotation;
 use featuregrid_base::clock;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
@@ -47,6 +48,7 @@ impl ClockCheck {
     async fn run(self, services: Arc<NodeServices>) {
         let NodeServices { objects, cluster_members: members, plans, .. } = &*services;
         let obstacle = ObstacleReporter::new(ObstacleCause::Clock);
+        let mut rotation = PeerRotation::default();
         loop {
             if let Some(offset) = clock_offset(&**objects) {
                 if offset.0.abs() > OFFSET_TOLERATED.0 {
@@ -54,14 +56,14 @@ impl ClockCheck {
                 } else {
                     obstacle.clear();
                     let peers = members.iter().filter(|_| plans.format_level() >= FormatLevel::THREE);
-                    peers.for_each(|peers| peers.announce_verified_time(clock::wall()));
+                    peers.for_each(|peers| peers.announce_verified_time(clock::wall(), &mut rotation));
                 }
                 let confirmation = members.as_ref().and_then(|members| members.ahead_of_verified_time());
                 let recent = confirmation.filter(|(at, _)| clock::monotonic() - *at < CONFIRMATION_LIFETIME);
                 let is_wrong = recent.is_some_and(|(_, ahead)| is_wrong(offset, ahead));
                 *self.0.write() = is_wrong.then_some(WrongClock(offset));
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            clock::next_tick(CHECK_INTERVAL).await;
         }
     }
 

@@ -27,10 +27,8 @@ impl PeerRequests for PeerService {
         &self.router
     }
 
-    fn feed(&self, message: FeedMessage) {
-        if let Some(place) = self.router.progress().discovery_index(message.partition()) {
-            self.readers.route_message(place, message);
-        }
+    fn feed(&self, messages: Vec<FeedMessage>) {
+        self.readers.route_messages(messages, |partition| self.router.progress().discovery_index(partition));
     }
 
     async fn answer(&self, request: RemoteRequest) -> RemoteReply {

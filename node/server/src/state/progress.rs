@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 
 use super::outage::LogOutage;
 use super::rebuild::RebuildProgress;
+use super::sample_demand::SampleDemand;
 
 #[derive(Debug, Default)]
 pub struct IngestProgress {
@@ -23,6 +24,7 @@ pub struct IngestProgress {
     ends: RwLock<LogEndHistory>,
     /// Notified of each sample, which may lower the staleness of a state.
     pub sampled: Notify,
+    pub demand: SampleDemand,
     /// Progress of the initial replay.
     pub rebuild: RebuildProgress,
     pub first_loads: Arc<FirstLoads>,
@@ -167,12 +169,14 @@ impl IngestProgress {
 
     #[must_use]
     pub fn last_log_end_sample(&self) -> Option<LogEndSample> {
+        self.demand.raise();
         self.ends.read().samples().last().cloned()
     }
 
     /// An upper bound on how long the source's log has held records that a state at `v` lacks; `None` if unknown.
     #[must_use]
     pub fn staleness(&self, source: SourceId, v: &OffsetVector) -> Option<Span> {
+        self.demand.raise();
         let known = self.known.read();
         let partitions = known.partitions.keys().copied().filter(|partition| partition.source() == source);
         self.ends.read().staleness(clock::monotonic(), partitions, v)

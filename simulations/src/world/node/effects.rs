@@ -17,6 +17,7 @@ use super::{SimAction, SimMessage, SimNode, SimNodeContext};
 impl SimNode {
     /// Must follow every input.
     pub(crate) fn perform_effects(&mut self, context: &mut SimNodeContext<'_>) {
+        context.actions.extend(self.outbox.take_urgent(context.feed).into_iter().map(SimAction::SendBundle));
         while let Some(effect) = self.controller.next_effect() {
             match effect {
                 ControllerEffect::Publish(view) => self.scheduler.set_ranges(context.mono, 0, &view.restored_owned()),

@@ -11,9 +11,8 @@ use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
 use featuregrid_protocol::range::RangeSet;
-use featuregrid_protocol::time::Timestamp;
 
-use super::{SimAction, SimGossip, SimMessage, SimNode, SimNodeContext, SimSchemas};
+use super::{SimAction, SimGossip, SimNode, SimNodeContext, SimSchemas};
 
 pub(crate) struct SimReader {
     pub(crate) feed: PartitionFeed,
@@ -22,11 +21,16 @@ pub(crate) struct SimReader {
     held: HeldFrames,
     /// The decoder and the end of each replay, and whether a chunk is requested.
     replays: BTreeMap<ReplayId, (PartitionDecoder, Offset, bool)>,
-    ticked: Timestamp,
 }
 
 impl SimReader {
-    fn read(&mut self, context: &mut SimNodeContext<'_>, schemas: &SimSchemas, out: &mut Vec<FeedAction>) {
+    fn read(
+        &mut self,
+        context: &mut SimNodeContext<'_>,
+        schemas: &SimSchemas,
+        is_paced: bool,
+        out: &mut Vec<FeedAction>,
+    ) {
         let now = context.feed;
         for command in self.commands.drain(..) {
             match command {
@@ -38,7 +42,12 @@ impl SimReader {
                 _ => {}
             }
         }
-        match self.feed.decoder().map_or(Ok(Vec::new()), |decoder| context.fetch(decoder, schemas, Offset::MAX)) {
+        match self
+            .feed
+            .decoder()
+            .filter(|_| !is_paced)
+            .map_or(Ok(Vec::new()), |decoder| context.fetch(decoder, schemas, Offset::MAX))
+        {
             Ok(chunks) => chunks.into_iter().for_each(|chunk| self.feed.chunk(now, chunk, out)),
             Err(_) => context.actions.push(SimAction::Restart("retention_restarts")),
         }
@@ -56,6 +65,8 @@ impl SimNode {
         let Some(history) = self.history.clone() else { return };
         // As in the server, readers begin when the whole control log is known.
         let has_begun = self.controller.engine.is_running() || !self.readers.is_empty();
+        let is_tick = context.feed >= self.ticked + IDLE_FRAME_EVERY;
+        let is_paced = self.outbox.pause(context.feed).is_some();
         for (&partition, log) in context.log.partitions().iter().filter(|_| has_begun) {
             self.readers.entry(partition).or_insert_with(|| SimReader {
                 feed: PartitionFeed::new(self.me, context.log.topic(), partition, history.clone()).with_settle_ticks(3),
@@ -63,15 +74,17 @@ impl SimNode {
                 slot: self.barrier.join(),
                 held: HeldFrames::default(),
                 replays: BTreeMap::new(),
-                ticked: context.feed,
             });
             self.with_reader(context, partition, |reader, context, (schemas, gossip), out| {
-                reader.read(context, schemas, out);
-                if context.feed - reader.ticked >= IDLE_FRAME_EVERY {
-                    reader.ticked = context.feed;
+                reader.read(context, schemas, is_paced, out);
+                if is_tick {
                     reader.feed.tick(context.feed, &gossip.readers(context, partition), log.end(), out);
                 }
             });
+        }
+        if is_tick {
+            self.ticked = context.feed;
+            context.actions.extend(self.outbox.take_all(context.feed).into_iter().map(SimAction::SendBundle));
         }
         if let (Some((index, _)), Some(reached)) = (self.held, self.barrier.reached()) {
             self.controller.drive(context.mono, |engine, now| engine.on_held(now, index, reached));
@@ -103,7 +116,7 @@ impl SimNode {
             match action {
                 FeedAction::Apply(frame, ranges) if self.sinks.is_some() => reader.held.push(frame, ranges),
                 FeedAction::Apply(frame, ranges) => apply(&frame, &ranges),
-                FeedAction::Send(to, message) => context.send(to, SimMessage::Feed(message)),
+                FeedAction::Send(to, message) => self.outbox.push(to, message),
                 FeedAction::Read | FeedAction::StopReading => {}
                 FeedAction::OpenReplay { id, from, until } => {
                     reader.replays.insert(id, (PartitionDecoder::new(history.clone(), partition, from), until, false));

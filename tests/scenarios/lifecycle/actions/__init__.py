@@ -2,7 +2,7 @@
 
 from .changes import Apply, ApplyOwnFile, Cancel, Import, Rebuild
 from .damage import Damage
-from .events import Invalid, Late, Midnight, OnTime, PushMany, Repeat, Replay
+from .events import Invalid, Late, Midnight, OnTime, PushMany, Repeat, Replay, Rest
 from .operations import CopyStore, Evict, KeepHistory, LaggingPartition, Restart, Split
 from .overlaps import Crash, CrashWithTable, Detach, DetachTable, LoadDuringBackfill, Overload, Panic, PanicWithTable
 from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
@@ -23,7 +23,7 @@ TABLE_ACTIONS = (
     *(CrashWithTable, PanicWithTable, DetachTable, LoadDuringBackfill),
 )
 ACTIONS = (
-    *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight),
+    *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight, Rest),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),
     *(Restart, LaggingPartition, Split, Evict, KeepHistory, CopyStore, Damage),
     *(Detach, Crash, Panic, Overload),

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from time import sleep
 
 import pandas as pd
 
@@ -52,6 +53,16 @@ class OnTime(ViewAction):
             # They are out of order, and newer than any import.
             time = world.model.now - 1 - number * 7 % 11
             send(world, world.model.new_event(USERS[(self.user + number) % len(USERS)], time))
+
+
+class Rest(OnTime):
+    """Nothing happens until the nodes sleep and their feeds have had a keepalive. Then events arrive."""
+
+    weight = 1
+
+    def run(self, world):
+        sleep(6)
+        super().run(world)
 
 
 class Late(ViewAction):

@@ -112,3 +112,17 @@ fn frame_of_another_partition_is_dropped() {
     let other = Frame { partition: PartitionId(1), ..frame(1, 10, 20) };
     assert_eq!(receive(&mut receiver, 1, &other), (FrameVerdict::Dropped(DropReason::OtherPartition), vec![]));
 }
+
+#[test]
+fn group_subscribes_again_only_if_it_lacks_records_or_a_keepalive() {
+    for (grows_at, expected) in [(2_000, 2_200), (i64::MAX, 5_500)] {
+        let mut receiver = receiver([(RangeSet::from_iter([featuregrid_protocol::range::RangeId::WHOLE]), 0)]);
+        receive(&mut receiver, 0, &frame(1, 0, 10));
+        let subscribes = |millis: &i64| {
+            let mut out = Vec::new();
+            receiver.on_tick(at(*millis), 10 + u64::from(*millis >= grows_at), &mut out);
+            !out.is_empty()
+        };
+        assert_eq!((0..10_000).step_by(100).find(subscribes), Some(expected));
+    }
+}

@@ -30,3 +30,15 @@ fn silent_subscription_expires() {
     ticks(&mut sender, 3_000);
     assert_eq!((sender.subscriptions(), sender.statistics.subscriptions_expired), (1, 1));
 }
+
+#[test]
+fn acknowledged_subscription_rests_until_its_keepalive() {
+    let mut sender = sender();
+    deliver(&mut sender, 0, subscribe(1, &quarters([0]), position_at(0, 0)));
+    push_chunk(&mut sender, nth_chunk(0));
+    deliver(&mut sender, 0, ack(1, 10));
+    assert!((1..50).all(|tick| ticks(&mut sender, tick * 100).is_empty()));
+    assert!((50..79).all(|tick| ticks(&mut sender, tick * 100) == ["frame #1 10..10 0 rows"]));
+    ticks(&mut sender, 7_900);
+    assert_eq!(sender.subscriptions(), 0);
+}

@@ -39,7 +39,7 @@ use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::telemetry::watchdog::WatchedLoop;
 
-/// Maximum interval between engine ticks.
+/// The interval between ticks, unless the controller is at rest.
 const TICK: Duration = Duration::from_millis(20);
 /// Timeout for releasing the lease. Releasing is optional: it saves the next incarnation 3 s.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -169,7 +169,9 @@ impl OwnershipEventLoop {
             if folds {
                 self.controller.engine.report_progress(ProgressSource::Fold);
             }
-            if let Err(error) = self.step(TICK) {
+            let now = clock::monotonic();
+            let rest = self.controller.rests_until().map_or(0, |until| (until.max(now) - now).0.unsigned_abs());
+            if let Err(error) = self.step(Duration::from_micros(rest).max(TICK)) {
                 tracing::error!(%error, "error in the lease thread; it continues");
                 if let OwnershipTaskError::Damaged(key, why) = error {
                     obstacle.report(format!("{key}: {why}"), "restore it from a copy of the object store");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 
 use featuregrid_actors::ownership::placement::{
-    AnnouncedClaims, MemberIntent, MemberLiveness, PlacementCandidate, PlacementMember,
+    AnnouncedClaims, HeartbeatChange, MemberIntent, MemberLiveness, PlacementCandidate, PlacementMember,
 };
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::client::UnresponsiveNodes;
@@ -189,15 +189,25 @@ impl Membership {
     }
 
     /// Records a heartbeat, which also marks its sender as responsive.
-    pub(super) fn record_heartbeat(&self, heartbeat: Heartbeat) {
+    pub(super) fn record_heartbeat(&self, heartbeat: Heartbeat) -> HeartbeatChange {
         self.unresponsive_nodes().record_reply(&heartbeat.from.node);
         let mut state = self.write();
-        let is_old = state.heartbeats.get(&heartbeat.from.node).is_some_and(|known| known.from > heartbeat.from);
-        if !is_old {
+        let change = match state.heartbeats.get(&heartbeat.from.node) {
+            Some(known) if known.from > heartbeat.from => return HeartbeatChange::None,
+            Some(known) => heartbeat.change_since(known),
+            None => HeartbeatChange::Role,
+        };
+        if change == HeartbeatChange::Role {
             state.claims.update(heartbeat.from, heartbeat.owned.iter().copied());
-            state.heartbeats.insert(heartbeat.from.node, heartbeat);
-            self.heard.notify_waiters();
         }
+        state.heartbeats.insert(heartbeat.from.node, heartbeat);
+        self.heard.notify_waiters();
+        change
+    }
+
+    /// What gossip tells of the other members.
+    pub(super) fn liveness(&self) -> Vec<(Incarnation, MemberLiveness)> {
+        self.read().peers.values().map(|(member_id, liveness)| (member_id.incarnation, *liveness)).collect()
     }
 
     pub(super) fn set_intent(&self, intent: MemberIntent) {

@@ -2,9 +2,9 @@
 
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
-use featuregrid_actors::ownership::placement::MemberIntent;
+use featuregrid_actors::ownership::placement::{HeartbeatChange, MemberIntent};
 use featuregrid_actors::sinks::SinkStatus;
-use featuregrid_protocol::codec::{FingerprintList, StoredRecord};
+use featuregrid_protocol::codec::{FingerprintList, StoredRecord, known_fingerprints};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::position::{OffsetVector, RecordFingerprint};
@@ -12,7 +12,7 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// A node's description and ranges, sent periodically.
+/// A node's description and ranges.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Heartbeat {
     pub(super) from: Incarnation,
@@ -29,6 +29,18 @@ pub(super) struct Heartbeat {
     pub(super) durable: OffsetVector,
     /// The ranges it serves.
     pub(super) held: RangeSet,
+}
+
+impl Heartbeat {
+    pub(super) fn change_since(&self, earlier: &Self) -> HeartbeatChange {
+        if self == earlier {
+            HeartbeatChange::None
+        } else if *earlier == (Self { durable: earlier.durable.clone(), ..self.clone() }) {
+            HeartbeatChange::Offsets
+        } else {
+            HeartbeatChange::Role
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +64,8 @@ pub(super) enum PeerMessage {
     Feed(FeedMessage),
     /// The time of a node whose clock agrees with that of the object store. Format level 3.
     VerifiedTime(Timestamp),
+    /// Several messages of protocol A. Format level 4.
+    FeedBundle(Vec<FeedMessage>),
 }
 
 /// A message with its sender.
@@ -71,11 +85,19 @@ impl StoredRecord for Envelope {
     }
 
     fn fingerprints(&self) -> Option<FingerprintList> {
-        if let PeerMessage::Feed(message) = &self.message { message.fingerprints() } else { None }
+        match &self.message {
+            PeerMessage::Feed(message) => known_fingerprints(message.fingerprints()),
+            PeerMessage::FeedBundle(all) => known_fingerprints(all.iter().flat_map(FeedMessage::fingerprints)),
+            _ => None,
+        }
     }
 
     fn fingerprint_slots(&mut self) -> Vec<&mut Option<RecordFingerprint>> {
-        if let PeerMessage::Feed(message) = &mut self.message { message.fingerprint_slots() } else { Vec::new() }
+        match &mut self.message {
+            PeerMessage::Feed(message) => message.fingerprint_slots(),
+            PeerMessage::FeedBundle(all) => all.iter_mut().flat_map(FeedMessage::fingerprint_slots).collect(),
+            _ => Vec::new(),
+        }
     }
 }
 

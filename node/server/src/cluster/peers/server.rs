@@ -26,6 +26,10 @@ use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
 use crate::routing::{ReadRouter, RemoteReply, RemoteRequest};
 use crate::tls::TlsContext;
 
+/// Pings only close the connections of dead nodes. They are rare, because every pair of nodes has quiet connections.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Listens until it is dropped.
 pub(super) struct PeerServer {
     _listening: RunningServer,
@@ -33,11 +37,10 @@ pub(super) struct PeerServer {
 
 impl PeerServer {
     pub(super) fn start(bound: BoundPort, service: SealedCalls, tls: Option<&Arc<TlsContext>>) -> Self {
-        let alive = Some(Duration::from_secs(2));
         let router = Transport::builder()
             .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-            .http2_keepalive_interval(alive)
-            .http2_keepalive_timeout(alive)
+            .http2_keepalive_interval(Some(PING_INTERVAL))
+            .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .add_service(Service::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX));
         Self { _listening: bound.serve("the server for other nodes", router, tls) }
     }
@@ -48,7 +51,7 @@ impl PeerServer {
 pub trait PeerRequests: Send + Sync {
     /// For what heartbeats tell of the node.
     fn router(&self) -> &ReadRouter;
-    fn feed(&self, message: FeedMessage);
+    fn feed(&self, messages: Vec<FeedMessage>);
     async fn answer(&self, request: RemoteRequest) -> RemoteReply;
     fn sinks(&self, query: &SinkQuery) -> Vec<SinkStatus>;
     fn backfill(&self) -> BackfillProgress;
@@ -143,7 +146,7 @@ impl SealedCalls {
 
     async fn dispatch(&self, Envelope { from, message: word }: Envelope) {
         match (word, self.ownership.get()) {
-            (PeerMessage::Heartbeat(heartbeat), _) => self.membership.record_heartbeat(heartbeat),
+            (PeerMessage::Heartbeat(heartbeat), _) => _ = self.membership.record_heartbeat(heartbeat),
             (PeerMessage::Ownership { to, message }, Some(ownership)) => ownership.deliver(from, to, message),
             (PeerMessage::VerifiedTime(time), _) => {
                 *self.membership.verified_time.lock() = Some((clock::monotonic(), clock::wall() - time));
@@ -155,7 +158,8 @@ impl SealedCalls {
                 }
             }
             (PeerMessage::SnapshotNow, Some(ownership)) => ownership.request_snapshots(),
-            (PeerMessage::Feed(message), _) => self.requests.get().map_or((), |node| node.feed(message)),
+            (PeerMessage::Feed(message), _) => self.requests.get().map_or((), |node| node.feed(vec![message])),
+            (PeerMessage::FeedBundle(messages), _) => self.requests.get().map_or((), |node| node.feed(messages)),
             (PeerMessage::Ownership { .. } | PeerMessage::Transfer { .. } | PeerMessage::SnapshotNow, None) => {}
         }
     }

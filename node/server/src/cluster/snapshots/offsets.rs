@@ -22,3 +22,21 @@ pub fn durable(owned: &BTreeMap<RangeId, Arc<Manifest>>, progress: &IngestProgre
     };
     OffsetVector(progress.partitions().into_iter().map(|partition| (partition, next(partition))).collect())
 }
+
+/// Remembers [`durable`], which visits each pair of a range and a partition.
+#[derive(Default)]
+pub struct DurableCache {
+    manifests: Vec<Arc<Manifest>>,
+    offsets: OffsetVector,
+}
+
+impl DurableCache {
+    pub fn get(&mut self, owned: &BTreeMap<RangeId, Arc<Manifest>>, progress: &IngestProgress) -> OffsetVector {
+        if !self.manifests.iter().map(Arc::as_ptr).eq(owned.values().map(Arc::as_ptr))
+            || !self.offsets.0.keys().eq(&progress.partitions())
+        {
+            *self = Self { manifests: owned.values().cloned().collect(), offsets: durable(owned, progress) };
+        }
+        self.offsets.clone()
+    }
+}

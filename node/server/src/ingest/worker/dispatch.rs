@@ -50,7 +50,6 @@ impl IngestWorker {
     fn record_visible(&self, frame: &Frame, began: MonotonicTime) {
         let context = &self.context;
         let is_new = context.visible.advance(frame);
-        // Empty frames arrive ten times a second and are not measured.
         if frame.chunk.rows.is_empty() {
             return;
         }

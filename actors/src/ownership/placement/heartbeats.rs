@@ -1,0 +1,78 @@
+//! Chooses the recipients of a node's heartbeats. News go to all peers, and otherwise one peer after the other gets a
+//! heartbeat, which repairs losses. So the messages of an idle cluster do not grow with the square of its size.
+
+use featuregrid_protocol::ids::{Incarnation, NodeId};
+
+use super::MemberLiveness;
+
+/// The rounds in which all peers get a change, because messages can be lost and connections may have to be opened.
+const BROADCASTS: u8 = 5;
+
+/// How a heartbeat differs from the one before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeartbeatChange {
+    None,
+    /// Only the durable offsets have changed, which is frequent, and harmless to learn late.
+    Offsets,
+    Role,
+}
+
+/// Visits peers in turn. Each node begins after itself, so that all are visited equally.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PeerRotation(Option<NodeId>);
+
+impl PeerRotation {
+    pub fn next_peer(&mut self, me: NodeId, peers: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+        let last = self.0.unwrap_or(me);
+        self.0 = peers.min_by_key(|peer| (*peer <= last, *peer));
+        self.0
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct HeartbeatSchedule {
+    peers: Vec<(Incarnation, MemberLiveness)>,
+    broadcasts_left: u8,
+    rotation: PeerRotation,
+}
+
+impl HeartbeatSchedule {
+    /// Begins a round. A change of the peers counts as news, because one of them may have missed earlier ones.
+    pub fn recipients(
+        &mut self,
+        me: NodeId,
+        peers: Vec<(Incarnation, MemberLiveness)>,
+        change: HeartbeatChange,
+    ) -> Vec<NodeId> {
+        let has_news = change == HeartbeatChange::Role || peers != self.peers;
+        self.broadcasts_left = if has_news { BROADCASTS } else { self.broadcasts_left.saturating_sub(1) };
+        self.peers = peers;
+        let living = self.peers.iter().filter(|(peer, liveness)| peer.node != me && *liveness < MemberLiveness::Down);
+        let living = living.map(|(peer, _)| peer.node);
+        if self.broadcasts_left > 0 || change == HeartbeatChange::Offsets {
+            return living.collect();
+        }
+        self.rotation.next_peer(me, living).into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn news_reach_all_peers_and_repetitions_one_after_the_other() {
+        let mut schedule = HeartbeatSchedule::default();
+        let mut round = |boot, change| -> Vec<u32> {
+            let liveness = |node| if node == 4 { MemberLiveness::Down } else { MemberLiveness::Alive };
+            let peers = (0..5).map(|node| (Incarnation { node: NodeId(node), boot }, liveness(node))).collect();
+            schedule.recipients(NodeId(1), peers, change).into_iter().map(|node| node.0).collect()
+        };
+        for (boot, change) in [(1, HeartbeatChange::None), (1, HeartbeatChange::Role), (2, HeartbeatChange::None)] {
+            assert_eq!(round(boot, change), [0, 2, 3]);
+            (1..BROADCASTS).for_each(|_| assert_eq!(round(boot, HeartbeatChange::None), [0, 2, 3]));
+            assert_eq!(round(boot, HeartbeatChange::Offsets), [0, 2, 3]);
+            assert_eq!([(); 3].map(|()| round(boot, HeartbeatChange::None)), [[2], [3], [0]]);
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! Tells the thread that samples the ends of the log whether anything uses its samples.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::Thread;
+
+use parking_lot::Mutex;
+
+#[derive(Debug, Default)]
+pub struct SampleDemand {
+    is_wanted: AtomicBool,
+    /// The sampling thread, while it takes a long pause.
+    resting: Mutex<Option<Thread>>,
+}
+
+impl SampleDemand {
+    /// Every read calls this, so it rarely writes.
+    pub(super) fn raise(&self) {
+        if !self.is_wanted.load(Ordering::Relaxed) {
+            self.is_wanted.store(true, Ordering::Relaxed);
+            self.resting.lock().take().inspect(Thread::unpark);
+        }
+    }
+
+    /// Whether a sample was used since the last call. If not, and the thread `may_rest`, the next use unparks it.
+    pub fn take(&self, may_rest: bool) -> bool {
+        let mut resting = self.resting.lock();
+        let is_wanted = self.is_wanted.swap(false, Ordering::Relaxed);
+        *resting = (may_rest && !is_wanted).then(std::thread::current);
+        is_wanted
+    }
+}

@@ -7,11 +7,13 @@
 //! Parts: [`HistoryFileBuilder`] builds one file, and `EventEncoder` encodes its columns.
 //! [`HistoryChain`] keeps the files of a partition contiguous. `starts` and `coverage` record where they begin and how
 //! far they are complete, each in a `shared_record`. `backlog` records what the topics had before the first start.
+//! `handover` decides what is written early because a node has started.
 
 mod backlog;
 mod chain;
 mod coverage;
 mod file_builder;
+mod handover;
 mod writer;
 mod shared_record;
 mod starts;

@@ -379,6 +379,11 @@ impl Node {
         self.sinks.flush().await;
         if may_write {
             self.health.flush().await;
+            // In a rolling restart, no other node may know when these events were applied.
+            wait_for_stop(|| {
+                !self.history_writer.iter().chain(&self.table_history).any(HistoryWriter::is_handing_over)
+            })
+            .await;
         }
         self.stop_readers().await;
         // Stopping the supervisor stops its children.

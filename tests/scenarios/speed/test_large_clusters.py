@@ -1,11 +1,14 @@
 """The work of a node does not grow with the cluster."""
 
+from datetime import UTC, datetime
+
+import pyarrow.parquet as pq
 import pytest
 
 from clusters import Cluster, balanced
 from forms import sizes
 from kafka_topics import Topic, payment
-from servers import result_of, until
+from servers import WAIT, result_of, until
 
 
 def traffic(nodes, ranges=256, rate=1):
@@ -47,3 +50,25 @@ def test_history_of_a_reader_that_writes_none_is_taken_over(servers, kafka):
     for events in (6, 12, 18):
         topic.produce({"value": payment(f"u{number}"), "partition": number} for number in range(6))
         until(f"{events} events are written", lambda events=events: writer.status()["history"]["events"] == events)
+
+
+@pytest.mark.parametrize("ending", ["kill", "stop"])
+def test_restarts_keep_the_times_at_which_unwritten_events_were_applied(servers, kafka, ending):
+    topic, store = Topic(kafka, 6), servers.path("store")
+    cluster = Cluster(servers, *topic.flags(servers), "--store", f"file://{store}", "--history-every", "1h")
+    balanced(cluster)
+
+    def written():
+        return [row for file in store.glob("history/**/*.parquet") for row in pq.read_table(file).to_pylist()]
+
+    for offset, node in enumerate(cluster):
+        topic.produce({"value": payment(f"u{number}"), "partition": number} for number in range(6))
+        for other in cluster:
+            other.command("snapshot", "wait", *WAIT)
+        getattr(node, ending)()
+        restart = datetime.now(UTC)
+        node.start()
+        balanced(cluster)
+        until("the others have written the events", lambda offset=offset: len(written()) == 6 * (offset + 1))
+        assert max(row["applied_at"] for row in written()) < restart
+        assert node.status()["history"]["events"] == 0

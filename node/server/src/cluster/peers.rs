@@ -313,6 +313,12 @@ impl ClusterMembers {
         *self.membership.verified_time.lock()
     }
 
+    /// The nodes that have caught up with the log and serve some range, including this one.
+    #[must_use]
+    pub fn serving_members(&self) -> Vec<PlacementMember> {
+        self.membership.serving_members()
+    }
+
     /// Whether some node can take over from `leaving`.
     #[must_use]
     pub fn has_successors(&self, leaving: NodeId) -> bool {

@@ -30,8 +30,10 @@ use tokio::sync::Notify;
 
 use super::chain::HistoryChain;
 use super::file_builder::HistoryFileBuilder;
+use super::handover::HistoryHandover;
 use super::{EncodedHistoryFile, EventHistoryError, coverage, starts};
 use crate::cluster::ownership::OwnershipHandle;
+use crate::cluster::peers::ClusterMembers;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 
@@ -43,6 +45,10 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before each write that a caller waits for. Within it, the ends of the log are sampled again.
 const FLUSH_DELAY: Duration = Duration::from_millis(500);
+/// How often a node of a cluster looks for nodes that have started.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(500);
+/// How often in an interval it looks for the files of others, while it knows of unwritten events.
+const FOLLOWS_PER_INTERVAL: u32 = 10;
 /// The minimum time between two warnings.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// How often expired files are deleted. A listing costs one request per 1,000 files.
@@ -69,6 +75,19 @@ pub struct HistoryContext {
     pub visible_offsets: Box<dyn Fn() -> OffsetVector + Send + Sync>,
     /// Set if the history of events is off. A table needs its history in any case (PROTOCOLS T R5).
     pub has_only_tables: bool,
+    pub cluster_members: Option<Arc<ClusterMembers>>,
+}
+
+impl HistoryContext {
+    /// The visible offsets of the partitions that have a history.
+    fn recorded_offsets(&self) -> OffsetVector {
+        let mut offsets = (self.visible_offsets)();
+        if self.has_only_tables {
+            let plan = self.plans.latest();
+            offsets.0.retain(|partition, _| plan.is_table(partition.source()));
+        }
+        offsets
+    }
 }
 
 /// Totals since the node started.
@@ -85,6 +104,20 @@ struct WriteCounters {
     round_ended: Notify,
     /// Whether a caller waits for the next round, in which no partition is left to another node.
     is_flush_due: AtomicBool,
+    handover: Mutex<HistoryHandover>,
+}
+
+impl WriteCounters {
+    fn written(&self) -> OffsetVector {
+        OffsetVector(self.ends.lock().clone())
+    }
+
+    fn due_handovers(&self, context: &HistoryContext) -> Vec<PartitionId> {
+        let Some(cluster) = &context.cluster_members else { return Vec::new() };
+        let mut handover = self.handover.lock();
+        handover.update(cluster.node(), cluster.serving_members(), context.recorded_offsets());
+        handover.due(&self.written())
+    }
 }
 
 /// Totals written since the node started, and the current lag.
@@ -160,6 +193,12 @@ impl HistoryWriter {
         }
     }
 
+    /// Whether it has yet to write events that were applied before another node started.
+    #[must_use]
+    pub fn is_handing_over(&self) -> bool {
+        !self.counters.due_handovers(&self.context).is_empty()
+    }
+
     /// Returns the thread, which ends some time later.
     pub fn stop(self) -> ThreadHandle {
         self.thread.cancel();
@@ -188,11 +227,7 @@ impl HistoryWriter {
 async fn sample_visibility(context: Arc<HistoryContext>, visibility: VisibilityByPartition) {
     loop {
         clock::next_tick(SAMPLE_INTERVAL).await;
-        let mut visible_offsets = (context.visible_offsets)();
-        if context.has_only_tables {
-            let plan = context.plans.latest();
-            visible_offsets.0.retain(|partition, _| plan.is_table(partition.source()));
-        }
+        let visible_offsets = context.recorded_offsets();
         let now = clock::wall();
         let mut visibility = visibility.lock();
         for (partition, next) in visible_offsets.0 {
@@ -225,28 +260,53 @@ impl WriterThread<'_> {
     fn run(mut self) {
         let every = Duration::from_micros(self.settings.interval.0.unsigned_abs());
         let mut earlier_goals = <[OffsetVector; 2]>::default();
-        while self.cancellation.pause(every) {
+        let step = if self.context.cluster_members.is_some() { HANDOVER_INTERVAL } else { every };
+        let mut last_round = Instant::now();
+        let mut last_follow = last_round;
+        while self.cancellation.pause(every.saturating_sub(last_round.elapsed()).min(step)) {
+            let handovers = self.counters.due_handovers(&self.context);
             // A round ends at the offsets of its start. On a busy topic, it would otherwise never end.
-            let goal = (self.context.visible_offsets)();
-            // Round robin, one file each, so that a lagging partition does not delay the rest.
-            let mut behind = self.context.progress.partitions();
-            if !self.counters.is_flush_due.swap(false, Ordering::Relaxed) {
-                behind.retain(|partition| !self.follows_reader(*partition, earlier_goals[0].get(*partition)));
+            let goal = self.context.recorded_offsets();
+            self.write(handovers, &goal);
+            let is_flush = self.counters.is_flush_due.swap(false, Ordering::Relaxed);
+            if is_flush || last_round.elapsed() >= every {
+                let mut partitions = self.context.progress.partitions();
+                partitions.retain(|it| is_flush || !self.follows_reader(*it, earlier_goals[0].get(*it)));
+                self.write(partitions, &goal);
+                earlier_goals.rotate_left(1);
+                earlier_goals[1] = goal;
+                self.publish_coverage();
+                self.counters.round_ended.notify_waiters();
+                self.delete_expired();
+                last_round = Instant::now();
+            } else if last_follow.elapsed() >= every / FOLLOWS_PER_INTERVAL {
+                self.follow_others(&goal);
+                last_follow = Instant::now();
             }
-            while !behind.is_empty() {
-                behind.retain(|partition| match self.next_file(*partition) {
-                    Ok(is_more) => is_more && self.counters.ends.lock().get(partition) < goal.0.get(partition),
-                    Err(error) => {
-                        self.log_failure(*partition, &error);
-                        false
-                    }
-                });
-            }
-            earlier_goals.rotate_left(1);
-            earlier_goals[1] = goal;
+        }
+    }
+
+    /// Round robin, one file each, so that a lagging partition does not delay the rest.
+    fn write(&mut self, mut behind: Vec<PartitionId>, goal: &OffsetVector) {
+        while !behind.is_empty() {
+            behind.retain(|partition| match self.next_file(*partition) {
+                Ok(is_more) => is_more && self.counters.ends.lock().get(partition) < goal.0.get(partition),
+                Err(error) => {
+                    self.log_failure(*partition, &error);
+                    false
+                }
+            });
+        }
+    }
+
+    /// Keeps the lag and the recorded end of the history current between two rounds.
+    fn follow_others(&mut self, visible: &OffsetVector) {
+        let written = self.counters.written();
+        for (partition, next) in visible.0.iter().filter(|(partition, next)| written.get(**partition) < **next) {
+            self.follows_reader(*partition, *next);
+        }
+        if self.counters.written() != written {
             self.publish_coverage();
-            self.counters.round_ended.notify_waiters();
-            self.delete_expired();
         }
     }
 
@@ -280,7 +340,7 @@ impl WriterThread<'_> {
         if self.is_stopped() || !ownership.is_leased() {
             return;
         }
-        let written = OffsetVector(self.counters.ends.lock().clone());
+        let written = self.counters.written();
         let plan = plans.latest();
         let mut covered = coverage::measure(&plan, progress, written);
         if self.context.has_only_tables {

@@ -374,6 +374,7 @@ fn start_history(settings: Option<HistorySettings>, services: &NodeServices) -> 
         store: Arc::clone(&services.objects),
         visible_offsets: Box::new(move || visible.offsets()),
         has_only_tables: settings.is_none(),
+        cluster_members: services.cluster_members.clone(),
     };
     HistoryWriter::start(context, settings.unwrap_or(TABLE_HISTORY))
         .map_err(|error| NodeStartError::System("event history", error))

@@ -27,7 +27,7 @@ pub(in crate::cli) struct ClusterBenchArguments {
     #[arg(long, value_delimiter = ',', default_value = "3", value_parser = clap::value_parser!(u8).range(1..=32))]
     nodes: Vec<u8>,
     /// Number of events that each of these gets at full speed [default: 20 times --rate times --seconds].
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     events: Option<u64>,
     /// Deadline of a read.
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "250ms")]

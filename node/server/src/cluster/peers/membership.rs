@@ -305,6 +305,14 @@ impl Membership {
         state.present().into_iter().filter(reads).map(|it| it.member().candidate(false)).collect()
     }
 
+    pub(super) fn serving_members(&self) -> Vec<PlacementMember> {
+        let state = self.read();
+        let serves = |it: &KnownMember<'_>| {
+            it.heartbeat.serves && !it.heartbeat.held.is_empty() && it.liveness < MemberLiveness::Down
+        };
+        state.present().into_iter().filter(serves).map(|it| it.member()).collect()
+    }
+
     /// All members known from both gossip and a heartbeat.
     pub(super) fn all(&self) -> Vec<ClusterMember> {
         let state = self.read();

@@ -30,9 +30,9 @@ use super::object::{BoxFuture, ObjectStore};
 
 /// The writers' lock file. No key has this name.
 const LOCK: &str = "LOCK";
-/// The threads that read manifests, and those that write them. A node asks for all manifests at once, and the allocator
+/// The threads that read manifests, and those that wait to write. A node claims all ranges at once, and the allocator
 /// keeps megabytes for each thread.
-const MANIFEST_THREADS: usize = 4;
+const THREADS_MAX: usize = 4;
 
 /// A folder of objects. Clones are the same store.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ struct StoreFolder {
     /// among all.
     writing: Mutex<File>,
     manifest_reads: Semaphore,
-    manifest_writes: Semaphore,
+    writes: Semaphore,
     obstacle: ObstacleReporter,
 }
 
@@ -58,8 +58,8 @@ impl LocalStore {
         Ok(Self(Arc::new(StoreFolder {
             root: root.to_owned(),
             writing: Mutex::new(lock),
-            manifest_reads: Semaphore::new(MANIFEST_THREADS),
-            manifest_writes: Semaphore::new(MANIFEST_THREADS),
+            manifest_reads: Semaphore::new(THREADS_MAX),
+            writes: Semaphore::new(THREADS_MAX),
             obstacle,
         })))
     }
@@ -79,10 +79,10 @@ impl ObjectStore for LocalStore {
             let done = async {
                 let _permit = match request {
                     StoreRequest::Get { key: ObjectKey::Manifest(_), .. } => self.0.manifest_reads.acquire().await.ok(),
-                    StoreRequest::Put { key: ObjectKey::Manifest(_), .. } => {
-                        self.0.manifest_writes.acquire().await.ok()
-                    }
-                    _ => None,
+                    StoreRequest::Get { .. }
+                    | StoreRequest::List { .. }
+                    | StoreRequest::Put { key: ObjectKey::Lease(_), .. } => None,
+                    StoreRequest::Put { .. } | StoreRequest::Delete { .. } => self.0.writes.acquire().await.ok(),
                 };
                 tokio::task::spawn_blocking(move || folder.perform(request)).await
             };

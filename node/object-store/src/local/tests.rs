@@ -102,5 +102,5 @@ fn writes_of_all_manifests_wait_without_a_thread_each() {
     };
     store.between_writes(|| Ok(RangeId::split_evenly(64).into_iter().map(begin).collect::<Vec<_>>())).unwrap();
     drop(runtime);
-    assert_eq!(threads.load(Ordering::Relaxed), MANIFEST_THREADS);
+    assert_eq!(threads.load(Ordering::Relaxed), THREADS_MAX);
 }

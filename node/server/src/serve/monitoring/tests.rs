@@ -250,7 +250,8 @@ async fn running_node_exports_every_metric() {
             || [names::HISTORY_LAG.name, names::HISTORY_MISSING.name, names::TASK_FAILURES.name].contains(&name.name)
             || [names::STORE_BILLED.name, names::PARTS_READ.name, names::PARTS_KEPT.name].contains(&name.name)
             || [names::READS_REFUSED.name, names::READS_IN_FLIGHT.name, names::REPLY_BYTES.name].contains(&name.name)
-            || [names::BACKFILL_RUNNING.name, names::BACKFILL_RECORDS.name].contains(&name.name)
+            || [names::BACKFILL_RUNNING.name, names::BACKFILL_RECORDS.name, names::SCANNED_EVICTED.name]
+                .contains(&name.name)
             || [names::SNAPSHOT_ALARM.name, names::SCHEMAS.name, names::MEMORY_NEEDED.name].contains(&name.name)
             || [names::RECOVERY_RECORDS.name, names::MOVE_PAUSE.name, names::EFFECTS_REFUSED.name].contains(&name.name);
         if (sum(&samples, &family, &[]) > 0.0) == quiet {

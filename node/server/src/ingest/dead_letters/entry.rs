@@ -47,17 +47,17 @@ impl StoredRecord for BatchHead<'_> {
     const NAME: &'static str = "batch of dead letters";
 }
 
-fn payload(letter: &DeadLetter) -> &[u8] {
-    letter.payload.as_deref().unwrap_or_default()
+fn payload(dead_letter: &DeadLetter) -> &[u8] {
+    dead_letter.payload.as_deref().unwrap_or_default()
 }
 
-fn head(letter: &DeadLetter) -> LetterHead<'_> {
+fn head(dead_letter: &DeadLetter) -> LetterHead<'_> {
     LetterHead {
-        reason: letter.reason.clone(),
-        timestamp: letter.timestamp,
-        key: letter.key.as_deref().map(Cow::Borrowed),
-        headers: Cow::Borrowed(&letter.headers),
-        has_payload: letter.payload.is_some(),
+        reason: dead_letter.reason.clone(),
+        timestamp: dead_letter.timestamp,
+        key: dead_letter.key.as_deref().map(Cow::Borrowed),
+        headers: Cow::Borrowed(&dead_letter.headers),
+        has_payload: dead_letter.payload.is_some(),
     }
 }
 
@@ -87,7 +87,7 @@ pub(super) fn encode(letters: &[&DeadLetter], entry: &mut Vec<u8>) -> Result<(),
     entry.clear();
     entry.extend_from_slice(&(head.len() as u32).to_le_bytes());
     entry.extend_from_slice(&head);
-    letters.iter().for_each(|letter| entry.extend_from_slice(payload(letter)));
+    letters.iter().for_each(|dead_letter| entry.extend_from_slice(payload(dead_letter)));
     Ok(())
 }
 
@@ -100,7 +100,7 @@ pub(super) fn decode(partition: PartitionId, last: Offset, entry: &[u8]) -> Resu
         Err(CodecError::Kind { .. }) => codec::decode::<BatchHead<'_>>(head)?.0,
         only => vec![BatchedHead { offset: last, payload_bytes: payloads.len(), head: only? }],
     };
-    let letter = |BatchedHead { offset, payload_bytes, head }| {
+    let dead_letter = |BatchedHead { offset, payload_bytes, head }| {
         let LetterHead { reason, timestamp, key, headers, has_payload } = head;
         let payload = payloads.split_off(..payload_bytes).ok_or(TRUNCATED)?;
         Ok(DeadLetter {
@@ -114,5 +114,5 @@ pub(super) fn decode(partition: PartitionId, last: Offset, entry: &[u8]) -> Resu
             explanation: None,
         })
     };
-    heads.into_iter().map(letter).collect()
+    heads.into_iter().map(dead_letter).collect()
 }

@@ -9,7 +9,7 @@ use featuregrid_base::memory;
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use redb::{Database, ReadableDatabase, ReadableTable, Table, TableDefinition};
+use redb::{AccessGuard, Database, ReadableDatabase, ReadableTable, Table, TableDefinition};
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore, entry};
 use crate::disk::database::{self, DatabaseFile};
@@ -87,7 +87,7 @@ fn file_error(path: String, error: redb::Error) -> DeadLetterError {
 impl DeadLetterStore for DeadLetterFile {
     fn write(&self, dead_letters: &[DeadLetter]) -> Result<usize, DeadLetterError> {
         let mut sorted: Vec<&DeadLetter> = dead_letters.iter().collect();
-        sorted.sort_by_key(|letter| (letter.partition, letter.offset));
+        sorted.sort_by_key(|dead_letter| (dead_letter.partition, dead_letter.offset));
         let write = |database: &Database| {
             let transaction = database.begin_write()?;
             let mut table = transaction.open_table(DEAD_LETTERS)?;
@@ -105,7 +105,7 @@ impl DeadLetterStore for DeadLetterFile {
             let table = database.begin_read()?.open_table(DEAD_LETTERS)?;
             for row in table.iter()? {
                 let (key, value) = row?;
-                if !decode(key.value(), value.value())?.into_iter().all(&mut *take) {
+                if !decode(&key, value.value())?.into_iter().all(&mut *take) {
                     break;
                 }
             }
@@ -127,8 +127,8 @@ fn insert(
     let mut overlapped = Vec::new();
     for stored in table.range((partition, first.offset)..=(partition, Offset::MAX))? {
         let (key, value) = stored?;
-        let letters = decode(key.value(), value.value())?;
-        if letters.first().is_some_and(|letter| letter.offset > last.offset) {
+        let letters = decode(&key, value.value())?;
+        if letters.first().is_some_and(|dead_letter| dead_letter.offset > last.offset) {
             break;
         }
         overlapped.push(letters);
@@ -137,8 +137,8 @@ fn insert(
         table.remove((partition, last.offset))?;
     }
     let mut merged: Vec<&DeadLetter> = added.iter().copied().chain(overlapped.iter().flatten()).collect();
-    merged.sort_by_key(|letter| letter.offset);
-    merged.dedup_by_key(|letter| letter.offset);
+    merged.sort_by_key(|dead_letter| dead_letter.offset);
+    merged.dedup_by_key(|dead_letter| dead_letter.offset);
 
     let len_of = |left: &[&DeadLetter]| if level >= FormatLevel::FOUR { entry::batch_len(left) } else { 1 };
     let mut left = merged.as_slice();
@@ -153,7 +153,8 @@ fn insert(
     Ok(entries)
 }
 
-fn decode((partition, last): (u32, u64), entry: &[u8]) -> Result<Vec<DeadLetter>, redb::Error> {
+fn decode(key: &AccessGuard<'_, (u32, u64)>, entry: &[u8]) -> Result<Vec<DeadLetter>, redb::Error> {
+    let (partition, last) = key.value();
     entry::decode(PartitionId(partition), last, entry).map_err(damaged)
 }
 
@@ -179,7 +180,7 @@ mod tests {
             let file = DeadLetterFile::open(&folder.path().join("letters"), move || level).unwrap();
             for round in 0..8 {
                 let from = random.random_range(0..200);
-                let letter = |offset| DeadLetter {
+                let dead_letter = |offset| DeadLetter {
                     partition: PartitionId(random.random_range(0..2)),
                     offset,
                     reason: "late".into(),
@@ -190,13 +191,13 @@ mod tests {
                         .then(|| vec![offset as u8; if offset == 100 { 300_000 } else { random.random_range(0..50) }]),
                     explanation: None,
                 };
-                let letters: Vec<_> = (from..from + 60).map(letter).collect();
+                let letters: Vec<_> = (from..from + 60).map(dead_letter).collect();
                 let entries = file.write(&letters).unwrap();
                 assert!(if level == FormatLevel::THREE { entries >= 60 } else { entries <= 6 }, "{entries}");
                 expected.extend(letters.into_iter().map(|it| ((it.partition, it.offset), it)));
                 let mut left = expected.values();
-                file.for_each(&mut |letter| {
-                    assert!(left.next() == Some(&letter), "at {}", letter.offset);
+                file.for_each(&mut |dead_letter| {
+                    assert!(left.next() == Some(&dead_letter), "at {}", dead_letter.offset);
                     true
                 })
                 .unwrap();

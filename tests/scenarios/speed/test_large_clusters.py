@@ -67,7 +67,7 @@ def test_restarts_keep_the_times_at_which_unwritten_events_were_applied(servers,
             other.command("snapshot", "wait", *WAIT)
         getattr(node, ending)()
         restart = datetime.now(UTC)
-        node.start()
+        node.start().ready()
         balanced(cluster)
         until("the others have written the events", lambda offset=offset: len(written()) == 6 * (offset + 1))
         assert max(row["applied_at"] for row in written()) < restart

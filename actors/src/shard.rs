@@ -64,7 +64,7 @@ pub use install::InstallError;
 pub use loading::{RangeAssembler, RestoreSlice};
 pub(crate) use read::HashedKey;
 pub use read::{ReadingContext, ResultSelection, ViewReading};
-pub use scan::{ScanProgress, ScannedRange};
+pub use scan::{ScanProgress, ScannedRange, SnapshotScope};
 use smallvec::SmallVec;
 pub use snapshot::RangeSnapshot;
 #[cfg(feature = "host")]

@@ -13,10 +13,9 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare};
+use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare, SnapshotScope};
 use crate::shard::{StoredKey, TableSection, ascending};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
-use crate::snapshot::compaction::SnapshotScope;
 
 use super::mailbox::ShardMailbox;
 use super::message::{RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadReply, ShardStatus};

@@ -15,11 +15,10 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::meter::{AnswerCharge, AnswerMeter};
 use crate::shard::{
     ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, ResultSelection, RowCounts,
-    ScannedRange,
+    ScannedRange, SnapshotScope,
 };
 use crate::shard::{InstallError, RestoreSlice, StoredKey, TableSection};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
-use crate::snapshot::compaction::SnapshotScope;
 
 use crate::window::AsOf;
 

@@ -22,7 +22,6 @@ use super::range::first_id_after;
 use super::range::{PageEntry, PageTable, RangeState};
 use super::slab::PageSlab;
 use super::snapshot::{RangeSnapshot, canonical};
-use crate::snapshot::compaction::SnapshotScope;
 use crate::window::LadderBounds;
 
 /// Generation starts retained besides the oldest. After more consecutive failed commits, the next delta may be larger
@@ -52,6 +51,22 @@ impl GenerationStarts {
             self.0.remove(1);
         }
         self.0.push((generation, at));
+    }
+}
+
+/// Which pages a snapshot should have. If the shard no longer knows the changes, it takes all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SnapshotScope {
+    All,
+    /// Those that have changed after these offsets.
+    Since(OffsetVector),
+    /// Those that have changed after the base at these offsets. The part replaces all deltas.
+    SinceBase(OffsetVector),
+}
+
+impl From<Option<OffsetVector>> for SnapshotScope {
+    fn from(since: Option<OffsetVector>) -> Self {
+        since.map_or(Self::All, Self::Since)
     }
 }
 

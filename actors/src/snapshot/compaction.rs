@@ -5,6 +5,8 @@ use featuregrid_protocol::limits::DELTAS_MAX;
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::position::OffsetVector;
 
+use crate::shard::SnapshotScope;
+
 /// Whether the next part must be a base: there is none yet, there are too many deltas, or they are larger than the
 /// base.
 ///
@@ -22,16 +24,6 @@ pub fn next_delta_start(manifest: &Manifest) -> Option<OffsetVector> {
     (!base_is_due(&manifest.parts) && !manifest.has_inherited_parts()).then(|| manifest.parts_offsets())
 }
 
-/// Which pages a snapshot should have. If the shard no longer knows the changes, it takes all.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SnapshotScope {
-    All,
-    /// Those that have changed after these offsets.
-    Since(OffsetVector),
-    /// Those that have changed after the base at these offsets. The part replaces all deltas.
-    SinceBase(OffsetVector),
-}
-
 impl SnapshotScope {
     /// Many small deltas are replaced by one. So the quiet entities of a range, which may be on disk, are written again
     /// only after changes of half their size.
@@ -43,12 +35,6 @@ impl SnapshotScope {
             (None, Some(base)) if is_small(base) => Self::SinceBase(base.v.clone()),
             (since, _) => since.into(),
         }
-    }
-}
-
-impl From<Option<OffsetVector>> for SnapshotScope {
-    fn from(since: Option<OffsetVector>) -> Self {
-        since.map_or(Self::All, Self::Since)
     }
 }
 

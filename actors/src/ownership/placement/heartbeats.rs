@@ -37,7 +37,7 @@ pub struct HeartbeatSchedule {
 }
 
 impl HeartbeatSchedule {
-    /// Begins a round. A change of the peers counts as news, because one of them may have missed earlier ones.
+    /// Starts a round. A change of the peers counts as news, because one of them may have missed earlier ones.
     pub fn recipients(
         &mut self,
         me: NodeId,

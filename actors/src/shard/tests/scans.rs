@@ -9,8 +9,7 @@ use featuregrid_protocol::time::Timestamp;
 use proptest::prelude::*;
 
 use super::support::{FrameSchedule, ShardTestLog, events, key_bytes, plans, schedules, shard};
-use crate::shard::{RangeSnapshot, ScanProgress, Shard};
-use crate::snapshot::compaction::SnapshotScope;
+use crate::shard::{RangeSnapshot, ScanProgress, Shard, SnapshotScope};
 use crate::window::AsOf;
 
 /// An operation between two frames.

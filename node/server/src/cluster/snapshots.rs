@@ -20,7 +20,7 @@ use std::time::Duration;
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_actors::snapshot::compaction::SnapshotScope;
+use featuregrid_actors::shard::SnapshotScope;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_base::{background, clock};

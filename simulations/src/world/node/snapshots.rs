@@ -2,8 +2,7 @@
 
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
-use featuregrid_actors::shard::{ScanProgress, Shard};
-use featuregrid_actors::snapshot::compaction::SnapshotScope;
+use featuregrid_actors::shard::{ScanProgress, Shard, SnapshotScope};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;

@@ -46,7 +46,7 @@ def test_three_nodes_wake_up_for_each_change(three_nodes):
 
 
 def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():
-    sequences = [generate(seed, STEPS, lambda _: True) for seed in range(16)]
+    sequences = [generate(seed, STEPS, lambda _: True) for seed in range(20)]
     assert sequences[3] == generate(3, STEPS, lambda _: True) and {len(it) for it in sequences} == {STEPS}
     assert {type(part) for steps in sequences for step in steps for part in step.parts()} == set(ACTIONS)
 

@@ -1,7 +1,5 @@
 """A broken producer costs few inserts, and none of its records is lost."""
 
-import pytest
-
 from kafka_topics import Topic, payment, spend, wait_for_records
 from servers import PROGRAM, WAIT
 
@@ -12,8 +10,8 @@ def listed(node):
     return [it["offset"] for it in node.json("dlq", "ls")]
 
 
-@pytest.mark.parametrize("count", [pytest.param(5000, marks=pytest.mark.quick), 100_000])
-def test_bad_records_share_entries_and_are_listed_after_a_crash(servers, kafka, count):
+def test_bad_records_share_entries_and_are_listed_after_a_crash(servers, kafka):
+    count = 100_000
     topic = Topic(kafka)
     topic.produce([*(f"not JSON {number}" for number in range(count)), payment("u1")])
     node = topic.node(servers).ready()

@@ -15,7 +15,8 @@ def test_backlog_of_the_first_start_is_known_from_its_own_time(servers, kafka):
     topic.produce([json.dumps(event(amount, days * DAY)) for amount, days in ((1, 5), (300, 2), (20, 3))])
     history = StoredHistory(servers, "--brokers", kafka.address, definitions=text(allowed_lateness="7d"))
     topic.produce([json.dumps(event(4000, 3.5 * DAY))])
-    history.node.digest()
+    # `applied_at` may be 100 ms after the first read that has the event.
+    until("the events are written", lambda: history.node.status()["history"]["events"] == 4)
     trained = history.train([row(days * DAY) for days in (4, 2.5, 1, 0)])
     assert trained.values() == [1, 21, 321, 4321] and "warning" not in trained.messages
 

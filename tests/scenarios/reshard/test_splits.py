@@ -139,6 +139,8 @@ def test_owner_may_die_at_each_step_of_a_split(servers, kafka, s3):
         victim.kill()
         assert_intact(store)
         shutil.copytree(s3.files / "grid", copy := servers.path("copy"), ignore=shutil.ignore_patterns(".*"))
+        # The survivors go on writing, so a copied manifest may name a part that is newer than the first copy.
+        shutil.copytree(s3.files / "grid/part", copy / "part", ignore=shutil.ignore_patterns(".*"), dirs_exist_ok=True)
         proxy.blocked = None
 
         victim.start()

@@ -28,6 +28,13 @@ use crate::tls::{ClientCertificates, TlsContext};
 /// too.
 pub(crate) const PENDING_RESETS_MAX: usize = 4096;
 
+/// The calls of one connection. It is far above what admission takes, since a client would queue further ones unseen.
+const STREAMS_MAX: u32 = 1 << 14;
+
+/// `h2` counts up to 256 bytes for each small request that no call has read yet, and closes the connection when these
+/// pass half of its window. So the window must have room for all calls to arrive at once.
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 2 * 256 * STREAMS_MAX;
+
 /// A bound port that is not served yet.
 pub struct BoundPort {
     listener: TcpListener,

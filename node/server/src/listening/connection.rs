@@ -24,10 +24,7 @@ use tokio::sync::watch;
 use tonic::transport::server::Connected;
 
 use super::corked::{ClientStream, CorkedSocket};
-use super::{PENDING_RESETS_MAX, ReadPort, ShutdownSignal};
-
-/// The calls of one connection. It is far above what admission takes, since a client would queue further ones unseen.
-const STREAMS_MAX: u32 = 1 << 14;
+use super::{CONNECTION_WINDOW_BYTES, PENDING_RESETS_MAX, ReadPort, STREAMS_MAX, ShutdownSignal};
 
 /// Returns when all connections have ended after the signal.
 pub(super) async fn accept<S: ClientStream + Connected>(
@@ -66,6 +63,7 @@ async fn serve(socket: CorkedSocket, mut caller: Extensions, port: Arc<ReadPort>
     builder
         .http2()
         .max_concurrent_streams(STREAMS_MAX)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
         .auto_date_header(!port.is_grpc);
     let builder = if port.is_grpc { builder.http2_only() } else { builder };

@@ -22,7 +22,7 @@ use super::read_client::MESSAGE_BYTES_MAX;
 use super::seeds::ANY_CLUSTER;
 use crate::cluster::gossip::ClusterKeyring;
 use crate::cluster::ownership::OwnershipHandle;
-use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
+use crate::listening::{BoundPort, CONNECTION_WINDOW_BYTES, PENDING_RESETS_MAX, RunningServer};
 use crate::routing::{ReadRouter, RemoteReply, RemoteRequest};
 use crate::tls::TlsContext;
 
@@ -39,6 +39,7 @@ impl PeerServer {
     pub(super) fn start(bound: BoundPort, service: SealedCalls, tls: Option<&Arc<TlsContext>>) -> Self {
         let router = Transport::builder()
             .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_keepalive_interval(Some(PING_INTERVAL))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .add_service(Service::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX));

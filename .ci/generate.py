@@ -31,6 +31,7 @@ HEADINGS = {
     "avro": "Avro format",
     "protobuf": "Protobuf format",
     "field": "Field",
+    "list_type": "List type",
     "event_timestamp": "Event timestamp",
     "event_id": "Event id",
     "view": "Feature view",

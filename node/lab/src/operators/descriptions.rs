@@ -4,8 +4,9 @@ use featuregrid_protocol::plan::{AccumulatorSet, Operator, VarianceKind};
 
 const RATIO: &str = "exact quotient, rounded once";
 const QUANTILES: &str = "exact up to 256 distinct numbers, then a relative error of 1/64 to 1/4";
-const DISTINCT: &str = "exact up to 128 distinct values, then a standard error of 3.3 %";
-const CATEGORIES: &str = "exact up to 64 distinct values, then null with status OVERFLOW";
+const DISTINCT: &str = "exact up to 128 distinct values or `exact_up_to`, then a standard error of 3.3 %";
+const CATEGORIES: &str = "exact up to 64 distinct values or `exact_up_to`, then null with status OVERFLOW";
+const HISTOGRAM: &str = "exact up to 64 distinct values or `exact_up_to`, the others in `__other__`";
 const DECAYED: &str = "weights within 8 x 10^-7, then an exact quotient, rounded once";
 const ANOMALY: &str = "exact up to 256 distinct numbers, then the middles of the buckets of `percentile`";
 
@@ -35,6 +36,8 @@ pub(super) fn describe(operator: Operator) -> OperatorDescription {
         Operator::LastNDistinct(_) => of("`n` most recent distinct values, latest first", "empty list", "exact"),
         Operator::MinBy => of("value of the event with the smallest `by`; if equal, the earliest", "null", "exact"),
         Operator::MaxBy => of("value of the event with the largest `by`; if equal, the latest", "null", "exact"),
+        Operator::MinByN(_) => of("values of the `n` events with the smallest `by`", "empty list", "exact"),
+        Operator::MaxByN(_) => of("values of the `n` events with the largest `by`", "empty list", "exact"),
         Operator::Variance(VarianceKind::Population) => of("population variance", "null", RATIO),
         Operator::Variance(VarianceKind::Sample) => {
             of("sample variance (divided by n - 1)", "null, also for one event", RATIO)
@@ -54,9 +57,7 @@ pub(super) fn describe(operator: Operator) -> OperatorDescription {
         Operator::ModeShare => of("share of events that have the most frequent value", "null", CATEGORIES),
         Operator::TopK(_) => of("`k` most frequent values, most frequent first", "empty list", CATEGORIES),
         Operator::TopKShare(_) => of("share of events for each value of `top_k`", "empty list", CATEGORIES),
-        Operator::Histogram => {
-            of("number of events per value", "no counts", "exact up to 64 distinct values, the others in `__other__`")
-        }
+        Operator::Histogram => of("number of events per value", "no counts", HISTOGRAM),
         Operator::Entropy => of("entropy of the values, in nats", "null", CATEGORIES),
         Operator::Any => of("whether at least one value is true", "null", "exact"),
         Operator::All => of("whether no value is false", "null", "exact"),
@@ -89,12 +90,12 @@ pub(super) const STATE: [(AccumulatorSet, &str, &str); 19] = [
     (AccumulatorSet::first_rows(1), "first `n` events", "the earliest `n` of both"),
     (AccumulatorSet::last_rows(1), "last `n` events", "the latest `n` of both"),
     (AccumulatorSet::last_distinct(1), "last `n` distinct values", "the latest `n` of both, each value once"),
-    (AccumulatorSet::LEAST_ROW, "event with the smallest `by`", "the one with the smaller `by`"),
-    (AccumulatorSet::GREATEST_ROW, "event with the largest `by`", "the one with the larger `by`"),
+    (AccumulatorSet::LEAST_ROW, "events with the smallest `by`", "the smallest of both: one, or `n`"),
+    (AccumulatorSet::GREATEST_ROW, "events with the largest `by`", "the largest of both: one, or `n`"),
     (
         AccumulatorSet::DISTINCT,
         "distinct values",
-        "union; above 128 values, the maximum of each of 1024 HyperLogLog registers",
+        "union; above `exact_up_to` values, the maximum of each of 1024 HyperLogLog registers",
     ),
     (AccumulatorSet::QUANTILES, "number distribution", "counts added; above 256 distinct numbers, in wider buckets"),
     (AccumulatorSet::WEIGHTS, "sum of weights", "added"),
@@ -103,6 +104,6 @@ pub(super) const STATE: [(AccumulatorSet, &str, &str); 19] = [
     (
         AccumulatorSet::CATEGORIES,
         "counts per value",
-        "added for the 64 values with the smallest hashes, the others together",
+        "added for the `exact_up_to` values with the smallest hashes, the others together",
     ),
 ];

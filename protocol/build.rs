@@ -42,6 +42,8 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
     ] {
         builder = builder.type_attribute(format!(".featuregrid.v1.{name}"), "#[derive(serde::Serialize)]");
     }
+    builder = builder
+        .field_attribute(".featuregrid.v1.TypedName.sequence", r#"#[serde(skip_serializing_if = "String::is_empty")]"#);
     builder.compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

@@ -168,7 +168,8 @@ impl EntityReplay {
             (Some(own), Some(filters)) if filters.head.present == 0 && !has_bit(own.head.bad) => EventOutcome::Filtered,
             (Some(_), _) => EventOutcome::NoValue,
         };
-        let value = of_view(OWN_VIEW).and_then(|row| row_value(view, self.measure, row));
+        let field = self.query.result.and_then(|result| view.features.get(result)?.field.as_ref());
+        let value = of_view(OWN_VIEW).and_then(|row| row_value(view, self.measure, field, row));
         self.listing.count += 1;
         self.listing.events.insert((head.ts, partition, head.place), (outcome, value));
         if self.listing.events.len() > LISTED_EVENTS_MAX {

@@ -5,6 +5,8 @@
 //! [`featuregrid_protocol::expression`].
 //!
 //! - `logic`, `exact`, `float`, `timestamp`, `text`: the operations of each result type.
+//! - `list`: the operations that yield a list, and `list_values` those that yield one value of it. `tally`: their work.
+//! - `text_edits`: parts and replacements of texts.
 //! - `shared`: operands, null handling and conditionals. `quotient`: rounded division.
 //! - `condition`: filters. `derived`: derived features.
 
@@ -13,16 +15,22 @@ mod derived;
 mod exact;
 mod float;
 mod timestamp;
+mod list;
+mod list_values;
 mod logic;
 mod quotient;
 mod shared;
+mod tally;
 mod text;
+mod text_edits;
 
 use std::fmt;
 use std::sync::Arc;
 
 pub use self::derived::DerivedEvaluators;
 pub(crate) use self::derived::{DerivedEvaluator, of_result};
+pub use self::list::CompiledList;
+pub use self::tally::EvaluationTally;
 
 use self::condition::CompiledCondition;
 use self::shared::CompiledOperand;
@@ -30,6 +38,7 @@ use self::shared::CompiledOperand;
 use featuregrid_protocol::expression::{AbsenceReason, Expression, ValueType};
 use featuregrid_protocol::number::WIDE_MAX;
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::Value;
 
 /// One input of a row, read as its type.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -46,6 +55,27 @@ pub enum ExpressionCell<'r> {
     Float(f64),
     Text(&'r str),
     Timestamp(Timestamp),
+    /// A list, a vector or a histogram. It is only an input.
+    Collection(&'r Value),
+}
+
+impl ExpressionCell<'_> {
+    /// The result of an expression of this type. A bad one is null.
+    #[must_use]
+    pub fn to_value(self, of: ValueType) -> Value {
+        match self {
+            Self::Null | Self::Bad => Value::Null,
+            Self::Number(unscaled) => match of.scale() {
+                None | Some(0) => Value::Int(unscaled),
+                Some(scale) => Value::Decimal { unscaled, scale },
+            },
+            Self::Float(value) => Value::Float(value),
+            Self::Bool(truth) => Value::Bool(truth),
+            Self::Text(text) => Value::Text(text.into()),
+            Self::Timestamp(at) => Value::Timestamp(at),
+            Self::Collection(whole) => whole.clone(),
+        }
+    }
 }
 
 /// The input of an expression.
@@ -55,6 +85,8 @@ pub struct ExpressionRow<'r> {
     pub cells: &'r [ExpressionCell<'r>],
     /// Meaningless if the row is not an event.
     pub event_time: Timestamp,
+    /// Set for derived features.
+    pub tally: Option<&'r EvaluationTally>,
 }
 
 /// The cells that expressions were compiled to read: one for each input and type.
@@ -172,3 +204,6 @@ impl fmt::Debug for CompiledExpression {
         f.write_str("Program")
     }
 }
+
+#[cfg(test)]
+mod tests;

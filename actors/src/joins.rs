@@ -9,7 +9,7 @@ use std::sync::Arc;
 use featuregrid_protocol::plan::Plan;
 
 use self::evaluator::JoinFormulas;
-pub use self::evaluator::{JoinedEvaluator, JoinedRow};
+pub use self::evaluator::{JoinReading, JoinedEvaluator, JoinedRow};
 use crate::shard::ResultSelection;
 
 /// The reads of one request. A view has the same results in all of them, so that reads of one key are one read.

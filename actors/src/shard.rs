@@ -18,6 +18,7 @@ mod assignment;
 mod backfill;
 mod bounded;
 mod hot_keys;
+mod derivation;
 mod digest;
 mod entities;
 mod explain;
@@ -56,7 +57,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
 pub use featuregrid_protocol::snapshot::RowCounts;
-use featuregrid_protocol::value::FeatureReading;
+
 pub use frame_batch::{FrameBatch, FrameShare};
 pub use hot_keys::HotKey;
 pub use inspect::ActorFacts;
@@ -112,8 +113,11 @@ struct ScratchBuffers {
     wanted: Vec<bool>,
     /// The index bucket of each ladder's page, for the entity being read.
     buckets: SmallVec<[Option<usize>; 4]>,
-    /// One per result of the view being read. Only the needed ones are valid.
-    readings: Vec<FeatureReading>,
+    derivation: derivation::DerivationState,
+    /// Whether the entity that was read last has a row in a window.
+    has_rows: bool,
+    /// Whether the current read differs from the last one only in its request values.
+    is_repeat: bool,
     /// Of all ladders, for the frame or the snapshot at hand.
     bounds: Vec<LadderBounds>,
     view_bounds: ViewBoundsCache,

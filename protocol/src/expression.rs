@@ -1,7 +1,7 @@
 //! Typed expressions over numbered inputs, used by filters, measures, computed fields and derived features.
 //!
 //! The language is a subset of CEL. `parse` builds a syntax tree, `check` resolves names and types, `canonical`
-//! produces the text behind column ids, and [`functions::ALL`] lists the functions. Evaluators must follow these rules:
+//! produces the text behind column ids, and [`functions`] lists the functions. Evaluators must follow these rules:
 //!
 //! - Every value may be null. `&&`, `||` and `!` behave as in SQL: false && null is false. Every other operation on
 //!   null yields null, except `coalesce`, `is_null` and `? :`, which treats a null condition as false.
@@ -9,23 +9,30 @@
 //!   domain yield a *bad* value. It behaves like null, but a measure can distinguish the two ([`AbsenceReason`]).
 //! - A `float` results from `/`, a mean or a function that returns floats. An exact number combined with a float is
 //!   converted to the nearest float. Floats are never infinite, `NaN` or negative zero.
+//! - A text is bad if a function makes it too long. `lists` has the rules of lists.
 
 mod canonical;
 mod check;
 pub mod functions;
+mod lists;
 mod literal;
 mod patterns;
 mod parse;
+mod result_type;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use regex::bytes::Regex;
+
 pub use self::canonical::canonical;
 pub use self::check::read;
-pub(crate) use self::check::{NameResolver, TypeClass, check};
+pub(crate) use self::check::{NameResolver, TypeClass, check, check_result};
+pub use self::lists::{ListFunction, field_name};
 pub(crate) use self::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse, request_name};
 pub use self::patterns::pattern;
+pub use self::result_type::{ListType, ResultType};
 use crate::number::NumericDomain;
 use crate::time::Timestamp;
 
@@ -101,7 +108,7 @@ pub enum AbsenceReason {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expression {
     pub kind: ExpressionKind,
-    /// The result type.
+    /// The type of the result, or of its items.
     pub of: ValueType,
 }
 
@@ -201,6 +208,26 @@ pub enum ExpressionFunction {
     Bucketize,
     /// The hash of a text, in `0..n`.
     Hash(u64),
+    Sine,
+    Cosine,
+    Tangent,
+    ArcSine,
+    ArcCosine,
+    /// Of y and x.
+    ArcTangent2,
+    /// Degrees times the float that is nearest to π / 180.
+    Radians,
+    /// Of two pairs of latitude and longitude, in degrees.
+    DistanceKm,
+    /// A text, the index of a character, and optionally that after the last one.
+    Substring,
+    /// In the first text, each occurrence of the second by the third.
+    Replace,
+    /// The same with a regular expression and a replacement that are literals.
+    ReplaceMatches,
+    /// The arguments as the text of a [record](crate::value::record). It is bad if one of them is, or does not fit.
+    Record,
+    List(ListFunction),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -282,6 +309,12 @@ impl Expression {
     #[must_use]
     pub fn call(function: ExpressionFunction, arguments: Vec<Self>, of: ValueType) -> Self {
         Self { kind: ExpressionKind::Call(function, arguments), of }
+    }
+
+    /// Empty unless it is a call.
+    #[must_use]
+    pub fn arguments(&self) -> &[Self] {
+        if let ExpressionKind::Call(_, arguments) = &self.kind { arguments } else { &[] }
     }
 
     /// The distinct inputs with their types, in order of first use.

@@ -15,15 +15,24 @@ impl KeyHash {
     }
 }
 
+/// The key of an entity without join keys. It has no [`parts`], but is not empty, which stands for null.
+pub const KEYLESS: &[u8] = &[0];
+/// The join key that Feast gives such an entity, with an empty text as its value.
+pub const FEAST_KEYLESS_COLUMN: &str = "__dummy_id";
+
 /// Appends the canonical bytes of join key values, in the entity's order: each part as a little-endian
 /// u16 length and its text, so that no two lists of parts share bytes.
 ///
 /// Parts longer than [`crate::limits::KEY_PART_BYTES_MAX`] must have been refused before.
 pub fn encode<'a>(parts: impl IntoIterator<Item = &'a str>, out: &mut Vec<u8>) {
+    let start = out.len();
     for part in parts {
         let length = u16::try_from(part.len()).unwrap_or(u16::MAX);
         out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(part.as_bytes());
+    }
+    if out.len() == start {
+        out.extend_from_slice(KEYLESS);
     }
 }
 

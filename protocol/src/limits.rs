@@ -24,7 +24,7 @@ pub const TABLE_ROW_BYTES_MAX: usize = 64 << 10;
 pub const TABLE_TEXT_BYTES_MAX: usize = 4 << 10;
 /// The numbers of a vector.
 pub const VECTOR_NUMBERS_MAX: u16 = 4096;
-/// The vectors of one reply, at four bytes for a number.
+/// The vectors and lists of one reply, at four bytes for a number of a vector, and eight and its text for an item.
 pub const REPLY_VECTOR_BYTES_MAX: usize = 32 << 20;
 /// The files of one table. Each segment of its log lists them.
 pub const TABLE_FILES_MAX: usize = 10_000;
@@ -34,8 +34,8 @@ pub const ROW_VERSIONS_MAX: usize = 64;
 pub const ROW_VERSIONS_AHEAD_MAX: usize = 2048;
 /// The records at which a segment of a table log ends.
 pub const SEGMENT_BYTES: usize = 8 << 20;
-/// The rows of a table at which a frame ends (trace T16).
-pub const FRAME_TABLE_BYTES: usize = 256 << 10;
+/// The rows at which a frame ends. Those of tables and sequences are large (traces T16 and Q6).
+pub const FRAME_BYTES: usize = 256 << 10;
 /// Sources of one project: each has its own log client and its own clock in every frontier.
 pub const SOURCES_MAX: usize = 64;
 /// Levels of one ladder: each is a pass boundary of every read.
@@ -48,15 +48,25 @@ pub const ENTITY_BYTES_MAX: u64 = 32 << 20;
 /// Longest stored text value; it is copied into every tile that counts it. A longer text is a bad value, and results
 /// get the flag `inexact_input`.
 pub const TEXT_BYTES_MAX: usize = 128;
-/// Values of one list (`last_n`, `top_k`): each is kept in every tile.
-pub const LIST_ITEMS_MAX: u8 = 64;
+/// Items of one list. Those of an aggregate are kept in every tile.
+pub const LIST_ITEMS_MAX: u16 = 1024;
+/// The same below format level 4.
+pub const SHORT_LIST_ITEMS_MAX: u16 = 64;
+/// Items of a declared list without `max`, and parts of a text that is split.
+pub const LIST_ITEMS_DEFAULT: u16 = 256;
+/// Fields of one record in a list.
+pub const SEQUENCE_FIELDS_MAX: usize = 16;
 /// Distinct values that a tile counts exactly. They take as many words as the sketch registers that replace them.
 pub const DISTINCT_EXACT_MAX: usize = 128;
+/// The highest `exact_up_to` of a distinct count: 512 KiB in a tile.
+pub const DISTINCT_DECLARED_MAX: u32 = 1 << 16;
 /// Distinct numbers or buckets per tile for percentiles: 4 KiB, with an error of at most 1/64 if the numbers are within
 /// a factor of 16.
 pub const BUCKETS_MAX: usize = 256;
 /// Categories that a tile counts individually; sized for categorical model inputs.
 pub const CATEGORIES_MAX: usize = 64;
+/// The highest `exact_up_to` of frequencies, which are sorted at each read.
+pub const CATEGORIES_DECLARED_MAX: u16 = 4096;
 /// Rows stored per tile of an exact window, and allowed in the hop that contains its tail edge. A few KiB; ten times
 /// what a busy user or card produces in a hop of minutes.
 pub const EXACT_ROWS_MAX: usize = 256;
@@ -265,14 +275,22 @@ pub const EXPRESSION_BYTES_MAX: usize = 2048;
 pub const EXPRESSION_DEPTH_MAX: usize = 64;
 /// Values and operations of one expression: it runs for every record, or at every read.
 pub const EXPRESSION_PARTS_MAX: usize = 256;
+/// Steps of a derived feature in the worst case: two lists of the default length can be compared item by item.
+pub const EXPRESSION_STEPS_MAX: u64 = 1 << 17;
+/// The same for an expression that runs for every event.
+pub const EVENT_STEPS_MAX: u64 = 1 << 12;
+/// Steps that a read may take in one shard, which applies no rows meanwhile, and again in its joined views.
+pub const READ_STEPS_MAX: u64 = 1 << 25;
+/// A text that is split, replaced in, or computed for a list or a feature view. Repeated doubling ends here.
+pub const COMPUTED_TEXT_BYTES_MAX: usize = 4 << 10;
 /// A compiled regular expression, bytes: a few hundred times the usual one.
 pub const PATTERN_BYTES_MAX: usize = 1 << 20;
 /// Results of one view; a read returns all of them.
 pub const FEATURES_PER_VIEW_MAX: usize = 1024;
 /// Request values that one view declares: a request of a model has tens of columns.
 pub const REQUEST_VALUES_PER_VIEW_MAX: usize = 256;
-/// Request values of one read, columns times entities: with [`READ_ENTITIES_MAX`] entities 64 columns, and then 10 MB
-/// in memory for each view that declares all of them.
+/// Request values of one read, columns times entities, and again the items of its lists: with [`READ_ENTITIES_MAX`]
+/// entities 64 columns, and then 10 MB in memory for each view that declares all of them.
 pub const REQUEST_VALUES_MAX: usize = 1 << 18;
 /// Keys, names and texts of one read, counted before it is decoded. It is above what the other limits allow together.
 pub const REQUEST_PARTS_MAX: usize = 2 * REQUEST_VALUES_MAX;

@@ -213,6 +213,16 @@ mutations! {
     J3MissingIsNull => "j3_missing_is_null",
     /// A read before the `keep` of a table is out of range, also for a row that has not changed.
     J7LimitOfWholeTable => "j7_limit_of_whole_table",
+    /// The list of one field of a sequence skips the records in which it is null.
+    Q1NullLosesPlace => "q1_null_loses_place",
+    /// A text in a record ends at its first comma, as if commas separated the fields.
+    Q2FieldsSeparated => "q2_fields_separated",
+    /// The merge of two lists breaks a tie of times or ranks by tile.
+    Q3TiesByTile => "q3_ties_by_tile",
+    /// A feature counts exactly up to the limit of another one over the same values.
+    Q4SharedLimit => "q4_shared_limit",
+    /// The key of an entity without join keys is taken for a null key.
+    Q9KeylessIsNull => "q9_keyless_is_null",
     /// A loader continues at its offsets, however long ago it has read the topic.
     T2NeverCompares => "t2_never_compares",
     /// A loader whose segment has a taken name appends it after the other one.

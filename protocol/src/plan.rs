@@ -19,6 +19,7 @@ mod missing;
 mod operator;
 mod past;
 mod row_share;
+mod sequence;
 mod session;
 pub mod sink;
 mod table;
@@ -27,6 +28,7 @@ mod undated;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use crate::expression::{ListType, ResultType};
 pub use backfill::{BackfillLog, BackfillPlan, ViewBackfill};
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
 pub use coverage::CoverageStart;
@@ -38,11 +40,12 @@ pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
 pub use joined::{JoinInput, JoinPlan, JoinedViewPlan, ReadableView};
 pub use missing::MissingPolicy;
 pub use operator::{
-    AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
+    AccumulatorSet, AnomalyBaseline, ExactLimits, Operator, OperatorArgument, PercentileLevel, SECONDS, SigmaThreshold,
     VarianceKind,
 };
 pub use past::{EarlierTimeRules, IdAnchor, IdRules, SourcePast};
 pub use row_share::RowShare;
+pub use sequence::{SequenceField, record_fields};
 use serde::{Deserialize, Serialize};
 pub use session::SessionWindow;
 pub use table::{DateOrder, DatedRows, DecimalMark, TableField, TableFiles, TablePlan, TableRow, TableValue};
@@ -56,6 +59,7 @@ use crate::number::NumericDomain;
 pub use crate::path::{PathStep, folded_name};
 pub use crate::time::epoch::TimeUnit;
 use crate::time::{Span, Timestamp};
+use crate::value::record;
 
 /// Index of a field in [`SourcePlan::fields`].
 pub type FieldSlot = usize;
@@ -303,10 +307,11 @@ pub enum FieldKind {
     /// `decimal(38, s)`, with this scale.
     WideDecimal(u8),
     Timestamp,
-    /// Only tables have this type and the next.
+    /// Only tables have this type. Requests have the next two too.
     Float,
     /// This many numbers of 32 bits.
     Vector(u16),
+    List(ListType),
 }
 
 /// Ordered features of one model version.
@@ -335,7 +340,7 @@ pub struct ViewPlan {
     /// The entity's name.
     pub entity: String,
     pub source: SourceId,
-    /// Join keys in the entity's order, by name.
+    /// Join keys in the entity's order, by name. Without any, the view has one entity.
     pub keys: Vec<(String, JoinKey)>,
     pub filter: Option<Expression>,
     /// Values get the status `OUTSIDE_MAX_AGE` if the newest event is older.
@@ -379,7 +384,7 @@ impl ViewPlan {
             return ResultType::Scalar(self.derived[result - self.features.len()].formula.of);
         };
         let column = self.ladders[feature.ladder].columns[feature.column];
-        feature.operator.result_type(self.measures[column.measure].items())
+        self.measures[column.measure].result_type(feature.operator, feature.field.as_ref())
     }
 
     /// The index among [`ViewPlan::results`] of the result of this name.
@@ -401,13 +406,46 @@ pub struct Measure {
     /// The number that ranks rows. If set, it is stored as the row's word, and the value is stored as a text (in digits
     /// if it is not one).
     pub rank: Option<Expression>,
+    /// Replaces the number of different values that are counted exactly.
+    pub exact_up_to: Option<u32>,
 }
 
 impl Measure {
     /// Whether rows have a text in addition to their number.
     #[must_use]
     pub fn has_text(&self) -> bool {
-        self.rank.is_some() || matches!(self.items(), MeasureType::Texts | MeasureType::WideDecimals(_))
+        self.rank.is_some()
+            || matches!(self.items(), MeasureType::Texts | MeasureType::WideDecimals(_) | MeasureType::Records)
+    }
+
+    /// The longest text of a row; 0 if it has none.
+    #[must_use]
+    pub fn text_bytes_max(&self) -> usize {
+        match &self.value {
+            Some((record, MeasureType::Records)) => {
+                record.arguments().iter().map(|field| record::field_bytes_max(field.of)).sum()
+            }
+            _ if self.has_text() => limits::TEXT_BYTES_MAX,
+            _ => 0,
+        }
+    }
+
+    #[must_use]
+    pub fn exact_limits(&self) -> ExactLimits {
+        ExactLimits::of(self.exact_up_to)
+    }
+
+    /// The type of a result over this measure. One over records has a `field`.
+    #[must_use]
+    pub fn result_type(&self, operator: Operator, field: Option<&SequenceField>) -> ResultType {
+        match (operator.result_type(self.items()), field) {
+            (ResultType::List(list), Some(field)) => ResultType::List(ListType::native(field.of, list.max)),
+            (_, Some(field)) => ResultType::Scalar(field.of),
+            (ResultType::Counts(counts), None) => {
+                ResultType::Counts(ListType { max: self.exact_limits().categories, ..counts })
+            }
+            (of, None) => of,
+        }
     }
 
     /// The type of its values; integer if rows are only counted.
@@ -428,6 +466,8 @@ pub enum MeasureType {
     /// Numbers of `decimal(38, s)`, with this scale. They do not fit a word, so rows carry their unscaled digits as a
     /// text, and rows and cells of all other numbers stay as narrow as they are.
     WideDecimals(u8),
+    /// The fields of a sequence, packed into a text: see [`record`].
+    Records,
 }
 
 impl MeasureType {
@@ -437,7 +477,7 @@ impl MeasureType {
         match self {
             Self::Numbers(domain) => domain,
             Self::WideDecimals(scale) => NumericDomain::Decimal(scale),
-            Self::Bools | Self::Texts => NumericDomain::Int,
+            Self::Bools | Self::Texts | Self::Records => NumericDomain::Int,
         }
     }
 }
@@ -447,7 +487,7 @@ impl From<MeasureType> for ValueType {
         match items {
             MeasureType::Numbers(domain) => domain.into(),
             MeasureType::Bools => Self::Bool,
-            MeasureType::Texts => Self::Text,
+            MeasureType::Texts | MeasureType::Records => Self::Text,
             MeasureType::WideDecimals(scale) => Self::Decimal(scale),
         }
     }
@@ -580,6 +620,8 @@ pub struct FeaturePlan {
     pub shift: WindowShift,
     /// Replaces null. It has the result type; for a float result it keeps its written scale.
     pub default: Option<ConstantValue>,
+    /// Set if its measure has records.
+    pub field: Option<SequenceField>,
 }
 
 /// A value written in definitions.
@@ -640,7 +682,7 @@ pub enum Window {
     /// The measure's last `n` rows in the total order with `ts < t`, optionally limited by `within`.
     LastN {
         /// How many; at most [`limits::LIST_ITEMS_MAX`].
-        n: u8,
+        n: u16,
         /// If set, only rows with `floor_hop(t - span) <= ts < t` count.
         within: Option<LadderLevel>,
     },
@@ -661,7 +703,7 @@ impl Window {
     }
 
     #[must_use]
-    pub fn last_n(self) -> Option<u8> {
+    pub fn last_n(self) -> Option<u16> {
         if let Self::LastN { n, .. } = self { Some(n) } else { None }
     }
 

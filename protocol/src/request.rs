@@ -3,24 +3,28 @@
 //! Each view that declares a name converts the column to its own type. Values are parsed like event fields, and text is
 //! accepted for any type. Unlike in events, a bad number is rejected, because the error can be returned to the client.
 
+mod lists;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use thiserror::Error;
 
-use crate::expression::ValueType;
+use crate::expression::ResultType;
 use crate::limits::{REQUEST_BYTES_MAX, REQUEST_TEXT_BYTES_MAX, REQUEST_VALUES_MAX};
 use crate::number::{NumericDomain, ParsedNumber};
 use crate::plan::{FieldKind, Plan, ReadableView, RequestValue};
 use crate::time::Timestamp;
+use crate::value::Value;
 
 /// Maximum characters of a value quoted in an error.
 const QUOTED_CHARS: usize = 60;
 
 /// A request value before conversion.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum RawRequestValue<'r> {
     Null,
     Bool(bool),
@@ -28,21 +32,43 @@ pub enum RawRequestValue<'r> {
     Number(Cow<'r, str>),
     Text(Cow<'r, str>),
     Timestamp(Timestamp),
-    /// A list or an object; invalid for every declared type.
-    Composite,
+    /// The JSON text of a list or an object.
+    Composite(Cow<'r, str>),
+    List(Vec<Self>),
+    /// Stands for its shortest text.
+    Float(f64),
+}
+
+impl<'r> RawRequestValue<'r> {
+    /// A JSON value; numbers keep their digits.
+    #[inline]
+    #[must_use]
+    pub fn of_json(value: &'r RawValue) -> Self {
+        let text = value.get();
+        match text.as_bytes().first() {
+            Some(b'n') => Self::Null,
+            Some(b't') => Self::Bool(true),
+            Some(b'f') => Self::Bool(false),
+            // A string that cannot be decoded (a lone surrogate) is not treated as text.
+            Some(b'"') => serde_json::from_str::<String>(text)
+                .map_or(Self::Composite(text.into()), |text| Self::Text(text.into())),
+            Some(b'[' | b'{') | None => Self::Composite(text.into()),
+            Some(_) => Self::Number(text.into()),
+        }
+    }
 }
 
 /// The values of one name, one for each entity of the read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct RawRequestColumn<'r> {
     /// As declared by at least one view of the read.
     pub name: &'r str,
-    /// In the order of the entities.
+    /// In the order of the entities. A single list holds for all of them.
     pub values: Vec<RawRequestValue<'r>>,
 }
 
 /// A request value converted to its declared type.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum TypedRequestValue {
     #[default]
     Null,
@@ -51,10 +77,13 @@ pub enum TypedRequestValue {
     Number(i64),
     Text(Box<str>),
     Timestamp(Timestamp),
+    /// A list or a vector. Only definitions of format level 4 declare one.
+    List(Box<Value>),
 }
 
-/// The request values of one view: one column per declared value, empty if it was not sent.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The request values of one view: one column per declared value, empty if it was not sent. A single list
+/// holds for all entities.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TypedRequestColumns(Vec<Vec<TypedRequestValue>>);
 
 impl TypedRequestColumns {
@@ -78,8 +107,28 @@ impl TypedRequestColumns {
     /// Selects the values of the given entities, in that order.
     #[must_use]
     pub fn rows(&self, rows: &[usize]) -> Self {
-        let of = |column: &Vec<TypedRequestValue>| rows.iter().filter_map(|row| column.get(*row).cloned()).collect();
+        let of = |column: &Vec<TypedRequestValue>| match column[..] {
+            [TypedRequestValue::List(_)] => column.clone(),
+            _ => rows.iter().filter_map(|row| column.get(*row).cloned()).collect(),
+        };
         Self(self.0.iter().map(of).collect())
+    }
+
+    /// Whether all entities have the same values.
+    #[must_use]
+    pub fn is_uniform(&self) -> bool {
+        self.0.iter().all(|column| column.iter().skip(1).all(|value| *value == column[0]))
+    }
+
+    /// An upper bound of the bytes that each further entity adds to a message.
+    #[must_use]
+    pub fn row_bytes_max(&self) -> usize {
+        let bytes = |value: &TypedRequestValue| match value {
+            TypedRequestValue::Text(text) => size_of_val(value) + text.len(),
+            TypedRequestValue::List(list) => list.bytes(),
+            _ => size_of_val(value),
+        };
+        self.0.iter().filter(|column| column.len() > 1).filter_map(|column| column.iter().map(bytes).max()).sum()
     }
 
     /// The values of one entity.
@@ -106,7 +155,10 @@ impl<'r> TypedRequestRow<'r> {
     /// The value with this index in [`crate::plan::ViewPlan::request`]; null where none was sent.
     #[must_use]
     pub fn get(self, value: usize) -> &'r TypedRequestValue {
-        self.columns.get(value).and_then(|column| column.get(self.row)).unwrap_or(&TypedRequestValue::Null)
+        match self.columns.get(value).map_or(&[][..], Vec::as_slice) {
+            [shared @ TypedRequestValue::List(_)] => shared,
+            column => column.get(self.row).unwrap_or(&TypedRequestValue::Null),
+        }
     }
 }
 
@@ -133,8 +185,16 @@ pub enum RequestValueError {
         /// The value, truncated.
         found: String,
         view: String,
-        expected: ValueType,
+        expected: ResultType,
     },
+    /// The lists of one list of records.
+    #[error(
+        "request values `{}` and `{}` of row {row} have {} and {} items; send an item or null for each record",
+        .names[0], .names[1], .lengths[0], .lengths[1]
+    )]
+    UnevenRecords { names: [String; 2], row: usize, lengths: [usize; 2] },
+    #[error("the lists of the request values have more than {REQUEST_VALUES_MAX} items, the limit: split the read")]
+    TooManyItems,
     /// A text that is too long.
     #[error("request value `{name}` of row {row} is longer than {REQUEST_TEXT_BYTES_MAX} bytes, the limit")]
     TooLong {
@@ -170,7 +230,8 @@ pub fn values(
     views.iter().map(|view| of_view(plan.readable(*view), columns)).collect()
 }
 
-/// Converts the request values of one entity of `view`. `sent` looks up each declared name.
+/// Converts the request values of one entity of `view`. `sent` looks up each declared name. A list of records
+/// may also come whole, under its own name.
 ///
 /// # Panics
 /// If the plan has no such view.
@@ -183,9 +244,14 @@ pub fn of_row<'r>(
     if request.is_empty() {
         return Ok(TypedRequestColumns::default());
     }
-    let sent = request.iter().filter_map(|RequestValue { name, .. }| Some((name, sent(name)?)));
-    let columns: Vec<RawRequestColumn<'_>> =
-        sent.map(|(name, value)| RawRequestColumn { name, values: vec![value] }).collect();
+    let mut columns = Vec::new();
+    for RequestValue { name, records, .. } in request {
+        let value = match (sent(name), records) {
+            (None, Some(records)) => sent(records).map(|all| lists::field_of(&all, records, name)).transpose()?,
+            (value, _) => value,
+        };
+        columns.extend(value.map(|value| RawRequestColumn { name, values: vec![value] }));
+    }
     check(plan, &[view], 1, &columns)?;
     of_view(plan.readable(view), &columns)
 }
@@ -205,13 +271,13 @@ fn check(
     columns: &[RawRequestColumn<'_>],
 ) -> Result<(), RequestValueError> {
     check_count(columns.len(), entities)?;
-    let declared = || views.iter().flat_map(|view| plan.readable(*view).request()).map(|value| value.name.as_str());
+    let declared = || views.iter().flat_map(|view| plan.readable(*view).request());
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
     for RawRequestColumn { name, values } in columns {
         let owned = || (*name).to_owned();
-        if !declared().any(|known| known == *name) {
-            let known: BTreeSet<&str> = declared().collect();
+        if !declared().any(|known| known.name == *name) {
+            let known: BTreeSet<&str> = declared().map(|known| known.name.as_str()).collect();
             return Err(RequestValueError::Undeclared {
                 name: truncate(name),
                 known: known.into_iter().map(str::to_owned).collect(),
@@ -220,8 +286,13 @@ fn check(
         if !seen.insert(*name) {
             return Err(RequestValueError::Duplicate(owned()));
         }
-        if values.len() != entities {
+        let is_list = declared().all(|known| known.name != *name || !ResultType::from(known.kind).is_scalar());
+        if values.len() != entities && !(is_list && matches!(values[..], [RawRequestValue::List(_)])) {
             return Err(RequestValueError::LengthMismatch { name: owned(), count: values.len(), entities });
+        }
+        if is_list {
+            bytes += values.iter().map(lists::text_bytes).sum::<usize>();
+            continue;
         }
         for (row, value) in values.iter().enumerate() {
             let (RawRequestValue::Text(text) | RawRequestValue::Number(text)) = value else { continue };
@@ -235,28 +306,49 @@ fn check(
 }
 
 fn of_view(view: ReadableView<'_>, columns: &[RawRequestColumn<'_>]) -> Result<TypedRequestColumns, RequestValueError> {
-    let typed = |RequestValue { name, kind }: &RequestValue| {
+    let mut items = 0;
+    let typed = |RequestValue { name, kind, .. }: &RequestValue| {
         let Some(column) = columns.iter().find(|column| column.name == *name) else { return Ok(Vec::new()) };
         let values = column.values.iter().enumerate().map(|(row, raw)| {
-            TypedRequestValue::read(raw, *kind).ok_or_else(|| RequestValueError::TypeMismatch {
+            let typed = TypedRequestValue::convert(raw, *kind).map_err(|found| RequestValueError::TypeMismatch {
                 name: name.clone(),
                 row,
-                found: raw.to_string(),
+                found,
                 view: view.name().to_owned(),
                 expected: (*kind).into(),
-            })
+            })?;
+            items += typed.list_length();
+            if items > REQUEST_VALUES_MAX { Err(RequestValueError::TooManyItems) } else { Ok(typed) }
         });
         values.collect()
     };
-    Ok(TypedRequestColumns(view.request().iter().map(typed).collect::<Result<_, _>>()?))
+    let typed = TypedRequestColumns(view.request().iter().map(typed).collect::<Result<_, _>>()?);
+    lists::check_records(view.request(), &typed).map(|()| typed)
 }
 
 impl TypedRequestValue {
     /// Converts a value to `kind`; `None` if it is invalid for that type.
     #[must_use]
     pub fn read(raw: &RawRequestValue<'_>, kind: FieldKind) -> Option<Self> {
+        Self::convert(raw, kind).ok()
+    }
+
+    /// The error describes the value.
+    fn convert(raw: &RawRequestValue<'_>, kind: FieldKind) -> Result<Self, String> {
+        match ResultType::from(kind) {
+            of if !of.is_scalar() && *raw != RawRequestValue::Null => {
+                lists::read(raw, of).map(|list| Self::List(list.into()))
+            }
+            _ => Self::single(raw, kind).ok_or_else(|| raw.to_string()),
+        }
+    }
+
+    fn single(raw: &RawRequestValue<'_>, kind: FieldKind) -> Option<Self> {
         Some(match (kind, raw) {
             (_, RawRequestValue::Null) => Self::Null,
+            (_, RawRequestValue::Float(float)) => {
+                Self::single(&RawRequestValue::Number(float.to_string().into()), kind)?
+            }
             (FieldKind::Bool, RawRequestValue::Bool(value)) => Self::Bool(*value),
             (FieldKind::Bool, RawRequestValue::Text(text)) => Self::Bool(text.parse().ok()?),
             (FieldKind::Text, RawRequestValue::Text(text)) => Self::Text(text.as_ref().into()),
@@ -298,7 +390,8 @@ impl fmt::Display for RawRequestValue<'_> {
             Self::Number(text) => f.write_str(&truncate(text)),
             Self::Text(text) => write!(f, "\"{}\"", truncate(text)),
             Self::Timestamp(at) => write!(f, "the timestamp {at}"),
-            Self::Composite => f.write_str("a list or an object"),
+            Self::Float(float) => f.write_str(&truncate(&float.to_string())),
+            Self::Composite(_) | Self::List(_) => f.write_str("a list or an object"),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod compact;
 mod packed;
+pub mod record;
 
 use std::fmt;
 
@@ -30,16 +31,22 @@ pub enum Value {
     /// A mean: the exact rational rounded once to the nearest even f64.
     Float(f64),
     Text(Box<str>),
-    /// An ordered list of values of one type.
+    /// An ordered list of values of one type, which may be null.
     List(Box<[Value]>),
     Counts(Box<ValueCounts>),
-    /// Only joined views and tables have such results.
+
     Timestamp(Timestamp),
     /// Finite numbers.
     Vector(Box<[f32]>),
 }
 
 impl Value {
+    /// Its bytes in memory.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.variable_bytes() + if let Self::Vector(numbers) = self { size_of_val(&**numbers) } else { 0 }
+    }
+
     /// Its bytes in memory, without the numbers of a vector, whose size follows from the definitions.
     #[must_use]
     pub fn variable_bytes(&self) -> usize {
@@ -119,10 +126,10 @@ pub enum EdgePrecision {
 
 /// One feature of a reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct FeatureReading {
+pub struct FeatureReading<V = Value> {
     /// Null for [`ValueStatus::NullValue`], [`ValueStatus::NotFound`] and [`ValueStatus::OutOfRange`].
     /// [`ValueStatus::OutsideMaxAge`] leaves the value unchanged, so it may be null too.
-    pub value: Value,
+    pub value: V,
     pub status: ValueStatus,
     /// An input in the window was not a finite number of the domain.
     pub inexact_input: bool,
@@ -213,6 +220,15 @@ fn quote(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         }
     }
     f.write_char('"')
+}
+
+impl<V> FeatureReading<V> {
+    /// The same status and flags, with the value in another form.
+    #[inline]
+    pub fn map<W>(self, convert: impl FnOnce(V) -> W) -> FeatureReading<W> {
+        let Self { value, status, inexact_input, partial_coverage, rounded } = self;
+        FeatureReading { value: convert(value), status, inexact_input, partial_coverage, rounded }
+    }
 }
 
 impl FeatureReading {

@@ -2,16 +2,16 @@
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{ConstantValue, ExponentialDecay, MeasureType, Operator, SECONDS, VarianceKind};
-use featuregrid_protocol::plan::{FeaturePlan, ResultType, ViewPlan};
+use featuregrid_protocol::plan::{
+    ConstantValue, ExactLimits, ExponentialDecay, FeaturePlan, MeasureType, Operator, ResultType, SECONDS,
+    SequenceField, VarianceKind, ViewPlan,
+};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, PackedReading, Value, ValueStatus};
 
-use super::CollectionKind;
 use super::collected::{self, ValueOverflow};
 use super::moments::WeightedMoments;
-use super::{BasicStatistics, MeasureAccumulator, ValueCollection};
-use super::{decay, moments, ratio};
+use super::{BasicStatistics, CollectionKind, MeasureAccumulator, ValueCollection, decay, moments, ratio};
 
 /// How a feature's value is computed. Fixed by the plan.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,12 +24,18 @@ pub struct AnswerSpec {
     pub decay: Option<ExponentialDecay>,
     /// Replaces a null result.
     pub default: Option<Value>,
+    pub limits: ExactLimits,
+    /// What it takes from the records of a sequence.
+    pub field: Option<SequenceField>,
 }
 
 impl AnswerSpec {
     pub(crate) fn of(view: &ViewPlan, feature: &FeaturePlan) -> Self {
-        let items = view.measures[view.ladders[feature.ladder].columns[feature.column].measure].items();
+        let measure = &view.measures[view.ladders[feature.ladder].columns[feature.column].measure];
+        let items = measure.items();
         Self {
+            limits: measure.exact_limits(),
+            field: feature.field.clone(),
             operator: feature.operator,
             items,
             span: feature.window.span(),
@@ -45,7 +51,7 @@ impl AnswerSpec {
     pub(crate) fn collection(&self) -> Option<CollectionKind> {
         match self.operator.baseline() {
             Some(_) => Some(CollectionKind::Quantiles),
-            None => CollectionKind::of(self.operator.accumulators(self.items)).next(),
+            None => CollectionKind::of(self.operator.accumulators(self.items), self.limits).next(),
         }
     }
 
@@ -69,7 +75,7 @@ pub(crate) fn answer(
     evaluation_time: Timestamp,
 ) -> FeatureReading {
     let Some(collected) = collected else { return read(answer, value(answer, rows, evaluation_time), rows.bad > 0) };
-    match collected::value(answer.operator, answer.items, rows.n, collected) {
+    match collected::value(answer, rows.n, collected) {
         Ok(value) => read(answer, value, rows.bad > 0),
         Err(ValueOverflow(known)) => FeatureReading { value: known, ..absent(ValueStatus::Overflow, rows.bad > 0) },
     }
@@ -94,7 +100,7 @@ pub(crate) fn basic_answer(answer: &AnswerSpec, rows: BasicStatistics) -> Option
     match answer.items {
         MeasureType::Numbers(_) => Some(number(extreme)),
         MeasureType::Bools => Some(PackedReading::bool(extreme != 0)),
-        MeasureType::Texts | MeasureType::WideDecimals(_) => None,
+        MeasureType::Texts | MeasureType::WideDecimals(_) | MeasureType::Records => None,
     }
 }
 
@@ -176,6 +182,7 @@ fn value(
         | (Operator::Percentile(_) | Operator::Median | Operator::DistinctCount, _)
         | (Operator::Mode | Operator::ModeShare | Operator::TopK(_) | Operator::TopKShare(_), _)
         | (Operator::Histogram | Operator::Entropy | Operator::MinBy | Operator::MaxBy, _)
+        | (Operator::MinByN(_) | Operator::MaxByN(_), _)
         | (Operator::AnomalyCount(_) | Operator::AnomalyRate(_), _) => Value::Null,
     }
 }
@@ -206,7 +213,7 @@ pub(super) fn item(word: i64, items: MeasureType) -> Value {
     match items {
         MeasureType::Numbers(domain) => number(word.into(), domain),
         MeasureType::Bools => Value::Bool(word != 0),
-        MeasureType::Texts | MeasureType::WideDecimals(_) => Value::Null,
+        MeasureType::Texts | MeasureType::WideDecimals(_) | MeasureType::Records => Value::Null,
     }
 }
 
@@ -247,7 +254,7 @@ mod tests {
     fn plain(operator: Operator) -> AnswerSpec {
         let span = Some(Span::seconds(4));
         let items = MeasureType::Numbers(NumericDomain::Decimal(1));
-        AnswerSpec { operator, items, span, decay: None, default: None }
+        AnswerSpec { operator, items, span, decay: None, default: None, field: None, limits: ExactLimits::DEFAULT }
     }
 
     fn read(operator: Operator, accumulator: &MeasureAccumulator) -> (Value, ValueStatus) {
@@ -257,7 +264,9 @@ mod tests {
 
     /// The operators that need only fixed-size state.
     fn fixed_size_operators() -> impl Iterator<Item = Operator> {
-        let collects = |operator: &Operator| CollectionKind::of(operator.accumulators(plain(*operator).items)).next();
+        let collects = |operator: &Operator| {
+            CollectionKind::of(operator.accumulators(plain(*operator).items), ExactLimits::DEFAULT).next()
+        };
         let all = Operator::ALL.into_iter().filter(|operator| !operator.is_decayed());
         all.filter(move |operator| collects(operator).is_none())
     }

@@ -1,26 +1,25 @@
 //! Computes a feature's value from a collection.
 
 use ethnum::U256;
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::number::WIDE_MAX;
-use featuregrid_protocol::plan::ViewPlan;
-use featuregrid_protocol::plan::{MeasureType, Operator};
+use featuregrid_protocol::plan::{MeasureType, Operator, SequenceField, ViewPlan};
 use featuregrid_protocol::row::Row;
-use featuregrid_protocol::value::{Value, ValueCounts};
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::{Value, ValueCounts, record};
 
-use super::anomaly;
-use super::answer::item;
-use super::collection::{CategoryCount, CategorySketch, ValueCollection, WideTotals};
+use super::answer::{AnswerSpec, item};
+use super::collection::{CategoryCount, CategorySketch, CollectedRow, ValueCollection, WideTotals};
 use super::moments::WeightedMoments;
-use super::ratio;
+use super::{anomaly, ratio};
 
 /// Too many distinct values to count each one, or too many digits in a sum. Holds the partial result, or null.
 #[derive(Debug, PartialEq)]
 pub(super) struct ValueOverflow(pub(super) Value);
 
-/// Applies `operator` to the collection of `n` rows.
+/// Applies the operator to the collection of `n` rows.
 pub(super) fn value(
-    operator: Operator,
-    items: MeasureType,
+    &AnswerSpec { operator, items, ref field, .. }: &AnswerSpec,
     n: u64,
     collected: &ValueCollection,
 ) -> Result<Value, ValueOverflow> {
@@ -30,17 +29,17 @@ pub(super) fn value(
     };
     match collected {
         ValueCollection::Rows(rows) => {
-            let mut values = rows.in_order().map(|row| of(row.word, &row.text));
-            Ok(match operator {
-                Operator::First | Operator::Last => values.next().unwrap_or(Value::Null),
-                Operator::MinBy | Operator::MaxBy => {
-                    let label = rows.in_order().next().and_then(|row| row.text.as_deref());
-                    label.map_or(Value::Null, |label| labelled(label, items))
+            let mut values = rows.in_order().map(|CollectedRow { ts, word, text, .. }| match (field, text) {
+                (Some(field), Some(record)) => field_value(field, record, *ts),
+                (None, Some(label)) if operator.is_ranked() => labelled(label, items),
+                _ => of(*word, text),
+            });
+            Ok(match operator.list_length() {
+                None => values.next().unwrap_or(Value::Null),
+                Some(most) if enabled(Mutation::Q1NullLosesPlace) => {
+                    Value::List(values.take(most.into()).filter(|value| *value != Value::Null).collect())
                 }
-                Operator::FirstN(most) | Operator::LastN(most) | Operator::LastNDistinct(most) => {
-                    Value::List(values.take(most.into()).collect())
-                }
-                _ => Value::Null,
+                Some(most) => Value::List(values.take(most.into()).collect()),
             })
         }
         ValueCollection::WideTotals(totals) => wide(operator, items.domain().scale(), n, totals),
@@ -53,6 +52,11 @@ pub(super) fn value(
             categorical(operator, n, categories, |category| of(category.word, &category.text))
         }
     }
+}
+
+#[inline]
+fn field_value(field: &SequenceField, packed: &str, event_time: Timestamp) -> Value {
+    field.place.map_or(Value::Timestamp(event_time), |place| record::field(packed, place, field.of))
 }
 
 fn wide(operator: Operator, scale: u8, n: u64, totals: &WideTotals) -> Result<Value, ValueOverflow> {
@@ -71,7 +75,12 @@ fn wide(operator: Operator, scale: u8, n: u64, totals: &WideTotals) -> Result<Va
 }
 
 /// The value of a measure in a row, if it has a valid one.
-pub(crate) fn row_value(view: &ViewPlan, measure: usize, row: &Row<'_>) -> Option<Value> {
+pub(crate) fn row_value(
+    view: &ViewPlan,
+    measure: usize,
+    field: Option<&SequenceField>,
+    row: &Row<'_>,
+) -> Option<Value> {
     let has_value =
         |at: &usize| (row.head.present & !row.head.bad) >> at & 1 == 1 && view.measures[*at].value.is_some();
     let before = (0..measure).filter(has_value);
@@ -82,6 +91,7 @@ pub(crate) fn row_value(view: &ViewPlan, measure: usize, row: &Row<'_>) -> Optio
     let text = row.texts.clone().nth(before.filter(|at| view.measures[*at].has_text()).count())?;
     match own.items() {
         MeasureType::WideDecimals(scale) => Some(Value::Decimal { unscaled: text.parse().ok()?, scale }),
+        MeasureType::Records => Some(field_value(field?, text, row.head.ts)),
         items => Some(labelled(text, items)),
     }
 }
@@ -89,7 +99,7 @@ pub(crate) fn row_value(view: &ViewPlan, measure: usize, row: &Row<'_>) -> Optio
 /// Decodes the label of a ranked row.
 fn labelled(label: &str, items: MeasureType) -> Value {
     match items {
-        MeasureType::Texts => Value::Text(label.into()),
+        MeasureType::Texts | MeasureType::Records => Value::Text(label.into()),
         MeasureType::Numbers(_) | MeasureType::Bools | MeasureType::WideDecimals(_) => {
             label.parse().map_or(Value::Null, |word| item(word, items))
         }

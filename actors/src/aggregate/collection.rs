@@ -10,14 +10,15 @@ mod quantiles;
 mod rows;
 mod wide_totals;
 
-use featuregrid_protocol::limits::TEXT_BYTES_MAX;
-use featuregrid_protocol::plan::AccumulatorSet;
+use featuregrid_protocol::plan::{AccumulatorSet, ExactLimits};
 use featuregrid_protocol::row::{Position, text_word};
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::record;
 
 pub(crate) use self::categories::{CategoryCount, CategorySketch};
 use self::distinct::DistinctSketch;
 pub(crate) use self::quantiles::QuantileSketch;
+pub(crate) use self::rows::CollectedRow;
 use self::rows::CollectedRows;
 pub(crate) use self::wide_totals::WideTotals;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
@@ -36,37 +37,35 @@ pub(crate) struct CollectionItem<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CollectionKind {
     /// The earliest n rows.
-    FirstRows(u8),
+    FirstRows(u16),
     /// The latest n rows.
-    LastRows(u8),
+    LastRows(u16),
     /// The latest row of each of the last n distinct values.
-    LastDistinct(u8),
-    /// The row whose word is the smallest.
-    LeastRow,
-    /// The row whose word is the largest.
-    GreatestRow,
-    /// The distinct values.
-    Distinct,
+    LastDistinct(u16),
+    /// The n rows whose words are the smallest.
+    LeastRows(u16),
+    /// The n rows whose words are the largest.
+    GreatestRows(u16),
+    /// The distinct values, exact up to this many.
+    Distinct(u32),
     /// The distribution of the numbers.
     Quantiles,
-    /// The frequency of each value.
-    Categories,
+    /// The frequency of each value, for this many values.
+    Categories(u16),
     /// Sum, minimum and maximum of wide decimals.
     WideTotals,
 }
 
 impl CollectionKind {
     /// The collections that `keeps` requires, in a fixed order.
-    pub(crate) fn of(keeps: AccumulatorSet) -> impl Iterator<Item = Self> {
-        let [first, last, distinct] = keeps.rows();
-        let rows = [(first, Self::FirstRows as fn(u8) -> Self), (last, Self::LastRows), (distinct, Self::LastDistinct)];
-        let rows = rows.into_iter().filter(|(most, _)| *most > 0).map(|(most, collects)| collects(most));
+    pub(crate) fn of(keeps: AccumulatorSet, limits: ExactLimits) -> impl Iterator<Item = Self> {
+        let lists = [Self::FirstRows, Self::LastRows, Self::LastDistinct, Self::LeastRows, Self::GreatestRows];
+        let rows =
+            keeps.rows().into_iter().zip(lists).filter(|(most, _)| *most > 0).map(|(most, collects)| collects(most));
         let others = [
-            (AccumulatorSet::LEAST_ROW, Self::LeastRow),
-            (AccumulatorSet::GREATEST_ROW, Self::GreatestRow),
-            (AccumulatorSet::DISTINCT, Self::Distinct),
+            (AccumulatorSet::DISTINCT, Self::Distinct(limits.distinct)),
             (AccumulatorSet::QUANTILES, Self::Quantiles),
-            (AccumulatorSet::CATEGORIES, Self::Categories),
+            (AccumulatorSet::CATEGORIES, Self::Categories(limits.categories)),
             (AccumulatorSet::WIDE_TOTALS, Self::WideTotals),
         ];
         rows.chain(others.into_iter().filter(move |(what, _)| keeps.has(*what)).map(|(_, collects)| collects))
@@ -74,12 +73,14 @@ impl CollectionKind {
 
     pub(crate) fn empty(self) -> ValueCollection {
         match self {
-            Self::FirstRows(_) | Self::LastRows(_) | Self::LastDistinct(_) | Self::LeastRow | Self::GreatestRow => {
-                ValueCollection::Rows(CollectedRows::new(self))
-            }
-            Self::Distinct => ValueCollection::Distinct(DistinctSketch::default()),
+            Self::FirstRows(_)
+            | Self::LastRows(_)
+            | Self::LastDistinct(_)
+            | Self::LeastRows(_)
+            | Self::GreatestRows(_) => ValueCollection::Rows(CollectedRows::new(self)),
+            Self::Distinct(limit) => ValueCollection::Distinct(DistinctSketch::new(limit)),
             Self::Quantiles => ValueCollection::Quantiles(QuantileSketch::default()),
-            Self::Categories => ValueCollection::Categories(CategorySketch::default()),
+            Self::Categories(limit) => ValueCollection::Categories(CategorySketch::new(limit)),
             Self::WideTotals => ValueCollection::WideTotals(Box::new(WideTotals::EMPTY)),
         }
     }
@@ -204,9 +205,9 @@ impl ValueCollection {
     /// Inverse of [`ValueCollection::put`].
     pub(crate) fn take(collects: CollectionKind, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         Ok(match collects {
-            CollectionKind::Distinct => Self::Distinct(DistinctSketch::take(input)?),
+            CollectionKind::Distinct(limit) => Self::Distinct(DistinctSketch::take(limit, input)?),
             CollectionKind::Quantiles => Self::Quantiles(QuantileSketch::take(input)?),
-            CollectionKind::Categories => Self::Categories(CategorySketch::take(input)?),
+            CollectionKind::Categories(limit) => Self::Categories(CategorySketch::take(limit, input)?),
             CollectionKind::WideTotals => Self::WideTotals(Box::new(WideTotals::take(input)?)),
             _ => Self::Rows(CollectedRows::take(collects, input)?),
         })
@@ -286,7 +287,7 @@ pub(crate) fn put_text(text: &str, out: &mut Vec<u8>) {
 pub(crate) fn take_text<'a>(input: &mut ByteReader<'a>) -> Result<&'a str, CorruptState> {
     let length = input.count()?;
     let text = std::str::from_utf8(input.take(length)?).map_err(|_| CorruptState("text is not UTF-8"))?;
-    if text.len() <= TEXT_BYTES_MAX { Ok(text) } else { Err(CorruptState("text is too long")) }
+    if text.len() <= record::BYTES_MAX { Ok(text) } else { Err(CorruptState("text is too long")) }
 }
 
 #[cfg(test)]

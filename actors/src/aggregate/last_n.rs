@@ -10,7 +10,7 @@ use super::squares::SumOfSquares;
 /// Aggregates the last `n` rows of `collected` into an accumulator and, if requested, a collection. `bad` counts the
 /// window's rows with invalid numbers, whose positions are unknown.
 pub(crate) fn last_n(
-    n: u8,
+    n: u16,
     collected: Option<&ValueCollection>,
     bad: u64,
     requested: Option<CollectionKind>,
@@ -18,8 +18,7 @@ pub(crate) fn last_n(
     let mut rows = MeasureAccumulator { bad, ..MeasureAccumulator::default() };
     let mut collection = requested.map(CollectionKind::empty);
     let Some(ValueCollection::Rows(retained)) = collected else { return (rows, collection) };
-    let latest_first = retained.in_order().take(n.into());
-    for item in latest_first.map(|row| row.item()) {
+    for item in retained.latest(n.into()).iter().map(|row| row.item()) {
         let placed = PositionedNumber { ts: item.ts, position: item.position, number: item.word };
         rows.n += 1;
         rows.sum += i128::from(item.word);
@@ -28,8 +27,8 @@ pub(crate) fn last_n(
         rows.max = rows.max.max(item.word);
         rows.first = rows.first.min(item.ts);
         rows.last = rows.last.max(item.ts);
-        rows.first_row = Some(placed);
-        rows.last_row = rows.last_row.or(Some(placed));
+        rows.first_row = rows.first_row.or(Some(placed));
+        rows.last_row = Some(placed);
         if let Some(collection) = &mut collection {
             collection.add(&item);
         }

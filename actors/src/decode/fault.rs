@@ -29,6 +29,10 @@ pub(super) enum FaultKind {
     Rounded,
     /// The remaining kinds are those of tables. This one has the length of the list, if all its items are numbers.
     Vector(Option<u32>),
+    /// A value that is no list, or a list of this length.
+    List(Option<u32>),
+    /// The index of an item that is not of its type.
+    ListItem(u32),
     /// A join key that is not of its declared type.
     KeyType,
     LongText,

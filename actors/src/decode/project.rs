@@ -4,6 +4,7 @@
 //! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
 //! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad.
 
+mod list;
 mod table;
 
 use std::borrow::Cow;
@@ -11,10 +12,9 @@ use std::borrow::Cow;
 use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
-use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TEXT_BYTES_MAX};
-use featuregrid_protocol::plan::ViewBackfill;
+use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
 use featuregrid_protocol::plan::{
-    ErrorPolicy, FieldSlot, JoinKey, MeasureType, Plan, ReadingVersion, SourcePlan, ViewPlan,
+    ErrorPolicy, FieldSlot, JoinKey, MeasureType, Plan, ReadingVersion, SourcePlan, ViewBackfill, ViewPlan,
 };
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
@@ -101,6 +101,9 @@ struct CompiledMeasure {
     value: Option<(RequiredCells, CompiledExpression)>,
     /// The expression that ranks the rows.
     rank: Option<(RequiredCells, CompiledExpression)>,
+    text_bytes_max: usize,
+    /// A record is bad if a field has the wrong type, which would otherwise look like null.
+    is_record: bool,
 }
 
 impl Condition {
@@ -151,7 +154,13 @@ impl ViewProjector {
             let rank = measure.rank.as_ref();
             let rank =
                 rank.map(|rank| (RequiredCells::of(rank, &mut inputs), CompiledExpression::new(rank, &mut inputs)));
-            measures.push(CompiledMeasure { filter, value, rank });
+            measures.push(CompiledMeasure {
+                filter,
+                value,
+                rank,
+                text_bytes_max: measure.text_bytes_max(),
+                is_record: measure.items() == MeasureType::Records,
+            });
         }
         let filters = different.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
         let table = view.table.as_ref().map(|row| CompiledRow::new(row, &mut inputs)).unwrap_or_default();
@@ -209,6 +218,9 @@ impl ViewProjector {
     #[inline(always)]
     fn encode_key<'r>(&mut self, cells: &mut RecordCells<'r>, event: &ProjectionInput<'r>) -> Result<(), WrongType> {
         self.key.clear();
+        if self.keys.is_empty() {
+            self.key.extend_from_slice(key::KEYLESS);
+        }
         let key = &mut self.key;
         let mut encode = |part: &str| {
             if part.len() > KEY_PART_BYTES_MAX {
@@ -233,11 +245,7 @@ impl ViewProjector {
                     let encoded = program.run(&cells.row(event.ts), |cell| match cell {
                         ExpressionCell::Text(text) => encode(text),
                         ExpressionCell::Number(number) => encode(&number.to_string()),
-                        ExpressionCell::Null
-                        | ExpressionCell::Bad
-                        | ExpressionCell::Bool(_)
-                        | ExpressionCell::Float(_)
-                        | ExpressionCell::Timestamp(_) => Err(WrongType::REJECTS),
+                        _ => Err(WrongType::REJECTS),
                     });
                     encoded.inspect_err(|_| cells.blame_key(needs, &self.inputs, event))?;
                 }
@@ -286,6 +294,7 @@ impl ViewProjector {
             let row = &mut self.row;
             let texts = &mut self.texts;
             let is_good = match &measure.rank {
+                _ if lacks_input && measure.is_record => None,
                 None => program.run(&cells.row(event.ts), |cell| match cell {
                     ExpressionCell::Number(number) => {
                         Some(i64::try_from(number).map(|number| row.push(number)).is_ok())
@@ -294,13 +303,16 @@ impl ViewProjector {
                         row.push(truth.into());
                         Some(true)
                     }
-                    ExpressionCell::Text(text) if text.len() <= TEXT_BYTES_MAX => {
+                    ExpressionCell::Text(text) if text.len() <= measure.text_bytes_max => {
                         row.push(text_word(text));
                         texts.push(text);
                         Some(true)
                     }
                     ExpressionCell::Text(_) | ExpressionCell::Bad => Some(false),
-                    ExpressionCell::Null | ExpressionCell::Float(_) | ExpressionCell::Timestamp(_) => None,
+                    ExpressionCell::Null
+                    | ExpressionCell::Float(_)
+                    | ExpressionCell::Timestamp(_)
+                    | ExpressionCell::Collection(_) => None,
                 }),
                 Some((needs, rank)) => {
                     lacks_input |= is_ignored(cells.load(needs, &self.inputs, event))?;
@@ -312,7 +324,7 @@ impl ViewProjector {
                     });
                     rank.and_then(|rank| {
                         program.run(&cells, |cell| {
-                            let label = label(cell)?;
+                            let label = label(cell, measure.text_bytes_max)?;
                             Some(rank.zip(label).map(|(rank, label)| (row.push(rank), texts.push(&label))).is_some())
                         })
                     })
@@ -338,13 +350,16 @@ fn is_ignored(loaded: Result<(), WrongType>) -> Result<bool, WrongType> {
 }
 
 /// The label stored with a rank: text, or the digits of an integer. `None` for null, `Some(None)` for a bad value.
-fn label(cell: ExpressionCell<'_>) -> Option<Option<Cow<'_, str>>> {
+fn label(cell: ExpressionCell<'_>, text_bytes_max: usize) -> Option<Option<Cow<'_, str>>> {
     match cell {
         ExpressionCell::Number(number) => Some(i64::try_from(number).ok().map(|number| number.to_string().into())),
         ExpressionCell::Bool(truth) => Some(Some(Cow::Borrowed(if truth { "1" } else { "0" }))),
-        ExpressionCell::Text(text) => Some((text.len() <= TEXT_BYTES_MAX).then_some(Cow::Borrowed(text))),
+        ExpressionCell::Text(text) => Some((text.len() <= text_bytes_max).then_some(Cow::Borrowed(text))),
         ExpressionCell::Bad => Some(None),
-        ExpressionCell::Null | ExpressionCell::Float(_) | ExpressionCell::Timestamp(_) => None,
+        ExpressionCell::Null
+        | ExpressionCell::Float(_)
+        | ExpressionCell::Timestamp(_)
+        | ExpressionCell::Collection(_) => None,
     }
 }
 

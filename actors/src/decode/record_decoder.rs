@@ -15,8 +15,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::limits::FRAME_TABLE_BYTES;
-use featuregrid_protocol::limits::{FRAME_RECORDS_MAX, FRAME_ROWS_MAX, RECORD_BYTES_MAX};
+use featuregrid_protocol::limits::{FRAME_BYTES, FRAME_RECORDS_MAX, FRAME_ROWS_MAX, RECORD_BYTES_MAX};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{FieldSlot, LatePolicy, LatenessClock, Plan, SourcePlan, UndatedPolicy};
@@ -31,8 +30,7 @@ use super::extract::FieldExtractor;
 use super::fault::{FaultKind, FieldFault, FieldFaults};
 use super::field::DecodedField;
 use super::headers::RecordHeaders;
-use super::project::RowChange;
-use super::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongType};
+use super::project::{ProjectionInput, ProjectionOutcome, RowChange, ViewProjector, WrongType};
 use super::rounding::RoundingTally;
 use super::trigger::TriggerProjector;
 
@@ -562,7 +560,7 @@ impl RecordDecoder {
     pub fn is_full(&self) -> bool {
         self.open.rows.len() >= FRAME_ROWS_MAX
             || self.position.next - self.open.from >= FRAME_RECORDS_MAX
-            || self.is_table && self.open.rows.bytes() >= FRAME_TABLE_BYTES
+            || self.open.rows.bytes() >= FRAME_BYTES
     }
 
     /// Rows of the open chunk.

@@ -143,7 +143,7 @@ impl TriggerProjector {
                 CompiledInput::Computed(needs, program) => {
                     let _ = cells.load(needs, &self.cells, event);
                     program.run(&cells.row(event.ts), |cell| match cell {
-                        ExpressionCell::Null | ExpressionCell::Bad => {}
+                        ExpressionCell::Null | ExpressionCell::Bad | ExpressionCell::Collection(_) => {}
                         ExpressionCell::Bool(truth) => set(&truth),
                         ExpressionCell::Number(number) => set(&number),
                         ExpressionCell::Float(number) => set(&number),

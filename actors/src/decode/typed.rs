@@ -128,12 +128,12 @@ impl<'r> RecordCells<'r> {
 
     /// The row that expressions run over.
     pub(super) fn row(&self, event_time: Timestamp) -> ExpressionRow<'_> {
-        ExpressionRow { cells: &self.cells, event_time }
+        ExpressionRow { cells: &self.cells, event_time, tally: None }
     }
 }
 
 /// The conversions that depend on the rules of a field.
-fn by_rules<'r>(
+pub(super) fn by_rules<'r>(
     field: &'r DecodedField<'_>,
     of: ValueType,
     rules: &FieldRules,

@@ -1,14 +1,15 @@
 //! Derived features: expressions over other results of the same view and over request values.
 
-use featuregrid_protocol::expression::ExpressionKind;
-use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::plan::DerivedFeature;
-use featuregrid_protocol::plan::{FormulaInput, ViewPlan};
+use std::borrow::Borrow;
+
+use featuregrid_protocol::expression::{ExpressionKind, ValueType};
+use featuregrid_protocol::limits::COMPUTED_TEXT_BYTES_MAX;
+use featuregrid_protocol::plan::{DerivedFeature, FormulaInput, ViewPlan};
 use featuregrid_protocol::request::{TypedRequestRow, TypedRequestValue};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
-use super::{CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow};
+use super::{CompiledExpression, CompiledList, EvaluationTally, ExpressionCell, ExpressionInputs, ExpressionRow};
 use crate::aggregate;
 
 /// The compiled derived features of a view, in dependency order.
@@ -17,33 +18,63 @@ pub struct DerivedEvaluators(Vec<DerivedEvaluator>);
 
 #[derive(Debug)]
 pub(crate) struct DerivedEvaluator {
-    program: CompiledExpression,
+    program: FormulaProgram,
     /// The source of each cell.
     inputs: Vec<FormulaInput>,
-    /// Whether the formula is only its input, which may then be a list, a histogram or a vector.
-    is_copy: bool,
+    /// Whether it uses a list or a histogram, also through other formulas. Even a value can then be OVERFLOW.
+    uses_lists: bool,
+    /// A longer result is invalid.
+    text_bytes_max: usize,
     /// The result type.
     of: ValueType,
     /// Replaces a null result.
     default: Option<Value>,
 }
 
+#[derive(Debug)]
+enum FormulaProgram {
+    /// Only its input, which may be a list, a histogram or a vector.
+    Copy,
+    Single(CompiledExpression),
+    List(CompiledList),
+}
+
 impl DerivedEvaluators {
     #[must_use]
     pub fn new(view: &ViewPlan) -> Self {
-        Self::of_formulas(&view.derived, |input| view.formula_input(input))
+        let Self(mut all) = Self::of_formulas(&view.derived, |input| view.formula_input(input));
+        for at in 0..all.len() {
+            let uses_lists =
+                |result: usize| result.checked_sub(view.features.len()).is_some_and(|used| all[used].uses_lists);
+            let inherited = all[at].results().any(uses_lists);
+            all[at].uses_lists |= inherited;
+            all[at].text_bytes_max = COMPUTED_TEXT_BYTES_MAX;
+        }
+        Self(all)
     }
 
     pub(crate) fn of_formulas(formulas: &[DerivedFeature], resolve: impl Fn(usize) -> FormulaInput) -> Self {
         let compiled = formulas.iter().map(|derived| {
             let mut inputs = ExpressionInputs::default();
-            let program = CompiledExpression::new(&derived.formula, &mut inputs);
+            let program = match derived.formula.kind {
+                ExpressionKind::Input(input) => {
+                    inputs.cell(input, derived.formula.of);
+                    FormulaProgram::Copy
+                }
+                _ if derived.formula.length_max().is_some() => {
+                    FormulaProgram::List(CompiledList::new(&derived.formula, &mut inputs))
+                }
+                _ => FormulaProgram::Single(CompiledExpression::new(&derived.formula, &mut inputs)),
+            };
+            let mut uses_lists = false;
+            derived.formula.visit(&mut |part| uses_lists |= part.list_function().is_some());
             let inputs = inputs.cells().iter().map(|(input, _)| resolve(*input)).collect();
             let of = derived.formula.of;
             DerivedEvaluator {
                 program,
                 inputs,
-                is_copy: matches!(derived.formula.kind, ExpressionKind::Input(_)),
+                uses_lists,
+                text_bytes_max: usize::MAX,
                 of,
                 default: derived.default.as_ref().map(|constant| aggregate::default(of, constant)),
             }
@@ -56,8 +87,14 @@ impl DerivedEvaluators {
     /// # Panics
     /// If the view has no such derived feature.
     #[must_use]
-    pub fn evaluate(&self, derived: usize, readings: &[FeatureReading], sent: TypedRequestRow<'_>) -> FeatureReading {
-        self.0[derived].evaluate(readings, sent, Timestamp::MIN)
+    pub fn evaluate(
+        &self,
+        derived: usize,
+        readings: &[FeatureReading],
+        sent: TypedRequestRow<'_>,
+        tally: &EvaluationTally,
+    ) -> FeatureReading {
+        self.0[derived].evaluate(readings, sent, Timestamp::MIN, tally)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &DerivedEvaluator> {
@@ -73,11 +110,20 @@ impl DerivedEvaluator {
             .filter_map(|input| if let FormulaInput::Result(result) = input { Some(*result) } else { None })
     }
 
+    /// The status that an input has for this formula. The counts that a full histogram has are still exact.
+    pub(crate) fn status_of(&self, input: &FeatureReading<impl Borrow<Value>>) -> ValueStatus {
+        match (input.status, input.value.borrow()) {
+            (ValueStatus::Overflow, Value::Counts(_)) if self.uses_lists => ValueStatus::Present,
+            (status, _) => status,
+        }
+    }
+
     pub(crate) fn evaluate(
         &self,
-        readings: &[FeatureReading],
+        readings: &[FeatureReading<impl Borrow<Value>>],
         sent: TypedRequestRow<'_>,
         as_of: Timestamp,
+        tally: &EvaluationTally,
     ) -> FeatureReading {
         let mut shared = FeatureReading {
             value: Value::Null,
@@ -96,7 +142,7 @@ impl DerivedEvaluator {
                     shared.inexact_input |= reading.inexact_input;
                     shared.rounded |= reading.rounded;
                     shared.partial_coverage |= reading.partial_coverage;
-                    match reading.status {
+                    match self.status_of(reading) {
                         ValueStatus::NotFound | ValueStatus::OutOfRange => shared.status = reading.status,
                         ValueStatus::Defaulted if shared.status == ValueStatus::Present => {
                             shared.status = ValueStatus::Defaulted
@@ -107,24 +153,17 @@ impl DerivedEvaluator {
                         | ValueStatus::NullValue
                         | ValueStatus::OutsideMaxAge => {}
                     }
-                    of_result(&reading.value)
+                    of_result(reading.value.borrow())
                 }
             });
         }
         if matches!(shared.status, ValueStatus::NotFound | ValueStatus::OutOfRange) {
             return shared;
         }
-        let value = match self.results().next().map(|result| &readings[result].value) {
-            Some(whole @ (Value::List(_) | Value::Counts(_) | Value::Vector(_))) if self.is_copy => whole.clone(),
-            _ => self.program.run(&ExpressionRow { cells: &cells, event_time: as_of }, |cell| match cell {
-                ExpressionCell::Null | ExpressionCell::Bad => Value::Null,
-                ExpressionCell::Number(unscaled) => number(unscaled, self.of),
-                ExpressionCell::Float(value) => Value::Float(value),
-                ExpressionCell::Bool(truth) => Value::Bool(truth),
-                ExpressionCell::Text(text) => Value::Text(text.into()),
-                ExpressionCell::Timestamp(at) => Value::Timestamp(at),
-            }),
-        };
+        let value = self.run(&ExpressionRow { cells: &cells, event_time: as_of, tally: Some(tally) });
+        if tally.has_overflow.take() || self.uses_lists && absent == ValueStatus::Overflow {
+            return FeatureReading { value, status: ValueStatus::Overflow, ..shared };
+        }
         match (value, &self.default) {
             (Value::Null, Some(value)) if absent == ValueStatus::NullValue => {
                 FeatureReading { value: value.clone(), status: ValueStatus::Defaulted, ..shared }
@@ -133,12 +172,24 @@ impl DerivedEvaluator {
             (value, _) => FeatureReading { value, ..shared },
         }
     }
+
+    fn run(&self, row: &ExpressionRow<'_>) -> Value {
+        match &self.program {
+            FormulaProgram::Copy => row.cells[0].to_value(self.of),
+            FormulaProgram::List(list) => list.run(row),
+            FormulaProgram::Single(single) => single.run(row, |cell| match cell {
+                ExpressionCell::Text(text) if text.len() > self.text_bytes_max => Value::Null,
+                cell => cell.to_value(self.of),
+            }),
+        }
+    }
 }
 
+#[inline]
 pub(crate) fn of_result(value: &Value) -> ExpressionCell<'_> {
     match value {
-        // The definitions reject formulas over lists, histograms and vectors.
-        Value::Null | Value::List(_) | Value::Counts(_) | Value::Vector(_) => ExpressionCell::Null,
+        Value::Null => ExpressionCell::Null,
+        Value::List(_) | Value::Counts(_) | Value::Vector(_) => ExpressionCell::Collection(value),
         Value::Bool(truth) => ExpressionCell::Bool(*truth),
         Value::Int(value) | Value::Decimal { unscaled: value, .. } => ExpressionCell::Number(*value),
         Value::Float(value) => ExpressionCell::Float(*value),
@@ -150,16 +201,10 @@ pub(crate) fn of_result(value: &Value) -> ExpressionCell<'_> {
 fn of_request(sent: &TypedRequestValue) -> ExpressionCell<'_> {
     match sent {
         TypedRequestValue::Null => ExpressionCell::Null,
+        TypedRequestValue::List(list) => ExpressionCell::Collection(list),
         TypedRequestValue::Bool(value) => ExpressionCell::Bool(*value),
         TypedRequestValue::Number(unscaled) => ExpressionCell::Number((*unscaled).into()),
         TypedRequestValue::Text(text) => ExpressionCell::Text(text),
         TypedRequestValue::Timestamp(at) => ExpressionCell::Timestamp(*at),
-    }
-}
-
-fn number(unscaled: i128, of: ValueType) -> Value {
-    match of.scale() {
-        None | Some(0) => Value::Int(unscaled),
-        Some(scale) => Value::Decimal { unscaled, scale },
     }
 }

@@ -1,13 +1,13 @@
 //! Compiles float expressions. IEEE 754 and `libm` give the same bits on every platform. A result is never infinite,
 //! `NaN` or negative zero.
 
+use std::f64::consts::PI;
 use std::sync::Arc;
 
 use featuregrid_protocol::expression::{AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ValueType};
 
-use super::quotient;
 use super::shared::{CompiledOperand, both, fold, operands, unchecked};
-use super::{Code, ExpressionInputs, exact, shared, text};
+use super::{Code, ExpressionInputs, exact, quotient, shared, text};
 
 pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<f64> {
     if let Some(code) = shared::compile(expression, inputs, compile) {
@@ -34,6 +34,21 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         (ExpressionFunction::Log, [value]) => unary(value, inputs, libm::log),
         (ExpressionFunction::Exp, [value]) => unary(value, inputs, libm::exp),
         (ExpressionFunction::SquareRoot, [value]) => unary(value, inputs, f64::sqrt),
+        (ExpressionFunction::Sine, [value]) => unary(value, inputs, libm::sin),
+        (ExpressionFunction::Cosine, [value]) => unary(value, inputs, libm::cos),
+        (ExpressionFunction::Tangent, [value]) => unary(value, inputs, libm::tan),
+        (ExpressionFunction::ArcSine, [value]) => unary(value, inputs, libm::asin),
+        (ExpressionFunction::ArcCosine, [value]) => unary(value, inputs, libm::acos),
+        (ExpressionFunction::ArcTangent2, [y, x]) => binary(y, x, inputs, libm::atan2),
+        (ExpressionFunction::Radians, [value]) => unary(value, inputs, radians),
+        (ExpressionFunction::DistanceKm, degrees) => {
+            let degrees = operands(degrees, inputs, compile);
+            Arc::new(move |row| {
+                let point =
+                    |at: usize| both(degrees[at].evaluate(row), degrees[at + 1].evaluate(row)).map(<[f64; 2]>::from);
+                both(point(0), point(2)).and_then(|(from, to)| distance_km(from, to))
+            })
+        }
         (ExpressionFunction::Least, values) => {
             fold(operands(values, inputs, compile), |left, right| if right < left { right } else { left })
         }
@@ -43,6 +58,23 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         (ExpressionFunction::Convert, [value]) => convert(value, inputs),
         _ => unchecked(expression),
     }
+}
+
+fn radians(degrees: f64) -> f64 {
+    degrees * (PI / 180.0)
+}
+
+/// The haversine distance of two points, each a latitude and a longitude.
+fn distance_km(from: [f64; 2], to: [f64; 2]) -> Result<f64, AbsenceReason> {
+    /// The mean radius of the WGS 84 ellipsoid.
+    const EARTH_RADIUS_KM: f64 = 6371.0088;
+    if from[0].abs() > 90.0 || to[0].abs() > 90.0 {
+        return Err(AbsenceReason::Bad);
+    }
+    let [north, east] = [0, 1].map(|axis| libm::sin(radians(to[axis] - from[axis]) / 2.0));
+    let haversine = finite(north * north + libm::cos(radians(from[0])) * libm::cos(radians(to[0])) * (east * east))?;
+    // Rounding can put that of opposite points above 1.
+    finite(2.0 * EARTH_RADIUS_KM * libm::asin(haversine.min(1.0).sqrt()))
 }
 
 fn unary(value: &Expression, inputs: &mut ExpressionInputs, compute: fn(f64) -> f64) -> Code<f64> {
@@ -78,6 +110,6 @@ fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> Code<f64> {
 }
 
 /// Rejects non-finite values and normalizes negative zero.
-fn finite(value: f64) -> Result<f64, AbsenceReason> {
+pub(super) fn finite(value: f64) -> Result<f64, AbsenceReason> {
     if value.is_finite() { Ok(value + 0.0) } else { Err(AbsenceReason::Bad) }
 }

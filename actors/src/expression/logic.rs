@@ -60,7 +60,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
     }
 }
 
-/// Maps a bad value to null: only numbers can be bad.
+/// Maps a bad value to null: a condition is never bad.
 fn bad_to_null<T>(value: Result<T, AbsenceReason>) -> Result<T, AbsenceReason> {
     value.map_err(|_| AbsenceReason::Null)
 }

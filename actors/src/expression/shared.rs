@@ -11,7 +11,7 @@ use featuregrid_protocol::expression::{
 use featuregrid_protocol::time::Timestamp;
 
 use super::condition::CompiledCondition;
-use super::{Code, ExpressionCell, ExpressionInputs, ExpressionRow};
+use super::{Code, ExpressionCell, ExpressionInputs, ExpressionRow, list_values};
 
 /// A `Copy` type that a cell can hold.
 pub(super) trait CellScalar: Copy + Send + Sync + 'static {
@@ -48,7 +48,7 @@ impl CellScalar for Timestamp {
 }
 
 /// The row for evaluating constant expressions.
-const EMPTY_ROW: ExpressionRow<'_> = ExpressionRow { cells: &[], event_time: Timestamp::MIN };
+const EMPTY_ROW: ExpressionRow<'_> = ExpressionRow { cells: &[], event_time: Timestamp::MIN, tally: None };
 
 #[derive(Clone)]
 pub(super) enum CompiledOperand<T> {
@@ -72,8 +72,10 @@ impl<T: CellScalar> CompiledOperand<T> {
         }
         let code = compile(expression, inputs);
         let mut is_fixed = true;
-        expression
-            .visit(&mut |part| is_fixed &= !matches!(part.kind, ExpressionKind::Input(_) | ExpressionKind::EventTime));
+        expression.visit(&mut |part| {
+            is_fixed &= !matches!(part.kind, ExpressionKind::Input(_) | ExpressionKind::EventTime)
+                && part.list_function().is_none()
+        });
         if is_fixed { Self::Fixed(code(&EMPTY_ROW)) } else { Self::Code(code) }
     }
 
@@ -87,7 +89,7 @@ impl<T: CellScalar> CompiledOperand<T> {
     }
 }
 
-/// Compiles an input, a null, `? :` or `coalesce`; `None` for other expressions.
+/// Compiles an input, a null, `? :`, `coalesce` or a value from a list; `None` for other expressions.
 pub(super) fn compile<T: CellScalar>(
     expression: &Expression,
     inputs: &mut ExpressionInputs,
@@ -118,6 +120,10 @@ pub(super) fn compile<T: CellScalar>(
                 Err(nothing)
             })
         }
+        ExpressionKind::Call(ExpressionFunction::List(_), _) => {
+            let item = list_values::compile(expression, inputs);
+            Arc::new(move |row| scalar(item(row)?.cell()))
+        }
         _ => return None,
     })
 }
@@ -136,6 +142,11 @@ pub(super) fn all<C>(
     compile: fn(&Expression, &mut ExpressionInputs) -> C,
 ) -> Vec<C> {
     values.iter().map(|value| compile(value, inputs)).collect()
+}
+
+#[inline]
+pub(super) fn scalar<T: CellScalar>(cell: ExpressionCell<'_>) -> Result<T, AbsenceReason> {
+    T::of(cell).ok_or(if matches!(cell, ExpressionCell::Bad) { AbsenceReason::Bad } else { AbsenceReason::Null })
 }
 
 /// Why a cell has no value.

@@ -7,11 +7,16 @@ use std::sync::Arc;
 use featuregrid_protocol::expression::{
     AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, pattern,
 };
-use featuregrid_protocol::value::Value;
+use featuregrid_protocol::limits::TEXT_BYTES_MAX;
+use featuregrid_protocol::value::{Value, record};
 
 use super::condition::CompiledCondition;
-use super::shared::{all, both, unchecked};
-use super::{ExpressionCell, ExpressionInputs, TextCode, exact, float, logic, timestamp};
+use super::list::ListItem;
+use super::shared::{all, both, operands, unchecked};
+use super::{
+    CompiledExpression, ExpressionCell, ExpressionInputs, TextCode, exact, float, list_values, logic, text_edits,
+    timestamp,
+};
 
 /// The characters that `trim` removes.
 const SPACE: [char; 4] = [' ', '\t', '\n', '\r'];
@@ -42,7 +47,17 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         }
         (ExpressionFunction::Coalesce, values) => {
             let codes = all(values, inputs, compile);
-            Arc::new(move |row| codes.iter().find_map(|code| code(row).ok()).ok_or(AbsenceReason::Null))
+            Arc::new(move |row| {
+                let mut nothing = AbsenceReason::Null;
+                for code in &codes {
+                    match code(row) {
+                        Err(AbsenceReason::Null) => {}
+                        Err(bad) => nothing = bad,
+                        text => return text,
+                    }
+                }
+                Err(nothing)
+            })
         }
         (ExpressionFunction::Concat, [left, right]) => {
             let left = compile(left, inputs);
@@ -78,8 +93,72 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             })
         }
         (ExpressionFunction::Convert, [value]) => convert(value, inputs),
-        _ => unchecked(expression),
+        (ExpressionFunction::Record, fields) => pack_record(all(fields, inputs, CompiledExpression::new)),
+        (ExpressionFunction::List(_), _) => of_list(expression, inputs),
+        _ => edit(function, arguments, inputs).unwrap_or_else(|| unchecked(expression)),
     }
+}
+
+fn of_list(expression: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
+    let item = list_values::compile(expression, inputs);
+    Arc::new(move |row| match item(row)? {
+        ListItem::Cell(ExpressionCell::Text(text)) => Ok(Cow::Borrowed(text)),
+        ListItem::Text(text) => Ok(Cow::Owned(text)),
+        ListItem::Cell(ExpressionCell::Bad) => Err(AbsenceReason::Bad),
+        ListItem::Cell(_) => Err(AbsenceReason::Null),
+    })
+}
+
+/// `None` for other functions than those of [`text_edits`].
+fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut ExpressionInputs) -> Option<TextCode> {
+    let whole = compile(arguments.first()?, inputs);
+    let valid = |text: Option<String>| text.ok_or(AbsenceReason::Bad);
+    let literal = |it: &Expression| {
+        if let ExpressionKind::Literal(ExpressionLiteral::Text(text)) = &it.kind { Some(text.clone()) } else { None }
+    };
+    Some(match (function, &arguments[1..]) {
+        (ExpressionFunction::Substring, bounds) => {
+            let bounds = operands(bounds, inputs, exact::compile);
+            Arc::new(move |row| {
+                let end = bounds.get(1).map_or(Ok(i128::MAX), |end| end.evaluate(row));
+                let (whole, (start, end)) = both(whole(row), both(bounds[0].evaluate(row), end))?;
+                valid(text_edits::substring(&whole, start, end).map(str::to_owned)).map(Cow::Owned)
+            })
+        }
+        (ExpressionFunction::Replace, [old, new]) => {
+            let [old, new] = [old, new].map(|it| compile(it, inputs));
+            Arc::new(move |row| {
+                let (whole, (old, new)) = both(whole(row), both(old(row), new(row)))?;
+                valid(text_edits::replace(&whole, &old, &new)).map(Cow::Owned)
+            })
+        }
+        (ExpressionFunction::ReplaceMatches, [matched, new]) => {
+            let matched = pattern(&literal(matched)?).ok()?;
+            let new = literal(new)?;
+            Arc::new(move |row| valid(text_edits::replace_matches(&whole(row)?, &matched, &new)).map(Cow::Owned))
+        }
+        _ => return None,
+    })
+}
+
+fn pack_record(fields: Vec<CompiledExpression>) -> TextCode {
+    let push = |packed: &mut String, cell: ExpressionCell<'_>| {
+        let text: Option<Cow<'_, str>> = match cell {
+            ExpressionCell::Null => None,
+            ExpressionCell::Text(text) if text.len() <= TEXT_BYTES_MAX => Some(text.into()),
+            ExpressionCell::Bool(truth) => Some(if truth { "1" } else { "0" }.into()),
+            ExpressionCell::Number(number) if let Ok(number) = i64::try_from(number) => Some(number.to_string().into()),
+            ExpressionCell::Timestamp(at) => Some(at.0.to_string().into()),
+            _ => return Err(AbsenceReason::Bad),
+        };
+        record::push_field(packed, text.as_deref());
+        Ok(())
+    };
+    Arc::new(move |row| {
+        let mut packed = String::new();
+        fields.iter().try_for_each(|field| field.run(row, |cell| push(&mut packed, cell)))?;
+        Ok(Cow::Owned(packed))
+    })
 }
 
 /// Converts the case. Allocates only if a character changes.

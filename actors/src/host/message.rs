@@ -14,10 +14,9 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::meter::{AnswerCharge, AnswerMeter};
 use crate::shard::{
-    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, ResultSelection, RowCounts,
-    ScannedRange, SnapshotScope,
+    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, InstallError, RestoreSlice,
+    ResultSelection, RowCounts, ScannedRange, SnapshotScope, StoredKey, TableSection,
 };
-use crate::shard::{InstallError, RestoreSlice, StoredKey, TableSection};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
 use crate::window::AsOf;
@@ -79,6 +78,8 @@ pub enum ShardReadOutcome {
     Redefined,
     /// The meter of the read has no room for the answers.
     NoMemory,
+    /// Its expressions have taken more steps than a read may.
+    TooManySteps,
 }
 
 /// A canonical page, copied.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::limits::SLICE_WORDS;
+use featuregrid_protocol::limits::{READ_STEPS_MAX, SLICE_WORDS};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, RangePositions, offsets};
 use featuregrid_protocol::range::RangeId;
@@ -286,12 +286,14 @@ impl ShardState {
         let mut answers = AnswerTable::with_capacity(read.items.len(), readings);
         let mut outcomes = Vec::with_capacity(read.items.len());
         let mut charge = AnswerCharge::new(read.meter);
-        let mut has_memory = true;
+        let mut refusal = None;
+        let steps_max = shard.derivation_steps() + READ_STEPS_MAX;
+        let mut last = None;
         // Most ranges share a frontier and callers sort by range, so its token is computed once per run.
         let mut token: Option<(usize, Arc<OffsetVector>, bool)> = None;
         let mut answer = |shard: &mut Shard, ShardReadItem { entity, selection, hash }| {
-            if !has_memory {
-                return Some(ShardReadOutcome::NoMemory);
+            if refusal.is_some() {
+                return refusal;
             }
             let frontier = shard.frontier_of(hash)?;
             let (_, v, is_reached) = match &mut token {
@@ -309,16 +311,28 @@ impl ShardState {
             let EntityLookup { key, as_of } = &read.entities[entity];
             let sent = read.sent.get(selection).map(|sent| sent.row(entity)).unwrap_or_default();
             let first = answers.next_reading();
+            // One user may be read for many candidates.
+            let current = Some((hash, selection, *as_of, key));
+            if last.take() == current {
+                shard.repeat_read();
+            }
             let context = shard.read_into(*view, results, HashedKey { hash, key }, *as_of, sent, &mut answers)?;
-            has_memory = charge.follow(answers.bytes());
+            last = current;
+            if shard.derivation_steps() > steps_max {
+                refusal = Some(ShardReadOutcome::TooManySteps);
+            } else if !charge.follow(answers.bytes()) {
+                refusal = Some(ShardReadOutcome::NoMemory);
+            }
             Some(ShardReadOutcome::Answered(answers.end_row(first, context, v)))
         };
         let key_of = |item: &ShardReadItem| (read.selections[item.selection].view, item.hash);
         shard.for_each_read(&read.items, key_of, |shard, item| {
             outcomes.push(answer(shard, *item).unwrap_or(ShardReadOutcome::NotLocal));
         });
-        if !has_memory || !charge.raise_to(answers.bytes()) {
-            outcomes.fill(ShardReadOutcome::NoMemory);
+        if let Some(refusal) =
+            refusal.or_else(|| (!charge.raise_to(answers.bytes())).then_some(ShardReadOutcome::NoMemory))
+        {
+            outcomes.fill(refusal);
         }
         // A read adds memory if it reloads evicted entities, or caches merged tiles.
         if self.shard.shard().page_bytes() > bytes {

@@ -1,5 +1,6 @@
 //! Computes the keys and the results of one joined view from the readings of its joins.
 
+use std::borrow::{Borrow, Cow};
 use std::sync::Arc;
 
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
@@ -8,9 +9,10 @@ use featuregrid_protocol::plan::{DerivedFeature, JoinInput, JoinedViewPlan, Plan
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
+use smallvec::SmallVec;
 
 use crate::aggregate::AnswerSpec;
-use crate::expression::{DerivedEvaluator, DerivedEvaluators};
+use crate::expression::{DerivedEvaluator, DerivedEvaluators, EvaluationTally};
 
 const NULL: FeatureReading = FeatureReading {
     value: Value::Null,
@@ -20,14 +22,18 @@ const NULL: FeatureReading = FeatureReading {
     rounded: false,
 };
 
+/// Lists and vectors are borrowed, because many rows may use the same one.
+pub type JoinReading<'r> = FeatureReading<Cow<'r, Value>>;
+
 /// One row of a request or of a spine.
 #[derive(Clone, Copy)]
-pub struct JoinedRow<'r> {
+pub struct JoinedRow<'f, 'r> {
     pub as_of: Timestamp,
     /// The request values of the joined view.
-    pub sent: TypedRequestRow<'r>,
+    pub sent: TypedRequestRow<'f>,
     /// A result by read index and result index; `None` if that read was not made. It is `rounded` if its time was.
-    pub reading: &'r dyn Fn(usize, usize) -> Option<FeatureReading>,
+    pub reading: &'f dyn Fn(usize, usize) -> Option<JoinReading<'r>>,
+    pub tally: &'f EvaluationTally,
 }
 
 #[derive(Debug)]
@@ -70,7 +76,7 @@ impl<'p> JoinedEvaluator<'p> {
 
     /// The canonical key of a join that has a `key`. `None` if a part is null, or longer than any key.
     #[must_use]
-    pub fn key(&self, join: usize, row: JoinedRow<'_>) -> Option<Vec<u8>> {
+    pub fn key(&self, join: usize, row: JoinedRow<'_, '_>) -> Option<Vec<u8>> {
         let inputs = self.inputs(row);
         let parts = self.formulas.keys[join].iter().map(|part| match evaluate(part, &inputs, row).value {
             Value::Null => None,
@@ -84,27 +90,30 @@ impl<'p> JoinedEvaluator<'p> {
 
     /// All results, after all joins have been read.
     #[must_use]
-    pub fn results(&self, row: JoinedRow<'_>) -> Vec<FeatureReading> {
+    pub fn results(&self, row: JoinedRow<'_, '_>) -> Vec<FeatureReading> {
         let mut known = self.inputs(row);
         // A value is no more certain than the key under which it was read.
         for (at, JoinInput { join, .. }) in self.view.inputs.iter().enumerate() {
             for part in self.formulas.keys[*join].iter() {
                 let part = evaluate(part, &known, row);
-                inherit(&mut known[at], &part);
+                inherit(&mut known[at], &part, part.status);
             }
         }
         for result in self.formulas.results.iter() {
-            known.push(evaluate(result, &known, row));
+            known.push(evaluate(result, &known, row).map(Cow::Owned));
         }
-        known.split_off(self.view.inputs.len())
+        known.drain(self.view.inputs.len()..).map(|result| result.map(Cow::into_owned)).collect()
     }
 
-    fn inputs(&self, row: JoinedRow<'_>) -> Vec<FeatureReading> {
+    fn inputs<'r>(&self, row: JoinedRow<'_, 'r>) -> SmallVec<[JoinReading<'r>; 4]> {
         let input = |(input, empty): (&JoinInput, &FeatureReading)| {
-            let reading = (row.reading)(self.view.joins[input.join].read, input.result).unwrap_or(NULL);
+            let reading =
+                (row.reading)(self.view.joins[input.join].read, input.result).unwrap_or_else(|| NULL.map(Cow::Owned));
             match reading.status {
-                ValueStatus::NotFound if enabled(Mutation::J3MissingIsNull) => NULL,
-                ValueStatus::NotFound => FeatureReading { value: empty.value.clone(), status: empty.status, ..reading },
+                ValueStatus::NotFound if enabled(Mutation::J3MissingIsNull) => NULL.map(Cow::Owned),
+                ValueStatus::NotFound => {
+                    FeatureReading { value: Cow::Owned(empty.value.clone()), status: empty.status, ..reading }
+                }
                 _ => reading,
             }
         };
@@ -112,14 +121,18 @@ impl<'p> JoinedEvaluator<'p> {
     }
 }
 
-fn evaluate(formula: &DerivedEvaluator, known: &[FeatureReading], row: JoinedRow<'_>) -> FeatureReading {
-    let mut reading = formula.evaluate(known, row.sent, row.as_of);
-    formula.results().for_each(|used| inherit(&mut reading, &known[used]));
+fn evaluate(formula: &DerivedEvaluator, known: &[JoinReading<'_>], row: JoinedRow<'_, '_>) -> FeatureReading {
+    let mut reading = formula.evaluate(known, row.sent, row.as_of, row.tally);
+    formula.results().for_each(|used| inherit(&mut reading, &known[used], formula.status_of(&known[used])));
     reading
 }
 
 /// Passes the flags of a value, and a status that limits its meaning, to a value that depends on it.
-fn inherit(reading: &mut FeatureReading, used: &FeatureReading) {
+fn inherit(
+    reading: &mut FeatureReading<impl Borrow<Value>>,
+    used: &FeatureReading<impl Borrow<Value>>,
+    status: ValueStatus,
+) {
     let rank = |status| match status {
         ValueStatus::Present | ValueStatus::NullValue | ValueStatus::NotFound => 0,
         ValueStatus::OutsideMaxAge => 1,
@@ -127,9 +140,9 @@ fn inherit(reading: &mut FeatureReading, used: &FeatureReading) {
         ValueStatus::Overflow => 3,
         ValueStatus::OutOfRange => 4,
     };
-    let has_no_default = used.status == ValueStatus::Defaulted && reading.value == Value::Null;
-    if rank(used.status) > rank(reading.status) && !has_no_default {
-        reading.status = used.status;
+    let has_no_default = status == ValueStatus::Defaulted && *reading.value.borrow() == Value::Null;
+    if rank(status) > rank(reading.status) && !has_no_default {
+        reading.status = status;
     }
     reading.inexact_input |= used.inexact_input;
     reading.partial_coverage |= used.partial_coverage;

@@ -1,5 +1,7 @@
 //! Checks keys, statuses and the selection of reads.
 
+use std::borrow::Cow;
+
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key;
@@ -8,6 +10,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::*;
+use crate::expression::EvaluationTally;
 
 const DEFINITIONS: &str = "project: shop
 entities: { user: { join_keys: [user_id] } }
@@ -46,8 +49,14 @@ fn reading(value: Value, status: ValueStatus) -> FeatureReading {
     FeatureReading { value, status, inexact_input: false, partial_coverage: false, rounded: false }
 }
 
-fn row(reading: &dyn Fn(usize, usize) -> Option<FeatureReading>) -> JoinedRow<'_> {
-    JoinedRow { as_of: Timestamp(0), sent: TypedRequestRow::default(), reading }
+fn with_row<T>(read: &dyn Fn(usize, usize) -> Option<FeatureReading>, compute: impl Fn(JoinedRow<'_, '_>) -> T) -> T {
+    let reading = &|view, result| Some(read(view, result)?.map(Cow::Owned));
+    compute(JoinedRow {
+        as_of: Timestamp(0),
+        sent: TypedRequestRow::default(),
+        reading,
+        tally: &EvaluationTally::default(),
+    })
 }
 
 fn shown(results: &[FeatureReading]) -> String {
@@ -63,14 +72,14 @@ fn transfer(to: &FeatureReading) -> (Option<Vec<String>>, Vec<FeatureReading>) {
         (0, _) => Some(to.clone()),
         _ => (to.value != Value::Null).then(|| reading(Value::Int(3), ValueStatus::Present)),
     };
-    (evaluator.key(1, row(&read)).map(|key| key::parts(&key)), evaluator.results(row(&read)))
+    with_row(&read, |row| (evaluator.key(1, row).map(|key| key::parts(&key)), evaluator.results(row)))
 }
 
 #[test]
 fn missing_entity_has_the_values_of_an_empty_window() {
     let plan = plan();
     let missing = |_, _| Some(FeatureReading { partial_coverage: true, ..reading(Value::Null, ValueStatus::NotFound) });
-    let results = JoinedEvaluator::new(&plan, &plan.joined_views[0]).results(row(&missing));
+    let results = with_row(&missing, |row| JoinedEvaluator::new(&plan, &plan.joined_views[0]).results(row));
     assert_eq!(shown(&results), "0 PRESENT, null NULL_VALUE, 7 DEFAULTED, [] PRESENT, 0 PRESENT, null NULL_VALUE");
     assert!(results.iter().all(|result| result.partial_coverage));
 }

@@ -20,6 +20,9 @@ use crate::aggregate::answer;
 use crate::entity::{EntityPage, PagePart, PartKind, PartView};
 use crate::window::{AsOf, LadderBounds, requested_time, resolve};
 
+/// The values of all tiles must fit into a message.
+const TILE_VALUE_BYTES_MAX: usize = 12 << 10;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ExplainQuery {
     /// Index into the plan's views.
@@ -68,7 +71,7 @@ pub struct TileFacts {
     pub kind: PartKind,
     /// Those that count for the feature.
     pub events: u64,
-    /// `None` if the operator has no meaning for a part of its window.
+    /// `None` if the operator has no meaning for a part of its window, or if it is a long list.
     pub value: Option<Value>,
     pub in_window: bool,
 }
@@ -197,7 +200,9 @@ fn tile(part: PagePart, feature: &FeatureLayout, written: &FeaturePlan, windows:
     TileFacts {
         kind: part.kind,
         events: part.rows.n,
-        value: (!is_whole).then(|| answer(&feature.answer, &part.rows, collected, end).value),
+        value: (!is_whole)
+            .then(|| answer(&feature.answer, &part.rows, collected, end).value)
+            .filter(|value| value.bytes() <= TILE_VALUE_BYTES_MAX),
         in_window,
         times: part.times,
     }

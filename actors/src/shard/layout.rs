@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::plan::{FormulaInput, Plan, ViewPlan, Window, WindowShift};
-use featuregrid_protocol::plan::{LadderLevel, MissingPolicy};
+use featuregrid_protocol::plan::{FormulaInput, LadderLevel, MissingPolicy, Plan, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::max_event_time;
@@ -74,7 +73,7 @@ pub(crate) struct WindowAccess {
     /// The index of the collection to read, if any.
     pub(crate) gather: Option<usize>,
     /// For a last-n window: n, and the collection to build from those rows.
-    pub(crate) last_n: Option<(u8, Option<CollectionKind>)>,
+    pub(crate) last_n: Option<(u16, Option<CollectionKind>)>,
 }
 
 /// The boundaries of the ladders of the views that were read last. The entities of a read mostly share them.

@@ -4,11 +4,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::key::{KEYLESS, KeyHash};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
-use featuregrid_protocol::plan::MissingPolicy;
-use featuregrid_protocol::plan::{Plan, WindowShift};
+use featuregrid_protocol::plan::{MissingPolicy, Plan, WindowShift};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -24,6 +23,7 @@ use crate::aggregate::{
     CellForm, MeasureAccumulator, ValueCollection, answer, basic_answer, compare_with_baseline, last_n,
 };
 use crate::entity::EntityPage;
+use crate::expression::EvaluationTally;
 use crate::window::{
     AsOf, EvaluationTime, LadderShape, NewestEvents, WindowPass, WindowResults, requested_time, resolve,
 };
@@ -180,6 +180,7 @@ impl Shard {
         sent: TypedRequestRow<'_>,
         readings: &mut impl ReadingList,
     ) -> Option<ReadingContext> {
+        let is_repeat = std::mem::take(&mut self.scratch.is_repeat);
         let at = self.find(hash)?;
         let layout = Arc::clone(&self.ranges[at].layout);
         let plan = layout.views.get(view)?;
@@ -187,7 +188,7 @@ impl Shard {
             AsOf::Now { clock } if mutations::enabled(Mutation::TFromWallClock) => clock,
             _ => plan.t_max(self.frontiers.clocks(self.ranges[at].frontier)),
         };
-        if key.is_empty() {
+        if key.is_empty() || mutations::enabled(Mutation::Q9KeylessIsNull) && key == KEYLESS {
             return Some(self.read_null_key(at, results, as_of, readings));
         }
         let seen = self.fold_entity(at, &layout, plan, t_max, hash, key);
@@ -201,10 +202,14 @@ impl Shard {
         let evaluation_time = resolve(requested);
         // A feature that excludes the current event is evaluated one tick earlier.
         let before = resolve(requested - Span::TICK);
-        self.mark_needed_groups(&layout, plan, results);
-        let found = evaluation_time.filter(|evaluation_time| {
-            self.evaluate(at, &layout, plan, evaluation_time.at, before) || plan.missing == MissingPolicy::Empty
-        });
+        if !is_repeat {
+            self.mark_needed_groups(&layout, plan, results);
+            self.scratch.has_rows =
+                evaluation_time.is_some_and(|time| self.evaluate(at, &layout, plan, time.at, before));
+        }
+        self.scratch.derivation.keep_first(if is_repeat { plan.features.len() } else { 0 });
+        let tally = EvaluationTally::default();
+        let found = evaluation_time.filter(|_| self.scratch.has_rows || plan.missing == MissingPolicy::Empty);
         let absent = if evaluation_time.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
         let too_old = found.and_then(|evaluation_time| self.newest_outside_max_age(at, &layout, plan, evaluation_time));
         let time = evaluation_time.map_or_else(|| nominal_time(as_of), |evaluation_time| evaluation_time.at);
@@ -224,7 +229,7 @@ impl Shard {
                     continue;
                 }
                 Some(feature) => of_feature(self, feature),
-                None => self.derive(plan, *result, sent, of_feature)?,
+                None => self.derive(plan, *result, sent, &tally, of_feature)?,
             };
             readings.append_reading(with_age(reading, is_too_old));
         }
@@ -239,6 +244,11 @@ impl Shard {
             newest_event: seen.newest,
             range: self.ranges[at].range,
         })
+    }
+
+    /// The next call must be a read that differs from the last one only in its request values. It reuses the windows.
+    pub fn repeat_read(&mut self) {
+        self.scratch.is_repeat = true;
     }
 
     fn read_null_key(
@@ -391,28 +401,6 @@ impl Shard {
             (newest > Timestamp::MIN && page.is_in_longest_window(newest, evaluation_time.at)).then_some(newest)
         });
         newest.max().filter(|newest| evaluation_time.at - *newest > max_age)
-    }
-
-    /// Computes a derived result after its dependencies.
-    fn derive(
-        &mut self,
-        view: &ViewLayout,
-        result: usize,
-        sent: TypedRequestRow<'_>,
-        of_feature: impl Fn(&Self, &FeatureLayout) -> FeatureReading,
-    ) -> Option<FeatureReading> {
-        let mut known = std::mem::take(&mut self.scratch.readings);
-        // The results that are not needed are never read.
-        known.resize(view.dependencies.len(), FeatureReading::NOT_FOUND);
-        for needed in view.dependencies.get(result)? {
-            known[*needed] = match view.features.get(*needed) {
-                Some(feature) => of_feature(self, feature),
-                None => view.derivations.evaluate(*needed - view.features.len(), &known, sent),
-            };
-        }
-        let derived = known[result].clone();
-        self.scratch.readings = known;
-        Some(derived)
     }
 
     /// Equal to [`Self::reading`] for a basic feature, in a fraction of the time.

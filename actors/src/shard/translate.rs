@@ -107,6 +107,7 @@ mod tests {
             filter: None,
             value: (*id > 0).then(|| (Expression::input(0, ValueType::Int), MeasureType::Numbers(NumericDomain::Int))),
             rank: None,
+            exact_up_to: None,
         };
         let column = |(measure, since): &(usize, u64)| ColumnPlan {
             measure: *measure,

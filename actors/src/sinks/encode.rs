@@ -71,7 +71,7 @@ pub(super) fn with_row<T>(
         (value, _) => of_result(value),
     };
     let cells: SmallVec<[_; 8]> = inputs.cells().iter().map(cell).collect();
-    read(&ExpressionRow { cells: &cells, event_time: event_time(sink, record) })
+    read(&ExpressionRow { cells: &cells, event_time: event_time(sink, record), tally: None })
 }
 
 /// The join key; several form a JSON array.

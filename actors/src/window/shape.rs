@@ -2,9 +2,10 @@
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
-use featuregrid_protocol::plan::TableRow;
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{
-    AccumulatorSet, ColumnPlan, LadderLevel, LadderPlan, SourcePlan, ViewPlan, Window, WindowShift,
+    AccumulatorSet, ColumnPlan, ExactLimits, LadderLevel, LadderPlan, SourcePlan, TableRow, ViewPlan, Window,
+    WindowShift,
 };
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -132,7 +133,8 @@ impl LadderShape {
             })
             .collect();
         let gather = |(column, spec): (usize, &CellSpec)| {
-            CollectionKind::of(spec.keeps).map(move |collects| CollectionSpec { column, collects })
+            CollectionKind::of(spec.keeps, exact_limits(view, plan.columns[column].measure))
+                .map(move |collects| CollectionSpec { column, collects })
         };
         let collection_specs = spec.iter().enumerate().flat_map(gather).collect();
         let sums = |column: &&ColumnPlan| {
@@ -266,4 +268,13 @@ impl LadderShape {
     pub(crate) fn level_words(&self) -> usize {
         self.levels.len().div_ceil(4)
     }
+}
+
+fn exact_limits(view: &ViewPlan, measure: usize) -> ExactLimits {
+    let own = &view.measures[measure];
+    if enabled(Mutation::Q4SharedLimit) {
+        let alike = view.measures.iter().filter(|other| other.value == own.value && other.filter == own.filter);
+        return ExactLimits::of(alike.filter_map(|other| other.exact_up_to).max());
+    }
+    own.exact_limits()
 }

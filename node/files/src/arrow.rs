@@ -2,14 +2,72 @@
 
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use arrow_array::types::Float32Type;
-use arrow_array::{ArrayRef, ListArray};
+use arrow_array::{
+    ArrayRef, BooleanArray, Decimal128Array, Float64Array, Int64Array, ListArray, StringArray,
+    TimestampMicrosecondArray,
+};
+use arrow_buffer::OffsetBuffer;
+use arrow_schema::Field;
+use featuregrid_actors::sinks::encode::{to_float, to_text};
+use featuregrid_protocol::expression::{ResultType, ValueType};
+use featuregrid_protocol::number::WIDE_DIGITS;
 use featuregrid_protocol::value::Value;
 
-/// Lists of 32-bit floats. Every value other than a vector is null.
-pub fn vectors<'v>(values: impl Iterator<Item = &'v Value>) -> ArrayRef {
-    let list = |value: &'v Value| {
-        if let Value::Vector(numbers) = value { Some(numbers.iter().copied().map(Some)) } else { None }
+/// Histograms are JSON text, and so are the lists that are not native by their type or by `has_native_lists`.
+pub fn array(of: ResultType, has_native_lists: bool, values: &[&Value]) -> anyhow::Result<ArrayRef> {
+    match of {
+        ResultType::Scalar(of) => scalars(of, values),
+        ResultType::Vector(_) => Ok(vectors(values)),
+        ResultType::List(list) if list.is_native || has_native_lists => lists(list.item, values),
+        ResultType::List(_) | ResultType::Counts(_) => scalars(ValueType::Text, values),
+    }
+}
+
+/// A whole number in the value that a column of this type cannot hold.
+#[must_use]
+pub fn unfit_int(of: ResultType, value: &Value) -> Option<i128> {
+    match value {
+        Value::Int(int) if of.item() == ValueType::Int => i64::try_from(*int).is_err().then_some(*int),
+        Value::List(items) => items.iter().find_map(|item| unfit_int(of, item)),
+        _ => None,
+    }
+}
+
+fn scalars(of: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
+    let values = values.iter().map(|value| Some(*value).filter(|value| **value != Value::Null));
+    let unscaled = |value: Option<&Value>| match value? {
+        Value::Int(int) | Value::Decimal { unscaled: int, .. } => Some(*int),
+        Value::Timestamp(at) => Some(at.0.into()),
+        _ => None,
     };
-    Arc::new(ListArray::from_iter_primitive::<Float32Type, _, _>(values.map(list)))
+    let int = |value| unscaled(value).map(i64::try_from).transpose().context("a whole number does not fit 64 bits");
+    Ok(match of {
+        ValueType::Bool => Arc::new(values.map(|value| Some(*value? == Value::Bool(true))).collect::<BooleanArray>()),
+        ValueType::Int => Arc::new(values.map(int).collect::<Result<Int64Array, _>>()?),
+        ValueType::Float => Arc::new(values.map(|value| to_float(value?)).collect::<Float64Array>()),
+        ValueType::Text => Arc::new(values.map(|value| value.map(to_text)).collect::<StringArray>()),
+        ValueType::Timestamp => {
+            Arc::new(values.map(int).collect::<Result<TimestampMicrosecondArray, _>>()?.with_timezone("UTC"))
+        }
+        ValueType::Decimal(scale) => Arc::new(
+            values.map(unscaled).collect::<Decimal128Array>().with_precision_and_scale(WIDE_DIGITS, scale as i8)?,
+        ),
+    })
+}
+
+fn lists(of: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
+    let lists = || values.iter().map(|value| if let Value::List(items) = value { Some(&**items) } else { None });
+    let items = scalars(of, &lists().flatten().flatten().collect::<Vec<_>>())?;
+    let offsets = OffsetBuffer::from_lengths(lists().map(|list| list.unwrap_or_default().len()));
+    let field = Field::new_list_field(items.data_type().clone(), true);
+    Ok(Arc::new(ListArray::try_new(field.into(), offsets, items, Some(lists().map(|list| list.is_some()).collect()))?))
+}
+
+fn vectors(values: &[&Value]) -> ArrayRef {
+    let lists = values
+        .iter()
+        .map(|value| if let Value::Vector(numbers) = value { Some(numbers.iter().copied().map(Some)) } else { None });
+    Arc::new(ListArray::from_iter_primitive::<Float32Type, _, _>(lists))
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use featuregrid_actors::expression::EvaluationTally;
 use featuregrid_actors::host::AnswerCharge;
 use featuregrid_actors::joins::{JoinedEvaluator, JoinedRead, JoinedRow};
 use featuregrid_actors::shard::{AnswerTable, ResultSelection, ViewAnswer, ViewReading};
@@ -15,8 +16,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::EdgePrecision;
-use featuregrid_protocol::value::FeatureReading;
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading};
 use futures_util::future::try_join_all;
 
 pub(crate) use self::groups::{ViewGroup, group_by_join_keys, route};
@@ -63,9 +63,7 @@ impl ReadConditions<'_> {
         groups: &'g [ViewGroup],
         sent: &[TypedRequestColumns],
     ) -> Result<RequestAnswers<'g>, ReadError> {
-        let direct = groups
-            .iter()
-            .map(|ViewGroup { selections, sent, keys }| self.route(selections, sent, keys.iter().cloned().enumerate()));
+        let direct = groups.iter().map(|group| self.read_group(group));
         let direct = try_join_all(direct).await?;
         let mut answers = RequestAnswers { groups, direct, computed: Vec::new(), rows: self.times.len() };
         if read.joined.is_empty() {
@@ -78,11 +76,22 @@ impl ReadConditions<'_> {
         });
         answers.computed = try_join_all(keyed).await?.into_iter().flatten().collect();
         let mut charge = AnswerCharge::new(self.ticket.map(|ticket| Arc::clone(ticket) as _));
+        let tally = EvaluationTally::default();
         for ((selection, evaluator), sent) in read.joined.iter().zip(joined_sent) {
-            let table = self.evaluate(selection, evaluator, sent, &answers, &mut charge)?;
+            let table = self.evaluate(selection, evaluator, sent, &answers, &tally, &mut charge)?;
             answers.computed.push((selection.clone(), table));
         }
         Ok(answers)
+    }
+
+    /// A key that all rows share, such as that of a user among candidates, is read one time.
+    async fn read_group(&self, ViewGroup { selections, sent, keys }: &ViewGroup) -> Result<ReadAnswers, ReadError> {
+        let is_shared = keys.len() > 1
+            && keys.iter().zip(self.times).all(|(key, time)| *key == keys[0] && *time == self.times[0])
+            && sent.iter().all(TypedRequestColumns::is_uniform);
+        let different = if is_shared { &keys[..1] } else { keys };
+        let answers = self.route(selections, sent, different.iter().cloned().enumerate()).await?;
+        Ok(if is_shared { answers.repeated(keys.len()) } else { answers })
     }
 
     /// `keys` has the row of each key.
@@ -113,9 +122,11 @@ impl ReadConditions<'_> {
         answers: &RequestAnswers<'_>,
     ) -> Vec<JoinKeys> {
         let mut joins = Vec::new();
+        // The results compute the keys again, and fail if these have taken too many steps.
+        let tally = &EvaluationTally::default();
         for ((_, evaluator), sent) in read.joined.iter().zip(sent) {
             for (at, join) in evaluator.view.keyed_joins().filter(|(_, join)| join.view == view) {
-                let key = |row| self.with_row(row, sent, answers, |row| evaluator.key(at, row).map(Arc::from));
+                let key = |row| self.with_row(row, sent, answers, tally, |row| evaluator.key(at, row).map(Arc::from));
                 joins.push(JoinKeys { read: join.read, keys: (0..answers.rows).map(key).collect() });
             }
         }
@@ -160,6 +171,7 @@ impl ReadConditions<'_> {
         evaluator: &JoinedEvaluator<'_>,
         sent: &TypedRequestColumns,
         answers: &RequestAnswers<'_>,
+        tally: &EvaluationTally,
         charge: &mut AnswerCharge,
     ) -> Result<AnswerTable, ReadError> {
         let earlier: usize = answers.computed.iter().map(|(_, table)| table.bytes()).sum();
@@ -169,8 +181,11 @@ impl ReadConditions<'_> {
             let mut direct = evaluator.view.joins.iter().filter_map(|join| answers.place(join.read));
             let results = match direct.any(|(group, _)| answers.groups[group].keys[row].is_empty()) {
                 true => vec![FeatureReading::NOT_FOUND; evaluator.view.derived.len()],
-                false => self.with_row(row, sent, answers, |row| evaluator.results(row)),
+                false => self.with_row(row, sent, answers, tally, |row| evaluator.results(row)),
             };
+            if tally.is_exhausted() {
+                return Err(ReadError::TooManySteps);
+            }
             let joins = evaluator.view.joins.iter().filter_map(|join| answers.at(join.read, row));
             let reading = ViewReading {
                 readings: selection.results.iter().map(|result| results[*result].clone()).collect(),
@@ -190,15 +205,16 @@ impl ReadConditions<'_> {
         row: usize,
         sent: &TypedRequestColumns,
         answers: &RequestAnswers<'_>,
-        compute: impl FnOnce(JoinedRow<'_>) -> T,
+        tally: &EvaluationTally,
+        compute: impl FnOnce(JoinedRow<'_, '_>) -> T,
     ) -> T {
         let reading = |read: usize, result: usize| {
             let (selection, answer) = answers.at(read, row)?;
-            let mut reading = answer.readings.iter().nth(selection.index_of(result)?)?.to_reading();
+            let mut reading = answer.readings.iter().nth(selection.index_of(result)?)?.to_borrowed();
             reading.rounded |= answer.context.edge == EdgePrecision::Rounded;
             Some(reading)
         };
-        compute(JoinedRow { as_of: self.time(row), sent: sent.row(row), reading: &reading })
+        compute(JoinedRow { as_of: self.time(row), sent: sent.row(row), reading: &reading, tally })
     }
 
     fn time(&self, row: usize) -> Timestamp {

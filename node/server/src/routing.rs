@@ -28,6 +28,7 @@ use featuregrid_actors::shard::{ActorFacts, ResultSelection, ShardAssignment, Vi
 use featuregrid_admission::{ReadAdmission, ReadRefusal, ReadTicket};
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::READ_STEPS_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -84,6 +85,9 @@ pub enum ReadError {
     /// Admission has refused the read, or its ticket lacks memory. Only at format level 4 is it sent to another node.
     #[error("a node that holds the key is overloaded; try again later")]
     Overloaded,
+    /// Only definitions of format level 4 take steps.
+    #[error("the list expressions of the read take more than {READ_STEPS_MAX} steps; request fewer entities at a time")]
+    TooManySteps,
 }
 
 impl From<ReadRefusal> for ReadError {
@@ -344,9 +348,13 @@ impl ReadRouter {
         // As one integer, which sorts without branches. The high bits of a hash determine its range.
         order.sort_unstable_by_key(|(shard, hash, _)| (*shard as u64) << 32 | hash.0 >> 32);
         let of_shard = |own: &[(usize, KeyHash, usize)]| {
+            // A shard reuses the windows of the last item if the next has the same key and view.
+            let has_one_key = own[0].1 == own[own.len() - 1].1;
             let item = |at: usize| {
-                let (_, hash, entity) = own[at / views];
-                ShardReadItem { entity, selection: at % views, hash }
+                let [row, selection] =
+                    if has_one_key { [at % own.len(), at / own.len()] } else { [at / views, at % views] };
+                let (_, hash, entity) = own[row];
+                ShardReadItem { entity, selection, hash }
             };
             ShardItems { shard: own[0].0, items: (0..own.len() * views).map(item).collect() }
         };
@@ -394,6 +402,7 @@ impl ReadRouter {
                         accepted.push(((item.entity, item.selection), row));
                     }
                     ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
+                    ShardReadOutcome::TooManySteps => return Err(ReadError::TooManySteps),
                     ShardReadOutcome::NoMemory => return Err(ReadError::Overloaded),
                     outcome => {
                         let is_awaited = self.awaits(&view, view.range_of(item.hash))?;

@@ -51,7 +51,7 @@ fn parse_view_and_keys(what: &[String]) -> anyhow::Result<(String, HashMap<Strin
             None => bail!("`{word}` is not KEY=VALUE; write the entity, for example, as user_id=u1"),
         }
     }
-    if keys.is_empty() {
+    if keys.is_empty() && view.is_none() {
         bail!("the entity is missing; write it as KEY=VALUE, for example user_id=u1");
     }
     Ok((view.unwrap_or_default(), keys))

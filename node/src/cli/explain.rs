@@ -30,8 +30,7 @@ pub(super) struct ExplainArguments {
     /// The feature.
     #[arg(value_name = "VIEW:FEATURE")]
     feature: String,
-    /// Entity: KEY=VALUE for each join key.
-    #[arg(required = true)]
+    /// Entity: KEY=VALUE for each join key, if the view has any.
     keys: Vec<String>,
     /// Request value for on-demand features; may be repeated.
     #[arg(long = "request", value_name = "NAME=VALUE")]

@@ -25,10 +25,9 @@ use super::{duration, millis};
 pub(super) struct GetArguments {
     /// Feature view or joined view.
     view: String,
-    /// Entity: KEY=VALUE for each join key.
-    #[arg(required = true)]
+    /// Entity: KEY=VALUE for each join key, if the view has any.
     keys: Vec<String>,
-    /// Request value for on-demand features; may be repeated.
+    /// Request value for on-demand features; may be repeated. A list or a vector is JSON.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
     /// Evaluation time (RFC 3339) [default: now].
@@ -77,6 +76,9 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let stored = description.views.iter().map(|view| (&view.name, &view.join_keys));
     let joined = description.joined_views.iter().map(|view| (&view.name, &view.join_keys));
     let described = stored.chain(joined).find(|(name, _)| **name == arguments.view);
+    if let Some((name, join_keys)) = described.filter(|(_, join_keys)| pairs.is_empty() && !join_keys.is_empty()) {
+        bail!("`{name}` needs an entity; add {}=VALUE", join_keys.join("=VALUE "));
+    }
     let parts = key_parts(&pairs, described);
     let request = GetFeaturesRequest {
         entities: vec![EntityKey { parts: parts.clone(), as_of_micros: None }],
@@ -103,6 +105,7 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     match arguments.output {
         OutputFormat::Table => {
             let keys = featuregrid_base::terminal::escaped(&arguments.keys.join(" "));
+            let keys = if pairs.is_empty() { &*arguments.view } else { &*keys };
             let index = response.control_index;
             let age = staleness_ms.map_or_else(String::new, |ms| format!(", from state at most {ms} ms old"));
             say!("{keys} at {evaluation_time}, control index {index}{age}");

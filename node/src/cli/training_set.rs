@@ -63,6 +63,9 @@ pub(super) struct TrainingSetArguments {
     /// Leave out the statuses and the flags, so that only values follow the columns of the spine.
     #[arg(long)]
     no_status: bool,
+    /// How Parquet has the lists of `last_n`, `top_k` and their relatives. Sequences and all other lists are native.
+    #[arg(long, value_enum, default_value = "json")]
+    lists: ListForm,
     /// In CSV, put an apostrophe before each text that a spreadsheet would run as a formula, such as =1+1.
     #[arg(long)]
     escape_formulas: bool,
@@ -186,12 +189,19 @@ fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: Training
     Ok(ExitCode::SUCCESS)
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum ListForm {
+    Json,
+    Native,
+}
+
 impl TrainingSetArguments {
     fn read_spine(&self, plan: &Plan, options: &TrainingOptions, path: &Path, output: &Path) -> anyhow::Result<Spine> {
         let mut spine = Spine::read(path, plan, options.memory, &options.notation)?.with_views(plan, &self.views)?;
         spine.added = AddedColumns {
             has_full_names: self.files.full_names,
             has_only_values: self.no_status,
+            has_native_lists: self.lists == ListForm::Native,
             escapes_formulas: self.escape_formulas,
         };
         output::check(plan, &spine, output).map(|()| spine)

@@ -1,5 +1,8 @@
 //! Computes the keys and the results of joined views from the columns of their joins.
 
+use std::borrow::Cow;
+
+use featuregrid_actors::expression::EvaluationTally;
 use featuregrid_actors::joins::{JoinedEvaluator, JoinedRow};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::value::EdgePrecision;
@@ -79,11 +82,11 @@ impl<'a> SpineJoins<'a> {
         read: usize,
         row: usize,
         results: &TrainingResults,
-        compute: impl FnOnce(JoinedRow<'_>) -> T,
+        compute: impl FnOnce(JoinedRow<'_, '_>) -> T,
     ) -> anyhow::Result<Option<T>> {
         let Some((as_of, _)) = self.spine.rows[row].query(read) else { return Ok(None) };
         let sent = self.spine.request_values(self.plan, read, row)?;
-        let reading = |read, result| results.reading(row, read, result);
-        Ok(Some(compute(JoinedRow { as_of, sent: sent.row(0), reading: &reading })))
+        let reading = |read, result| Some(results.reading(row, read, result)?.map(Cow::Owned));
+        Ok(Some(compute(JoinedRow { as_of, sent: sent.row(0), reading: &reading, tally: &EvaluationTally::default() })))
     }
 }

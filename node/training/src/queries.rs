@@ -84,6 +84,9 @@ impl<'a> QueryRound<'a> {
         bytes: &mut Vec<u8>,
     ) -> anyhow::Result<bool> {
         bytes.clear();
+        if view.keys.is_empty() {
+            bytes.extend_from_slice(key::KEYLESS);
+        }
         for (at, column) in columns.iter().enumerate() {
             let encode = |part: &str| (part.len() <= KEY_PART_BYTES_MAX).then(|| key::encode([part], bytes));
             let Some(encoded) = self.spine.with_key(plan, view, at, *column, row, encode)? else {

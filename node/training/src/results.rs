@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use anyhow::bail;
 use featuregrid_base::convert::encode;
+use featuregrid_files::arrow::unfit_int;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{self, Plan};
 use featuregrid_protocol::time::Timestamp;
@@ -21,6 +22,8 @@ const DECIMAL_MAX: u128 = 10u128.pow(38) - 1;
 
 /// The estimated heap size of a text, a list or counts.
 const HEAP_VALUE_BYTES: usize = 64;
+/// The same of a text in a list, which is usually an id.
+const TEXT_ITEM_BYTES: usize = 16;
 
 /// One result of one view.
 #[derive(Debug)]
@@ -52,10 +55,8 @@ pub enum TrainingValues {
     Bool(Vec<bool>),
     /// Microseconds since 1970.
     Timestamp(Vec<i64>),
-    /// Texts, lists and counts.
-    Heap(Vec<Value>),
-    /// With the bytes of each.
-    Vector(Vec<Value>, usize),
+    /// Texts, lists, counts and vectors.
+    Heap(Vec<Value>, plan::ResultType),
 }
 
 /// The status (low three bits) and the [`FeatureColumn`] flags (high four bits) of a value.
@@ -144,8 +145,7 @@ impl TrainingResults {
             TrainingValues::Int(_) | TrainingValues::Float(_) | TrainingValues::Timestamp(_) => size_of::<i64>(),
             TrainingValues::Decimal { .. } => size_of::<i128>(),
             TrainingValues::Bool(_) => size_of::<bool>(),
-            TrainingValues::Heap(_) => size_of::<Value>() + HEAP_VALUE_BYTES,
-            TrainingValues::Vector(_, bytes) => size_of::<Value>() + bytes,
+            TrainingValues::Heap(_, of) => size_of::<Value>() + heap_bytes(of),
         };
         let none = Self::of_rows(plan, spine, 0);
         let row: usize = none.columns.iter().map(|column| value(column) + size_of::<StatusAndFlags>()).sum();
@@ -300,7 +300,7 @@ impl TrainingColumn {
             TrainingValues::Float(values) => Value::Float(values[row]),
             TrainingValues::Bool(values) => Value::Bool(values[row]),
             TrainingValues::Timestamp(values) => Value::Timestamp(Timestamp(values[row])),
-            TrainingValues::Heap(values) | TrainingValues::Vector(values, _) => values[row].clone(),
+            TrainingValues::Heap(values, _) => values[row].clone(),
         }
     }
 }
@@ -320,7 +320,7 @@ impl TrainingValues {
             Self::Decimal { unscaled, .. } => arrange(unscaled, order, vec![0; rows]),
             Self::Float(values) => arrange(values, order, vec![0.0; rows]),
             Self::Bool(values) => arrange(values, order, vec![false; rows]),
-            Self::Heap(values) | Self::Vector(values, _) => arrange(values, order, vec![Value::Null; rows]),
+            Self::Heap(values, _) => arrange(values, order, vec![Value::Null; rows]),
         }
     }
 
@@ -358,13 +358,25 @@ impl TrainingValues {
                 values.push(micros.unwrap_or_default());
                 micros.is_some()
             }
-            Self::Heap(values) | Self::Vector(values, _) => {
+            Self::Heap(values, of) => {
                 let is_whole = matches!(value, Value::Text(_) | Value::List(_) | Value::Counts(_) | Value::Vector(_));
                 values.push(if is_whole { value.clone() } else { Value::Null });
-                is_whole
+                is_whole && unfit_int(*of, value).is_none()
             }
         };
         fits || matches!(value, Value::Null)
+    }
+}
+
+/// An estimate, for which long lists are full.
+fn heap_bytes(of: plan::ResultType) -> usize {
+    match of {
+        plan::ResultType::Vector(_) => of.vector_bytes(),
+        plan::ResultType::List(list) if list.needs_level_four() => {
+            usize::from(list.max)
+                * (size_of::<Value>() + if list.item == ValueType::Text { TEXT_ITEM_BYTES } else { 0 })
+        }
+        _ => HEAP_VALUE_BYTES,
     }
 }
 
@@ -378,9 +390,6 @@ fn empty(of: plan::ResultType, rows: usize) -> TrainingValues {
         plan::ResultType::Scalar(ValueType::Float) => TrainingValues::Float(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Bool) => TrainingValues::Bool(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Timestamp) => TrainingValues::Timestamp(Vec::with_capacity(rows)),
-        plan::ResultType::Vector(_) => TrainingValues::Vector(Vec::with_capacity(rows), of.vector_bytes()),
-        plan::ResultType::Scalar(ValueType::Text) | plan::ResultType::List(_) | plan::ResultType::Counts(_) => {
-            TrainingValues::Heap(Vec::with_capacity(rows))
-        }
+        _ => TrainingValues::Heap(Vec::with_capacity(rows), of),
     }
 }

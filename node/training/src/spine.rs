@@ -15,8 +15,7 @@ use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_files::input::{TableNotation, names};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
-use featuregrid_protocol::plan::{JoinedViewPlan, ReadableView};
-use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::plan::{JoinedViewPlan, Plan, ReadableView, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;
@@ -87,6 +86,8 @@ pub struct AddedColumns {
     pub has_full_names: bool,
     /// Whether statuses and flags are left out.
     pub has_only_values: bool,
+    /// Whether all lists are lists of Parquet, and none is JSON text.
+    pub has_native_lists: bool,
     /// Whether a text in CSV that a spreadsheet would run gets an apostrophe, also one of the spine.
     pub escapes_formulas: bool,
 }

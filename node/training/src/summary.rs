@@ -1,19 +1,22 @@
 //! What a training set tells about its input: the times on both sides, and the rows that found no entity, with the cause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_actors::training::{
     HistoryFacts, QueryResult, ReplayCounts, TrainingMode, ViewEvents, VisibilityCutoff,
 };
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::{MissingPolicy, Plan, ReadableView, ViewPlan};
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::ValueStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::results::TrainingResults;
 use crate::spine::Spine;
 use crate::warnings;
+
+/// If a source has no events for longer at its end, its files probably end too early.
+const QUIET_MAX: Span = Span::seconds(3600);
 
 /// The oldest and the newest time.
 pub type TimeRange = (Timestamp, Timestamp);
@@ -65,6 +68,8 @@ struct ReadCounts {
     before_first_applied: usize,
     /// The rows that precede all that was applied from the topic, although it may have events before their time.
     before_topic: usize,
+    /// The rows that lie more than [`QUIET_MAX`] after the last event of the source.
+    after_events: usize,
     sample_key: Option<Vec<String>>,
 }
 
@@ -104,12 +109,19 @@ impl SummaryBuilder {
                 rows_known_before(spine, read, unknown.first_applied).filter(|as_of| *as_of > unknown.from).count()
             });
             let sample_key = sample_key(plan, spine, read);
+            let after_events = last_event(plan, view, facts).map_or(0, |last| {
+                let queries = spine.rows.iter().filter_map(|row| row.query(read));
+                queries
+                    .filter(|(as_of, cutoff)| matches!(cutoff, VisibilityCutoff::At(_)) && *as_of > last + QUIET_MAX)
+                    .count()
+            });
             (
                 read,
                 ReadCounts {
                     view: Some(view),
                     before_first_applied,
                     before_topic,
+                    after_events,
                     sample_key,
                     ..ReadCounts::default()
                 },
@@ -150,6 +162,7 @@ impl SummaryBuilder {
             counts.not_found += other.not_found;
             counts.before_first_applied += other.before_first_applied;
             counts.before_topic += other.before_topic;
+            counts.after_events += other.after_events;
             counts.sample_key = counts.sample_key.take().or(other.sample_key);
         }
     }
@@ -165,6 +178,7 @@ impl SummaryBuilder {
         let Self { rows, results, times: spine_times, left_out, reads, .. } = self;
         let mut summary = TrainingSummary { rows, results, spine_times, views: Vec::new(), left_out };
         let mut warnings = Vec::new();
+        let mut ended_sources = BTreeSet::new();
         for (read, counts) in reads {
             let Some(at) = counts.view else { continue };
             let view = &plan.views[at];
@@ -207,10 +221,32 @@ impl SummaryBuilder {
                     unknown.first_applied
                 ));
             }
+            if let Some(last) = last_event(plan, at, facts).filter(|_| {
+                counts.after_events > 0 && (counts.rows > counts.not_found || view.missing == MissingPolicy::Empty)
+            }) && ended_sources.insert(view.source)
+            {
+                let rows = if counts.after_events == 1 {
+                    "1 row lies".to_owned()
+                } else {
+                    format!("{} rows lie", counts.after_events)
+                };
+                let advice =
+                    "if the files end too early, these windows lack events: add newer files, or remove the rows";
+                let source = &plan.source_of(view).name;
+                warnings.push(format!("{rows} more than an hour after the last event of `{source}`, {last}; {advice}"));
+            }
             summary.views.push(own);
         }
         (summary, warnings)
     }
+}
+
+/// Of the source of a view; `None` for a table.
+fn last_event(plan: &Plan, view: usize, facts: &HistoryFacts) -> Option<Timestamp> {
+    let source = Some(plan.views[view].source).filter(|source| !plan.is_table(*source))?;
+    let partitions = facts.partitions.iter().filter(|(id, _)| id.source() == source).map(|(_, span)| span.end.max);
+    let own = facts.views.get(view).and_then(|events| events.times).map(|(_, newest)| newest);
+    partitions.chain(own).max().filter(|last| *last > Timestamp::MIN)
 }
 
 fn first_applied(view: &ViewPlan, known: TrainingMode, facts: &HistoryFacts) -> Option<Timestamp> {

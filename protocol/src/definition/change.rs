@@ -4,10 +4,10 @@ use std::fmt;
 
 use crate::expression::canonical;
 use crate::ids::{ColumnId, ControlIndex};
-use crate::plan::FeaturePlan;
-use crate::plan::JoinedViewPlan;
 use crate::plan::sink::SinkPlan;
-use crate::plan::{ExponentialDecay, FormulaInput, Plan, ServiceResult, SourcePlan, ViewPlan, Window};
+use crate::plan::{
+    ExponentialDecay, FeaturePlan, FormulaInput, JoinedViewPlan, Plan, ServiceResult, SourcePlan, ViewPlan, Window,
+};
 use crate::time::Timestamp;
 
 /// One difference between two plans.
@@ -348,7 +348,8 @@ pub(super) fn signatures(view: &ViewPlan) -> Vec<(&str, String)> {
             Window::Complete { span, every, ago } => format!("complete {span} every {every} {ago} ago"),
         };
         let shift = feature.shift;
-        format!("{operator:?} of {measure} over {window} shifted {shift:?} default {:?}", feature.default)
+        let field = feature.field.as_ref().map_or_else(String::new, |field| format!(" field {:?}", field.place));
+        format!("{operator:?} of {measure}{field} over {window} shifted {shift:?} default {:?}", feature.default)
     });
     let derived = view.derived.iter().map(|derived| {
         let input = |input| match view.formula_input(input) {

@@ -1,6 +1,7 @@
 //! Compiles a draft to a plan.
 //!
-//! `fields`, `view`, `table`, `derived`, `joined`, `service` and `sink` resolve names and types; `constant` parses numbers; `canonical`
+//! `fields`, `view`, `sequence`, `table`, `derived`, `joined`, `service` and `sink` resolve names and types;
+//! `constant` parses numbers; `canonical`
 //! computes ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
 //! `wide` finds the expressions that need 38 digits.
 
@@ -11,6 +12,7 @@ mod fields;
 mod joined;
 mod ladder;
 mod planning;
+mod sequence;
 mod service;
 mod sink;
 mod table;
@@ -30,8 +32,7 @@ use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
-use crate::plan::SourcePast;
-use crate::plan::{Plan, SourcePlan};
+use crate::plan::{Plan, SourcePast, SourcePlan};
 
 /// Returns `None` if a required part is missing. Errors are added to `errors`.
 pub(super) fn plan(

@@ -1,8 +1,9 @@
 //! The draft: a syntax-checked definitions file with locations and unresolved names. Invalid parts are reported and
-//! omitted. `source`, `table`, `field`, `view`, `window`, `joined` and `sink` parse their sections.
+//! omitted. `source`, `table`, `field`, `list`, `view`, `window`, `joined` and `sink` parse their sections.
 
 mod field;
 mod format;
+mod list;
 pub(super) mod joined;
 pub(super) mod sink;
 mod source;
@@ -13,13 +14,12 @@ mod window;
 use super::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, reject};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
-use crate::expression::{self, ExpressionText, SyntaxTree};
+use crate::expression::{self, ExpressionText, SyntaxTree, field_name};
 use crate::format_level::FormatLevel;
 use crate::limits;
-use crate::plan::MissingPolicy;
 use crate::plan::{
-    FieldKind, FieldPlan, LatePolicy, LatenessClock, Operator, PathStep, ReadingVersion, RecordFormat, UndatedPolicy,
-    Window, WindowShift,
+    FieldKind, FieldPlan, LatePolicy, LatenessClock, MissingPolicy, Operator, PathStep, ReadingVersion, RecordFormat,
+    RequestValue, UndatedPolicy, Window, WindowShift,
 };
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
@@ -49,7 +49,8 @@ impl DefinitionsDraft {
 #[derive(Debug)]
 pub(super) struct EntityDraft {
     pub(super) name: LocatedText,
-    pub(super) join_keys: Vec<LocatedText>,
+    /// `None` if they are invalid.
+    pub(super) join_keys: Option<Vec<LocatedText>>,
 }
 
 #[derive(Debug)]
@@ -121,6 +122,15 @@ pub(super) struct RequestValueDraft {
     pub(super) name: LocatedText,
     /// `None` if the type is invalid; the name is still defined.
     pub(super) kind: Option<FieldKind>,
+    /// The list of records of which it is a field.
+    pub(super) records: Option<LocatedText>,
+}
+
+impl RequestValueDraft {
+    pub(super) fn resolved(&self) -> Option<RequestValue> {
+        let records = self.records.as_ref().map(|records| records.value.clone());
+        Some(RequestValue { name: self.name.value.clone(), kind: self.kind?, records })
+    }
 }
 
 /// A line of `derived`.
@@ -139,12 +149,29 @@ pub(super) struct FeatureDraft {
     pub(super) name: LocatedText,
     /// The operator and its argument, if it takes one.
     pub(super) operator: Option<(Operator, Option<SyntaxTree>)>,
+    /// The fields of a sequence, which has no other argument.
+    pub(super) fields: Vec<LocatedText>,
+    /// `None` for the default of the operator.
+    pub(super) exact_up_to: Option<u32>,
     /// The `by` expression of operators that rank rows.
     pub(super) rank: Option<SyntaxTree>,
     pub(super) filter: Option<SyntaxTree>,
     /// Unparsed, because parsing needs the result type.
     pub(super) default: Option<LocatedText>,
     pub(super) results: Vec<NamedWindow>,
+}
+
+impl FeatureDraft {
+    /// The names of its results. Each window of a sequence has one for each field.
+    pub(super) fn result_names(&self) -> impl Iterator<Item = LocatedText> {
+        self.results.iter().flat_map(|NamedWindow { name, .. }| {
+            let of_fields = self
+                .fields
+                .iter()
+                .map(|field| LocatedText { at: field.at, value: field_name(&name.value, &field.value) });
+            self.fields.is_empty().then(|| name.clone()).into_iter().chain(of_fields)
+        })
+    }
 }
 
 /// One result of a feature.
@@ -182,7 +209,7 @@ const ENTITY: SectionKeys = SectionKeys { known: &["join_keys"], unsupported: &[
 
 /// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
-pub(super) const SECTIONS: [(&str, &SectionKeys); 30] = [
+pub(super) const SECTIONS: [(&str, &SectionKeys); 31] = [
     ("file", &FILE),
     ("entity", &ENTITY),
     ("source", &source::SOURCE),
@@ -191,6 +218,7 @@ pub(super) const SECTIONS: [(&str, &SectionKeys); 30] = [
     ("avro", &format::AVRO),
     ("protobuf", &format::PROTOBUF),
     ("field", &field::FIELD),
+    ("list_type", &list::LIST_TYPE),
     ("event_timestamp", &field::EVENT_TIMESTAMP),
     ("event_id", &field::EVENT_ID),
     ("view", &view::VIEW),
@@ -332,11 +360,16 @@ fn section<T>(
 fn entity(name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector) -> Option<EntityDraft> {
     let owner = format!("entity {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner, &ENTITY, errors);
-    let keys = section.and_then(|section| {
+    let join_keys = section.and_then(|section| {
         let keys = section.require("join_keys", "join_keys: [user_id]", errors)?;
+        if matches!(&keys.value, YamlValue::List(names) if names.is_empty()) {
+            errors.require_level(FormatLevel::FOUR, keys.at, "an entity without join keys");
+            return Some(Vec::new());
+        }
         words(keys, &section.label("join_keys"), "[user_id]", limits::JOIN_KEYS_MAX, errors)
+            .filter(|names| !names.is_empty())
     });
-    let join_keys = keys.unwrap_or_default();
+
     Some(EntityDraft { name, join_keys })
 }
 

@@ -1,5 +1,7 @@
 //! Typed access to the YAML tree, with syntax checks: sections with known keys, names, durations and paths.
 
+use std::ops::RangeInclusive;
+
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation, YamlStyle};
 use crate::format_level::FormatLevel;
@@ -104,6 +106,19 @@ impl<'n> YamlSection<'n> {
     /// The text of an optional key.
     pub(super) fn text(&self, key: &str, errors: &mut ErrorCollector) -> Option<LocatedText> {
         self.get(key)?.word(&self.label(key), errors)
+    }
+
+    pub(super) fn count(
+        &self,
+        key: &str,
+        allowed: RangeInclusive<usize>,
+        errors: &mut ErrorCollector,
+    ) -> Option<usize> {
+        let word = self.text(key, errors)?;
+        word.value.parse().ok().filter(|count| allowed.contains(count)).or_else(|| {
+            let (least, most) = allowed.into_inner();
+            reject(errors, word.at, format!("{}: write a whole number from {least} to {most}", self.label(key)))
+        })
     }
 
     /// How messages name a key of this section.

@@ -1,5 +1,6 @@
 //! Features as their author wrote them, for people to read. A plan has only their compiled form.
 
+use crate::plan::Operator;
 use crate::yaml::{YamlFile, YamlNode, YamlValue};
 
 /// Definitions that have compiled.
@@ -18,6 +19,7 @@ impl WrittenDefinitions {
         let sections = ["features", "derived", "fields"].map(|section| member(self.view(view)?, section));
         // The name of a result is that of its feature, and with `windows` also that of its window.
         let candidates = sections.into_iter().flatten().flat_map(members).filter_map(|(name, node)| {
+            let result = without_field(result, node)?;
             let window = if name == result { "" } else { result.strip_prefix(name)?.strip_prefix('_')? };
             let windows = member(node, "windows").map(|windows| &windows.value);
             let is_listed = matches!(windows, Some(YamlValue::List(all)) if all.iter().any(|it| inline(it) == window));
@@ -47,6 +49,16 @@ impl WrittenDefinitions {
         let sections = ["feature_views", "tables", "joined_views"];
         sections.into_iter().find_map(|section| member(member(self.0.as_ref()?, section)?, name))
     }
+}
+
+/// The name of a result without that of its field, if `feature` is a sequence. `None` if it has no such field.
+fn without_field<'r>(result: &'r str, feature: &YamlNode) -> Option<&'r str> {
+    let argument = Operator::ALL.into_iter().find_map(|operator| member(feature, operator.name()));
+    let Some(YamlValue::List(fields)) = argument.map(|it| &it.value) else { return Some(result) };
+    fields
+        .iter()
+        .filter_map(|field| result.strip_suffix(&inline(field))?.strip_suffix('_'))
+        .min_by_key(|rest| rest.len())
 }
 
 fn members(node: &YamlNode) -> impl Iterator<Item = (&str, &YamlNode)> {

@@ -1,15 +1,22 @@
 //! The type checker: resolves names through [`NameResolver`], checks types and inserts conversions. It continues after
-//! an error, so that one run reports all errors. `calls` checks function calls; `unify` finds common types.
+//! an error, so that one run reports all errors. `calls` checks function calls and `lists` all that concerns lists;
+//! `classes` infers types before the check, and `unify` finds common ones.
 
 mod calls;
+mod classes;
+mod lists;
 mod unify;
 
+use self::lists::LoopVariable;
 use super::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse};
 use super::{
-    CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, functions, literal,
+    CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ResultType, ValueType, functions,
+    literal,
 };
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, SourceText, TextLocation, YamlStyle};
+use crate::format_level::FormatLevel;
+use crate::limits::EXPRESSION_STEPS_MAX;
 
 /// A type that does not distinguish kinds of numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +63,25 @@ pub(crate) trait NameResolver {
         errors: &mut ErrorCollector,
     ) -> Option<Expression>;
 
+    /// The type of a name that is a list, a histogram or a vector.
+    fn collection_type(&self, _name: &str) -> Option<ResultType> {
+        None
+    }
+
+    /// The number of an input that has a [`Self::collection_type`]. Reports errors.
+    fn resolve_collection(&mut self, _word: &LocatedText, _errors: &mut ErrorCollector) -> Option<usize> {
+        None
+    }
+
+    /// The fields of a name that is a list of records, each of which is a list with a [`super::field_name`].
+    fn record_fields(&self, _name: &str) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn steps_max(&self) -> u64 {
+        EXPRESSION_STEPS_MAX
+    }
+
     /// Whether `event_time()` is available.
     fn has_event(&self) -> bool;
 
@@ -72,32 +98,62 @@ pub(crate) fn check(
     names: &mut dyn NameResolver,
     errors: &mut ErrorCollector,
 ) -> Option<Expression> {
-    TypeChecker { names, errors }.check(tree, wanted)
+    let mut checker = TypeChecker::new(names, errors);
+    let checked = checker.check(tree, wanted)?;
+    checker.finish(tree, checked)
+}
+
+/// Like [`check`], for a result that may also be a list. `fallback` is the class of a tree that has none of its own.
+pub(crate) fn check_result(
+    tree: &SyntaxTree,
+    fallback: Option<TypeClass>,
+    names: &mut dyn NameResolver,
+    errors: &mut ErrorCollector,
+) -> Option<Expression> {
+    let mut checker = TypeChecker::new(names, errors);
+    let checked = match checker.is_list(tree) {
+        true => checker.values(tree)?,
+        false => checker.check(tree, fallback.filter(|_| checker.class(tree).is_none()))?,
+    };
+    checker.finish(tree, checked)
 }
 
 /// Parses and checks an expression over the given inputs, numbered from 0.
 ///
 /// # Errors
 /// All errors in the text.
-pub fn read(text: &str, inputs: &[(&str, ValueType)], has_event: bool) -> Result<Expression, DefinitionErrors> {
+pub fn read(
+    text: &str,
+    inputs: &[(&str, impl Into<ResultType> + Copy)],
+    has_event: bool,
+) -> Result<Expression, DefinitionErrors> {
+    let inputs = &inputs.iter().map(|(name, of)| (*name, (*of).into())).collect::<Vec<_>>();
     let source = SourceText::new(text);
     let lines = text.lines().count().max(1);
     let end = TextLocation { line: lines, column: text.lines().last().unwrap_or_default().chars().count() + 1 };
     let marks = source.marks(text, YamlStyle::Plain, TextLocation::START, end);
     let mut errors = ErrorCollector::default();
     let tree = parse(ExpressionText { text, marks: &marks, owner: "expression", has_joins: false }, &mut errors);
-    let checked = tree.and_then(|tree| check(&tree, None, &mut InputList { inputs, has_event }, &mut errors));
+    let checked = tree.and_then(|tree| check_result(&tree, None, &mut InputList { inputs, has_event }, &mut errors));
     checked.filter(|_| errors.is_empty()).ok_or_else(|| errors.finish("expression", &source))
 }
 
 struct InputList<'l> {
-    inputs: &'l [(&'l str, ValueType)],
+    inputs: &'l [(&'l str, ResultType)],
     has_event: bool,
 }
 
 impl NameResolver for InputList<'_> {
     fn class(&self, name: &str) -> Option<TypeClass> {
-        self.inputs.iter().find(|(known, _)| *known == name).map(|(_, of)| of.class())
+        self.inputs.iter().find(|(known, _)| *known == name).map(|(_, of)| of.item().class())
+    }
+
+    fn collection_type(&self, name: &str) -> Option<ResultType> {
+        self.inputs.iter().find(|(known, of)| *known == name && !of.is_scalar()).map(|(_, of)| *of)
+    }
+
+    fn resolve_collection(&mut self, word: &LocatedText, _: &mut ErrorCollector) -> Option<usize> {
+        self.inputs.iter().position(|(known, _)| *known == word.value)
     }
 
     fn resolve(&mut self, word: &LocatedText, _: Option<TypeClass>, errors: &mut ErrorCollector) -> Option<Expression> {
@@ -106,7 +162,7 @@ impl NameResolver for InputList<'_> {
             let known = self.inputs.iter().map(|(name, _)| *name);
             errors.add_unknown(word.at, format!("there is no input {}", quoted(&word.value)), &word.value, known);
         }
-        found.map(|at| Expression::input(at, self.inputs[at].1))
+        found.map(|at| Expression::input(at, self.inputs[at].1.item()))
     }
 
     fn has_event(&self) -> bool {
@@ -117,9 +173,30 @@ impl NameResolver for InputList<'_> {
 struct TypeChecker<'c> {
     names: &'c mut dyn NameResolver,
     errors: &'c mut ErrorCollector,
+    /// Of the loops around the current part, the innermost last.
+    variables: Vec<LoopVariable>,
+    /// Where the expression first uses a list.
+    first_list: Option<TextLocation>,
 }
 
-impl TypeChecker<'_> {
+impl<'c> TypeChecker<'c> {
+    fn new(names: &'c mut dyn NameResolver, errors: &'c mut ErrorCollector) -> Self {
+        Self { names, errors, variables: Vec::new(), first_list: None }
+    }
+
+    /// Checks what concerns the whole expression.
+    fn finish(&mut self, tree: &SyntaxTree, checked: Expression) -> Option<Expression> {
+        let Some(at) = self.first_list else { return Some(checked) };
+        self.errors.require_level(FormatLevel::FOUR, at, "a list in an expression");
+        let steps = checked.steps_max();
+        let most = self.names.steps_max();
+        if steps > most {
+            let advice = "use shorter lists (`n`, `max`), or `x in LIST` instead of a loop within a loop";
+            return self.reject(tree.at, format!("this can take {steps} steps; the limit here is {most}: {advice}"));
+        }
+        Some(checked)
+    }
+
     /// Reports an error and returns `None`.
     fn reject<T>(&mut self, at: TextLocation, message: impl Into<String>) -> Option<T> {
         self.errors.add(at, message);
@@ -128,6 +205,10 @@ impl TypeChecker<'_> {
 
     fn check(&mut self, tree: &SyntaxTree, wanted: Option<TypeClass>) -> Option<Expression> {
         let checked = match &tree.shape {
+            _ if self.is_list(tree) => return self.reject_list(tree),
+            SyntaxKind::Variable(_) => self.item_value(tree)?,
+            SyntaxKind::Call(name, _) if name == "[]" => self.item_value(tree)?,
+            SyntaxKind::Field(record, field) => self.field(tree.at, record, field)?,
             SyntaxKind::Name(name) => {
                 let word = LocatedText { at: tree.at, value: name.clone() };
                 self.names.resolve(&word, wanted, self.errors)?
@@ -142,7 +223,7 @@ impl TypeChecker<'_> {
                 Ok(number) => number,
                 Err(wrong) => return self.reject(tree.at, format!("{} {wrong}", quoted(text))),
             },
-            SyntaxKind::List(_) => return self.reject(tree.at, "a list is possible only after `in` and in bucketize"),
+            SyntaxKind::List(_) => return self.reject_list(tree),
             SyntaxKind::Call(name, arguments) => self.call(tree.at, name, arguments, wanted)?,
         };
         match wanted {
@@ -187,7 +268,7 @@ impl TypeChecker<'_> {
             _ => match functions::find(name) {
                 Some(entry) => self.function(at, entry, arguments, wanted),
                 None => {
-                    let known = functions::ALL.iter().map(|entry| entry.name);
+                    let known = functions::all().map(|entry| entry.name);
                     self.errors.add_unknown(at, format!("there is no function {}", quoted(name)), name, known);
                     None
                 }
@@ -240,15 +321,15 @@ impl TypeChecker<'_> {
     }
 
     fn is_in(&mut self, at: TextLocation, value: &SyntaxTree, list: &SyntaxTree) -> Option<Expression> {
-        let SyntaxKind::List(list) = &list.shape else {
-            return self.reject(list.at, "expected a list after `in`, for example [\"web\", \"app\"]");
+        let list = match &list.shape {
+            SyntaxKind::List(items) if items.iter().all(is_literal) => items,
+            _ if self.is_list(list) => return self.contains(list, value),
+            _ => return self.reject(list.at, "expected a list after `in`, for example [\"web\", \"app\"]"),
         };
         if list.is_empty() {
             return self.reject(at, "the list is empty; add a value");
         }
-        if let Some(other) = list.iter().find(|one| !is_literal(one)) {
-            return self.reject(other.at, "a list can contain only texts, numbers, true and false");
-        }
+
         let values: Vec<&SyntaxTree> = [value].into_iter().chain(list).collect();
         Some(Expression::call(ExpressionFunction::In, self.unify(&values, None)?, ValueType::Bool))
     }
@@ -310,32 +391,6 @@ impl TypeChecker<'_> {
                 };
                 let of = sides.first()?.of;
                 Some(Expression::call(function, sides, of))
-            }
-        }
-    }
-
-    /// The type class of a tree, if it can be inferred without context.
-    fn class(&self, tree: &SyntaxTree) -> Option<TypeClass> {
-        match &tree.shape {
-            SyntaxKind::Name(name) => self.names.class(name),
-            SyntaxKind::Null | SyntaxKind::List(_) => None,
-            SyntaxKind::Bool(_) => Some(TypeClass::Bool),
-            SyntaxKind::Number(_) => Some(TypeClass::Number),
-            SyntaxKind::Text(_) => Some(TypeClass::Text),
-            SyntaxKind::Call(name, arguments) => {
-                let any = |trees: &[SyntaxTree]| trees.iter().find_map(|tree| self.class(tree));
-                match name.as_str() {
-                    "?" => any(&arguments[1..]),
-                    "+" => any(arguments),
-                    "-" | "0-" | "*" | "/" | "%" => Some(TypeClass::Number),
-                    "&&" | "||" | "!" | "in" => Some(TypeClass::Bool),
-                    _ if CompareOp::from_symbol(name).is_some() => Some(TypeClass::Bool),
-                    _ => match functions::find(name)?.returns {
-                        functions::ReturnType::Fixed(of) => Some(of.class()),
-                        functions::ReturnType::Digits => Some(TypeClass::Number),
-                        functions::ReturnType::Same => any(arguments),
-                    },
-                }
             }
         }
     }

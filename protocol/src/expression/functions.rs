@@ -1,6 +1,9 @@
 //! The table of expression functions, used by the type checker and the documentation.
 
-use super::{DatePart, ExpressionFunction, ValueType};
+mod level_four;
+
+use super::{DatePart, ExpressionFunction, ListFunction, ValueType};
+use crate::format_level::FormatLevel;
 
 #[derive(Clone, Copy, Debug)]
 pub struct FunctionSpec {
@@ -18,6 +21,7 @@ pub struct FunctionSpec {
     pub description: &'static str,
     /// Describes the result for a null argument.
     pub null: &'static str,
+    pub(super) level: FormatLevel,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +42,15 @@ pub(super) enum ParameterKind {
     Count,
     /// A list of strictly ascending numeric literals.
     Ascending,
+    Whole,
+    /// A text literal, in which `$1` is a group.
+    Replacement,
+    List,
+    Vector,
+    TextOrList,
+    /// The name of the item in a loop.
+    Variable,
+    Condition,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +60,9 @@ pub(super) enum ReturnType {
     Same,
     /// A decimal; the last argument is its scale.
     Digits,
+    List,
+    /// The type of the items of the list.
+    Item,
 }
 
 /// How the checker translates a call to operations.
@@ -67,10 +83,16 @@ pub(super) enum CallLowering {
     OneHot,
     Bucketize,
     Hash,
+    ReplaceMatches,
+    OfList(ListFunction),
 }
 
 /// In the order of the documentation.
-pub const ALL: [FunctionSpec; 36] = {
+pub(super) fn all() -> impl Iterator<Item = &'static FunctionSpec> + Clone {
+    BASIC.iter().chain(&level_four::GEOMETRY).chain(&level_four::TEXTS).chain(&level_four::LISTS)
+}
+
+const BASIC: [FunctionSpec; 36] = {
     use CallLowering::{Calendar, Plain};
     use ParameterKind::{Any, Ascending, Count, Digits, Number, NumberOrText, Pattern, Same, Text};
     [
@@ -155,7 +177,13 @@ pub const ALL: [FunctionSpec; 36] = {
             Plain(&ExpressionFunction::Trim),
             "removes spaces, tabs and line ends from both ends",
         ),
-        plain("size", &[Text], ValueType::Int, Plain(&ExpressionFunction::Size), "number of characters"),
+        plain(
+            "size",
+            &[ParameterKind::TextOrList],
+            ValueType::Int,
+            Plain(&ExpressionFunction::Size),
+            "number of characters, or of items",
+        ),
         plain(
             "contains",
             &[Text, Text],
@@ -192,7 +220,8 @@ pub const ALL: [FunctionSpec; 36] = {
             ValueType::Text,
             CallLowering::Capture,
             "the part of the text that the first group `(...)` of the pattern matches; null without a match",
-        ),
+        )
+        .since(FormatLevel::TWO),
         plain(
             "event_time",
             &[],
@@ -230,7 +259,7 @@ pub const ALL: [FunctionSpec; 36] = {
 
 /// Looks up a function by name or alias.
 pub(super) fn find(name: &str) -> Option<&'static FunctionSpec> {
-    ALL.iter().find(|entry| entry.name == name || entry.alias == Some(name))
+    all().find(|entry| entry.name == name || entry.alias == Some(name))
 }
 
 const fn plain(
@@ -243,7 +272,18 @@ const fn plain(
     let alias = None;
     let null = "null";
     let returns = ReturnType::Fixed(returns);
-    FunctionSpec { name, alias, parameters, optional: 0, repeats: false, returns, lowering, description, null }
+    FunctionSpec {
+        name,
+        alias,
+        parameters,
+        optional: 0,
+        repeats: false,
+        returns,
+        lowering,
+        description,
+        null,
+        level: FormatLevel::ONE,
+    }
 }
 
 const fn floats(
@@ -291,6 +331,10 @@ impl FunctionSpec {
         Self { alias: Some(alias), ..self }
     }
 
+    const fn since(self, level: FormatLevel) -> Self {
+        Self { level, ..self }
+    }
+
     const fn null(self, null: &'static str) -> Self {
         Self { null, ..self }
     }
@@ -310,6 +354,13 @@ impl FunctionSpec {
             ParameterKind::Digits => "digits",
             ParameterKind::Count => "count",
             ParameterKind::Ascending => "[numbers]",
+            ParameterKind::Whole => "int",
+            ParameterKind::Replacement => "\"replacement\"",
+            ParameterKind::List => "list",
+            ParameterKind::Vector => "vector",
+            ParameterKind::TextOrList => "text or list",
+            ParameterKind::Variable => "x",
+            ParameterKind::Condition => "condition",
         };
         let required = self.parameters.len() - self.optional;
         let mut parameters: Vec<String> =
@@ -325,6 +376,8 @@ impl FunctionSpec {
             ReturnType::Fixed(ValueType::Text) => "text",
             ReturnType::Fixed(ValueType::Timestamp) => "timestamp",
             ReturnType::Fixed(ValueType::Decimal(_)) | ReturnType::Digits => "decimal(digits)",
+            ReturnType::List => "list",
+            ReturnType::Item => "item",
             ReturnType::Same => {
                 if self.parameters.contains(&ParameterKind::Number) {
                     "number"
@@ -333,7 +386,9 @@ impl FunctionSpec {
                 }
             }
         };
-        format!("{}({}) -> {returns}", self.name, parameters.join(", "))
+        let target =
+            if self.parameters.contains(&ParameterKind::Variable) { parameters.remove(0) + "." } else { String::new() };
+        format!("{target}{}({}) -> {returns}", self.name, parameters.join(", "))
     }
 }
 
@@ -341,7 +396,7 @@ impl FunctionSpec {
 #[must_use]
 pub fn markdown() -> String {
     let mut table = "| function | result | for null |\n|---|---|---|\n".to_owned();
-    for entry in &ALL {
+    for entry in all() {
         let alias = entry.alias.map_or(String::new(), |alias| format!(" (CEL: `{alias}`)"));
         table += &format!("| `{}`{alias} | {} | {} |\n", entry.signature(), entry.description, entry.null);
     }

@@ -5,8 +5,8 @@
 
 mod explain;
 
-use cel::common::ast::{Expr, IdedExpr, LiteralValue, SourceInfo};
-use cel::parser::{ParseErrors, Parser};
+use cel::common::ast::{CallExpr, Expr, IdedExpr, LiteralValue, SourceInfo};
+use cel::parser::ParseErrors;
 
 use self::explain::{NO_HAS, NO_PATHS, explain};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
@@ -17,6 +17,9 @@ use crate::limits;
 const REQUEST: &str = "request";
 /// All prefixes of names. The others belong to the conditions of sinks.
 const SCOPES: [&str; 3] = [REQUEST, "event", "previous"];
+
+/// The functions whose first argument, after the list, names its item.
+const LOOPS: [&str; 4] = ["exists", "all", "filter", "map"];
 
 /// Extracts `name` from `request.name`.
 pub(crate) fn request_name(name: &str) -> Option<&str> {
@@ -36,7 +39,12 @@ impl SyntaxTree {
         match &self.shape {
             SyntaxKind::Name(name) => vec![LocatedText { at: self.at, value: name.clone() }],
             SyntaxKind::List(parts) | SyntaxKind::Call(_, parts) => parts.iter().flat_map(SyntaxTree::names).collect(),
-            SyntaxKind::Null | SyntaxKind::Bool(_) | SyntaxKind::Number(_) | SyntaxKind::Text(_) => Vec::new(),
+            SyntaxKind::Field(record, _) => record.names(),
+            SyntaxKind::Variable(_)
+            | SyntaxKind::Null
+            | SyntaxKind::Bool(_)
+            | SyntaxKind::Number(_)
+            | SyntaxKind::Text(_) => Vec::new(),
         }
     }
 }
@@ -45,13 +53,17 @@ impl SyntaxTree {
 pub(crate) enum SyntaxKind {
     /// Also `request.name`, as one name.
     Name(String),
+    /// The item of a loop, where it is declared or used.
+    Variable(String),
+    /// Of a record in a list.
+    Field(Box<SyntaxTree>, String),
     Null,
     Bool(bool),
     /// The source text, including the sign.
     Number(String),
     Text(String),
     List(Vec<SyntaxTree>),
-    /// An operator by symbol (`0-` is negation, `?` the conditional), or a function by name.
+    /// An operator by symbol (`0-` is negation, `?` the conditional, `[]` an index), or a function by name.
     Call(String, Vec<SyntaxTree>),
 }
 
@@ -74,7 +86,11 @@ pub(crate) fn parse(text: ExpressionText<'_>, collector: &mut ErrorCollector) ->
         collector.add(text.mark(0), message);
         return None;
     }
-    let parser = Parser::new().max_recursion_depth(limits::EXPRESSION_DEPTH_MAX as u16);
+    // This environment has no macros, so loops stay calls.
+    let parser = cel::Env::default()
+        .parser()
+        .enable_optional_syntax(false)
+        .max_recursion_depth(limits::EXPRESSION_DEPTH_MAX as u16);
     let (root, info) = match parser.parse_with_source_info(text.text) {
         Ok(parsed) => parsed,
         Err(errors) => {
@@ -82,7 +98,7 @@ pub(crate) fn parse(text: ExpressionText<'_>, collector: &mut ErrorCollector) ->
             return None;
         }
     };
-    let mut translation = Translation { text, info, parts: 0 };
+    let mut translation = Translation { text, info, parts: 0, variables: Vec::new() };
     match translation.tree(&root, 0) {
         Ok(tree) => Some(tree),
         Err((at, message)) => {
@@ -117,6 +133,8 @@ struct Translation<'t> {
     text: ExpressionText<'t>,
     info: SourceInfo,
     parts: usize,
+    /// Of the loops around the current part.
+    variables: Vec<String>,
 }
 
 impl Translation<'_> {
@@ -130,20 +148,14 @@ impl Translation<'_> {
             return Err((at, format!("{message}; split it into several fields or features")));
         }
         let shape = match &expression.expr {
+            Expr::Ident(name) if self.variables.contains(name) => SyntaxKind::Variable(name.clone()),
             Expr::Ident(name) => SyntaxKind::Name(name.clone()),
             Expr::Literal(literal) => self.literal(expression, literal)?,
             Expr::List(list) => SyntaxKind::List(self.all(&list.elements, depth)?),
-            Expr::Call(call) => {
-                let (name, at) = self.name(expression, &call.func_name)?;
-                let mut arguments = Vec::new();
-                if let Some(target) = &call.target {
-                    arguments.push(self.tree(target, depth + 1)?);
-                }
-                arguments.extend(self.all(&call.args, depth)?);
-                return Ok(SyntaxTree { at, shape: SyntaxKind::Call(name, arguments) });
-            }
-            Expr::Select(select) if select.test => {
-                return Err((at, NO_HAS.to_owned()));
+            Expr::Call(call) if call.func_name == "has" => return Err((at, NO_HAS.to_owned())),
+            Expr::Call(call) => return self.call(expression, call, depth),
+            Expr::Select(select) if self.may_be_record(&select.operand) => {
+                SyntaxKind::Field(Box::new(self.tree(&select.operand, depth + 1)?), select.field.clone())
             }
             Expr::Select(select)
                 if let Expr::Ident(scope) = &select.operand.expr
@@ -155,13 +167,41 @@ impl Translation<'_> {
             Expr::Select(select) => {
                 return Err((at, format!("{} cannot be selected here; {NO_PATHS}", quoted(&select.field))));
             }
-            Expr::Comprehension(_) => {
-                return Err((at, "all, exists, map and filter are not supported".to_owned()));
-            }
             Expr::Map(_) | Expr::Struct(_) => return Err((at, "maps and messages are not supported".to_owned())),
-            Expr::Unspecified => return Err((at, "a value is missing here".to_owned())),
+            Expr::Unspecified | Expr::Comprehension(_) => return Err((at, "a value is missing here".to_owned())),
         };
         Ok(SyntaxTree { at, shape })
+    }
+
+    fn call(&mut self, expression: &IdedExpr, call: &CallExpr, depth: usize) -> Result<SyntaxTree, SyntaxError> {
+        let (name, at) = self.name(expression, &call.func_name)?;
+        let outer = self.variables.len();
+        let mut arguments = Vec::new();
+        for argument in call.target.as_deref().into_iter().chain(&call.args) {
+            if let (Expr::Ident(variable), [_]) = (&argument.expr, &arguments[..])
+                && LOOPS.contains(&name.as_str())
+            {
+                self.variables.push(variable.clone());
+            }
+            arguments.push(self.tree(argument, depth + 1)?);
+        }
+        self.variables.truncate(outer);
+        // CEL's `map` with a condition is a `filter` and a `map`.
+        if name == "map" && arguments.len() == 4 {
+            let variable = arguments[1].clone();
+            let filter =
+                SyntaxTree { at, shape: SyntaxKind::Call("filter".to_owned(), arguments.drain(..3).collect()) };
+            arguments.splice(..0, [filter, variable]);
+        }
+        Ok(SyntaxTree { at, shape: SyntaxKind::Call(name, arguments) })
+    }
+
+    fn may_be_record(&self, expression: &IdedExpr) -> bool {
+        match &expression.expr {
+            Expr::Ident(name) => self.variables.contains(name),
+            Expr::Call(call) => call.func_name == "_[_]",
+            _ => false,
+        }
     }
 
     fn all(&mut self, expressions: &[IdedExpr], depth: usize) -> Result<Vec<SyntaxTree>, SyntaxError> {
@@ -193,7 +233,7 @@ impl Translation<'_> {
             "-_" => "0-",
             "!_" => "!",
             "@in" => "in",
-            "_[_]" => return Err((at, "indexing is not supported".to_owned())),
+            "_[_]" => "[]",
             _ => match name.strip_prefix('_').and_then(|name| name.strip_suffix('_')) {
                 Some(sign) => sign,
                 None => return Ok((name.to_owned(), self.before_parenthesis(expression))),

@@ -19,6 +19,20 @@ pub fn pattern(text: &str) -> Result<Regex, String> {
     builder.build().map_err(|error| error.to_string().lines().last().unwrap_or_default().trim().to_owned())
 }
 
+/// A group that a replacement names and the pattern lacks, and for which nothing would be inserted.
+pub(super) fn unknown_group<'r>(pattern: &Regex, replacement: &'r str) -> Option<&'r str> {
+    let references = replacement.split("$$").flat_map(|part| part.split('$').skip(1));
+    let names = references.filter_map(|rest| match rest.strip_prefix('{') {
+        Some(braced) => Some(braced.split_once('}')?.0),
+        None => rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().filter(|name| !name.is_empty()),
+    });
+    let is_known = |name: &str| {
+        name.parse().is_ok_and(|number: usize| number < pattern.captures_len())
+            || pattern.capture_names().any(|known| known == Some(name))
+    };
+    names.into_iter().find(|name| !is_known(name))
+}
+
 /// Whether the pattern sets the flag `u`, which no builder setting can forbid. Syntax errors are left to the builder.
 fn turns_unicode_on(text: &str) -> bool {
     let mut parser = ParserBuilder::new();

@@ -5,14 +5,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ConstantValue, FieldKind, ViewPlan};
+use super::{ConstantValue, FieldKind, ResultType, ViewPlan};
 use crate::expression::{Expression, ValueType};
 
 /// A result that is computed from others of its view and from values sent with the read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DerivedFeature {
     pub name: String,
-    /// A numeric expression over earlier results and request values. See [`ViewPlan::formula_input`].
+    /// An expression over earlier results and request values. See [`ViewPlan::formula_input`].
     pub formula: Expression,
     /// Replaces null. It has the formula's type; for a float it keeps its written scale.
     pub default: Option<ConstantValue>,
@@ -25,6 +25,8 @@ pub struct RequestValue {
     pub name: String,
     /// Its declared type.
     pub kind: FieldKind,
+    /// The list of records of which it is a field.
+    pub records: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +69,17 @@ impl From<FieldKind> for ValueType {
             FieldKind::WideDecimal(scale) => Self::Decimal(scale),
             FieldKind::Timestamp => Self::Timestamp,
             FieldKind::Float | FieldKind::Vector(_) => Self::Float,
+            FieldKind::List(list) => list.item,
+        }
+    }
+}
+
+impl From<FieldKind> for ResultType {
+    fn from(kind: FieldKind) -> Self {
+        match kind {
+            FieldKind::Vector(dimension) => Self::Vector(dimension),
+            FieldKind::List(list) => Self::List(list),
+            single => Self::Scalar(single.into()),
         }
     }
 }

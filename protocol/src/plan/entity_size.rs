@@ -4,8 +4,7 @@
 //! the page layout in `actors`, where a test checks them.
 
 use super::{AccumulatorSet, LadderLevel, LadderPlan, Measure};
-use crate::limits::ROW_VERSIONS_MAX;
-use crate::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX, TEXT_BYTES_MAX};
+use crate::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX, ROW_VERSIONS_MAX};
 use crate::time::Span;
 
 /// The assumed key size: a short text or a number.
@@ -117,12 +116,12 @@ impl LargestPage {
             cells += 1 + usize::from(value);
             cells += WORDS.iter().filter(|(what, _)| keeps.has(*what)).map(|(_, words)| words).sum::<usize>();
             values += usize::from(value);
-            let has_text = measures.get(column.measure).is_some_and(Measure::has_text);
-            texts += u64::from(has_text);
-            collected += keeps.collected_bytes_max(has_text);
+            let Some(measure) = measures.get(column.measure) else { continue };
+            texts += if measure.has_text() { BOX_BYTES + measure.text_bytes_max() as u64 } else { 0 };
+            collected += keeps.collected_bytes_max(measure.text_bytes_max(), measure.exact_limits());
         }
         // Texts and collections are stored in lists parallel to rows and tiles.
-        let text_bytes = if texts > 0 { BOX_BYTES + texts * (BOX_BYTES + TEXT_BYTES_MAX as u64) } else { 0 };
+        let text_bytes = if texts > 0 { BOX_BYTES + texts } else { 0 };
         let collected = if collected > 0 { LIST_BYTES + collected } else { 0 };
         let bytes = |words: usize| words as u64 * WORD_BYTES;
         let row_head = if ladder.columns.len() > PACKED_COLUMNS_MAX { ROW_WORDS.1 } else { ROW_WORDS.0 };

@@ -41,7 +41,12 @@ impl FieldPlan {
         match self.kind? {
             FieldKind::Number(domain) => Some(domain.scale()),
             FieldKind::WideDecimal(scale) => Some(scale),
-            FieldKind::Text | FieldKind::Bool | FieldKind::Timestamp | FieldKind::Float | FieldKind::Vector(_) => None,
+            FieldKind::Text
+            | FieldKind::Bool
+            | FieldKind::Timestamp
+            | FieldKind::Float
+            | FieldKind::Vector(_)
+            | FieldKind::List(_) => None,
         }
     }
 

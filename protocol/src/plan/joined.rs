@@ -17,7 +17,7 @@ pub struct JoinedViewPlan {
     pub inputs: Vec<JoinInput>,
     /// Each after those it uses. A formula's inputs are numbered: first `inputs`, then these, then `request`.
     pub derived: Vec<DerivedFeature>,
-    /// By index in `derived`. A list or a histogram has a formula that is only an input.
+    /// By index in `derived`. A vector or a histogram has a formula that is only an input.
     pub types: Vec<ResultType>,
 }
 

@@ -46,6 +46,9 @@ impl Plan {
     /// Like [`Self::encode_read_key`], into a buffer whose content it replaces.
     pub fn write_read_key<'t>(&self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>, bytes: &mut Vec<u8>) {
         bytes.clear();
+        if view.keys.is_empty() {
+            return bytes.extend_from_slice(key::KEYLESS);
+        }
         for (at, part) in parts.enumerate() {
             match self.read_key(view, at, part) {
                 Some(part) => key::encode([&*part], bytes),

@@ -7,13 +7,13 @@ mod baseline;
 mod accumulators;
 mod parameter;
 
-pub use accumulators::AccumulatorSet;
+pub use accumulators::{AccumulatorSet, ExactLimits};
 pub use baseline::{AnomalyBaseline, SigmaThreshold};
 pub use parameter::PercentileLevel;
 use serde::{Deserialize, Serialize};
 
 use super::{ExponentialDecay, MeasureType, Window};
-use crate::expression::ValueType;
+use crate::expression::{ListType, ResultType, ValueType};
 use crate::number::NumericDomain;
 
 /// Durations are returned in seconds with microsecond precision.
@@ -36,15 +36,19 @@ pub enum Operator {
     /// The value of the latest row; null when empty.
     Last,
     /// The values of the n earliest rows, earliest first.
-    FirstN(u8),
+    FirstN(u16),
     /// The values of the n latest rows, latest first.
-    LastN(u8),
+    LastN(u16),
     /// The n most recent distinct values, latest first.
-    LastNDistinct(u8),
+    LastNDistinct(u16),
     /// The value of the row with the smallest `by`, the earliest on ties; null when empty.
     MinBy,
     /// The value of the row with the largest `by`, the latest on ties; null when empty.
     MaxBy,
+    /// The values of the n rows with the smallest `by`, in the order in which `MinBy` would choose them.
+    MinByN(u16),
+    /// The same for the largest.
+    MaxByN(u16),
     Variance(VarianceKind),
     Stddev(VarianceKind),
     /// The nearest-rank percentile; null when empty.
@@ -57,9 +61,9 @@ pub enum Operator {
     /// The fraction of rows with the most frequent value; null when empty.
     ModeShare,
     /// The k most frequent values, most frequent first.
-    TopK(u8),
+    TopK(u16),
     /// The fraction of rows for each of the k most frequent values.
-    TopKShare(u8),
+    TopKShare(u16),
     /// The number of rows per value.
     Histogram,
     /// The entropy of the values in nats; null when empty.
@@ -110,36 +114,8 @@ pub enum OperatorArgument {
     Any,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ResultType {
-    Scalar(ValueType),
-    /// An ordered list of values.
-    List(ValueType),
-    /// A count per value.
-    Counts(ValueType),
-    /// This many numbers of 32 bits.
-    Vector(u16),
-}
-
-impl ResultType {
-    /// The type of the value, of its items, or of the values that it counts.
-    #[must_use]
-    pub fn item(self) -> ValueType {
-        match self {
-            Self::Scalar(item) | Self::List(item) | Self::Counts(item) => item,
-            Self::Vector(_) => ValueType::Float,
-        }
-    }
-
-    /// 0 unless it is a vector.
-    #[must_use]
-    pub fn vector_bytes(self) -> usize {
-        if let Self::Vector(dimension) = self { usize::from(dimension) * size_of::<f32>() } else { 0 }
-    }
-}
-
 impl Operator {
-    /// Every operator, with example parameters and a baseline of one hour.
+    /// One operator for each name, with example parameters and a baseline of one hour.
     pub const ALL: [Self; 38] = [
         Self::Count,
         Self::Sum,
@@ -195,8 +171,8 @@ impl Operator {
             Self::FirstN(_) => "first_n",
             Self::LastN(_) => "last_n",
             Self::LastNDistinct(_) => "last_n_distinct",
-            Self::MinBy => "min_by",
-            Self::MaxBy => "max_by",
+            Self::MinBy | Self::MinByN(_) => "min_by",
+            Self::MaxBy | Self::MaxByN(_) => "max_by",
             Self::Variance(VarianceKind::Population) => "variance",
             Self::Variance(VarianceKind::Sample) => "variance_sample",
             Self::Stddev(VarianceKind::Population) => "stddev",
@@ -272,6 +248,7 @@ impl Operator {
                 OperatorArgument::Any
             }
             Self::Histogram | Self::Entropy | Self::MinBy | Self::MaxBy => OperatorArgument::Any,
+            Self::MinByN(_) | Self::MaxByN(_) => OperatorArgument::Any,
         }
     }
 
@@ -284,22 +261,36 @@ impl Operator {
     /// Whether it ranks rows by a `by` expression.
     #[must_use]
     pub fn is_ranked(self) -> bool {
-        matches!(self, Self::MinBy | Self::MaxBy)
+        matches!(self, Self::MinBy | Self::MaxBy | Self::MinByN(_) | Self::MaxByN(_))
+    }
+
+    /// Whether its argument may be a list of fields.
+    #[must_use]
+    pub fn takes_records(self) -> bool {
+        self.is_ranked() || matches!(self, Self::FirstN(_) | Self::LastN(_) | Self::LastNDistinct(_))
+    }
+
+    /// The most items of its result, if that is a list.
+    #[must_use]
+    pub fn list_length(self) -> Option<u16> {
+        if let ResultType::List(list) = self.result_type(MeasureType::Bools) { Some(list.max) } else { None }
     }
 
     /// The result type for inputs of type `items`.
     #[must_use]
     pub fn result_type(self, items: MeasureType) -> ResultType {
         let of = ValueType::from(items);
+        let list = |item, max| ListType { item, max, is_native: false };
         match self {
             Self::Count | Self::DistinctCount | Self::AnomalyCount(_) => ResultType::Scalar(ValueType::Int),
             Self::TimeSinceFirst | Self::TimeSinceLast => ResultType::Scalar(SECONDS.into()),
             Self::Sum | Self::Min | Self::Max | Self::First | Self::Last | Self::Mode => ResultType::Scalar(of),
             Self::Percentile(_) | Self::Median | Self::Any | Self::All => ResultType::Scalar(of),
             Self::MinBy | Self::MaxBy => ResultType::Scalar(of),
-            Self::FirstN(_) | Self::LastN(_) | Self::LastNDistinct(_) | Self::TopK(_) => ResultType::List(of),
-            Self::TopKShare(_) => ResultType::List(ValueType::Float),
-            Self::Histogram => ResultType::Counts(of),
+            Self::FirstN(n) | Self::LastN(n) | Self::LastNDistinct(n) | Self::TopK(n) => ResultType::List(list(of, n)),
+            Self::MinByN(n) | Self::MaxByN(n) => ResultType::List(ListType::native(of, n)),
+            Self::TopKShare(k) => ResultType::List(list(ValueType::Float, k)),
+            Self::Histogram => ResultType::Counts(list(of, ExactLimits::DEFAULT.categories)),
             Self::Mean | Self::Variance(_) | Self::Stddev(_) | Self::MeanGap | Self::Rate => {
                 ResultType::Scalar(ValueType::Float)
             }
@@ -347,6 +338,8 @@ impl Operator {
             Self::LastNDistinct(n) => AccumulatorSet::last_distinct(n),
             Self::MinBy => AccumulatorSet::LEAST_ROW,
             Self::MaxBy => AccumulatorSet::GREATEST_ROW,
+            Self::MinByN(n) => AccumulatorSet::least_rows(n),
+            Self::MaxByN(n) => AccumulatorSet::greatest_rows(n),
             Self::Variance(_) | Self::Stddev(_) => AccumulatorSet::SUM.and(AccumulatorSet::SQUARES),
             Self::Percentile(_) | Self::Median => AccumulatorSet::QUANTILES,
             Self::DistinctCount => AccumulatorSet::DISTINCT,

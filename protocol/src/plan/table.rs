@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{FieldPlan, FieldSlot, Plan, RecordPart, ResultType, RowShare, SourcePlan, ViewPlan};
+use super::{FieldPlan, FieldSlot, ListType, Plan, RecordPart, ResultType, RowShare, SourcePlan, ViewPlan};
 use crate::expression::{Expression, ValueType};
 use crate::ids::{PartitionId, SourceId};
 use crate::limits::{
@@ -106,6 +106,7 @@ pub enum TableValue {
     Scalar(Expression),
     /// A field with this many numbers.
     Vector(FieldSlot, u16),
+    List(FieldSlot, ListType),
 }
 
 impl TableValue {
@@ -114,6 +115,7 @@ impl TableValue {
         match self {
             Self::Scalar(expression) => ResultType::Scalar(expression.of),
             Self::Vector(_, dimension) => ResultType::Vector(*dimension),
+            Self::List(_, list) => ResultType::List(*list),
         }
     }
 }
@@ -122,9 +124,10 @@ impl TableRow {
     /// An upper bound of the size of its values.
     #[must_use]
     pub fn bytes_max(&self) -> usize {
+        let item = |of| if of == ValueType::Text { TABLE_TEXT_BYTES_MAX } else { size_of::<i128>() };
         let bytes = |field: &TableField| match field.value.result_type() {
-            ResultType::Scalar(ValueType::Text) => TABLE_TEXT_BYTES_MAX,
-            of => of.vector_bytes().max(size_of::<i128>()),
+            ResultType::List(list) => usize::from(list.max) * item(list.item),
+            of => of.vector_bytes().max(item(of.item())),
         };
         self.fields.iter().map(bytes).sum::<usize>().min(TABLE_ROW_BYTES_MAX)
     }

@@ -95,7 +95,7 @@ fn values_convert_like_fields_and_text_converts_to_any_type() {
     }
     for kind in [cents, FieldKind::Text, FieldKind::Bool, FieldKind::Timestamp] {
         assert_eq!(read(kind, RawRequestValue::Null), Some(TypedRequestValue::Null));
-        assert_eq!(read(kind, RawRequestValue::Composite), None);
+        assert_eq!(read(kind, RawRequestValue::Composite("[1]".into())), None);
     }
 }
 
@@ -150,4 +150,13 @@ fn error_names_value_row_and_expected_type() {
     }
     let none = values(&plan, &[], 1, &[texts("amount", &["1"])]).unwrap_err().to_string();
     assert!(none.ends_with("; they have none"), "{none}");
+}
+
+#[test]
+fn every_json_kind_is_converted() {
+    let read = |text: &str| RawRequestValue::of_json(serde_json::from_str::<&RawValue>(text).unwrap()).to_string();
+    let texts = ["null", "true", "false", "-12.50", "1e400", "\"a\\u00e9\"", "[1]", "{}", "\"\\ud800\""];
+    let composite = "a list or an object";
+    let want = ["null", "true", "false", "-12.50", "1e400", "\"aé\"", composite, composite, composite];
+    assert_eq!(texts.map(read), want);
 }

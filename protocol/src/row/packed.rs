@@ -1,7 +1,8 @@
 //! The values of a table's row as the numbers of a [`Row`](super::Row), which is also how pages store them.
 //!
 //! The first word is a checksum of the record, and a deletion has no words. The bytes of the other words have, for each
-//! field, 0 for null, or else 1 and the value in the form of its type. Zeros fill the last word.
+//! field, 0 for null, or else 1 and the value in the form of its type. A list has its length, and then
+//! its items like fields. Zeros fill the last word.
 //!
 //! A row that takes the place of a withdrawn one has two words before these: [`RESTORED_ROW`], and its own time.
 
@@ -27,7 +28,11 @@ pub fn pack_value(value: &Value, out: &mut Vec<u8>) {
             out.extend_from_slice(text.as_bytes());
         }
         Value::Vector(numbers) => out.extend(numbers.iter().flat_map(|number| number.to_le_bytes())),
-        Value::Null | Value::List(_) | Value::Counts(_) => {}
+        Value::List(items) => {
+            put(out, items.len() as u128);
+            items.iter().for_each(|item| pack_value(item, out));
+        }
+        Value::Null | Value::Counts(_) => {}
     }
 }
 
@@ -59,6 +64,10 @@ fn take_value(of: ResultType, input: &mut ByteReader<'_>) -> Result<Value, Corru
     if let ResultType::Vector(_) = of {
         let (numbers, _) = input.take(of.vector_bytes())?.as_chunks();
         return Ok(Value::Vector(numbers.iter().copied().map(f32::from_le_bytes).collect()));
+    }
+    if let ResultType::List(list) = of {
+        let items = (0..input.count()?).map(|_| take_value(ResultType::Scalar(list.item), input));
+        return items.collect::<Result<_, _>>().map(Value::List);
     }
     Ok(match of.item() {
         ValueType::Bool => Value::Bool(input.take(1)? != [0]),

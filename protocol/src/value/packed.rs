@@ -4,6 +4,7 @@
 
 mod reading;
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use serde::de::Error as _;
@@ -77,7 +78,7 @@ impl PackedReadings {
             CompactValue::Decimal { unscaled, scale } => PackedReading::decimal(unscaled, scale),
             CompactValue::Float(float) => PackedReading::float(float),
             CompactValue::Large(_) => {
-                self.large_bytes += large_bytes(&value);
+                self.large_bytes += value.bytes();
                 self.large.push(value);
                 PackedReading::large(self.large.len() - 1)
             }
@@ -110,10 +111,6 @@ impl PackedReadings {
     }
 }
 
-fn large_bytes(value: &Value) -> usize {
-    value.variable_bytes() + if let Value::Vector(numbers) = value { size_of_val(&**numbers) } else { 0 }
-}
-
 impl Serialize for PackedReadings {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (&self.items, &self.large).serialize(serializer)
@@ -126,7 +123,7 @@ impl<'de> Deserialize<'de> for PackedReadings {
         if !items.iter().all(|item| item.is_valid(large.len())) {
             return Err(D::Error::custom("a packed reading has an unknown kind or status, or lacks its value"));
         }
-        Ok(Self { items, large_bytes: large.iter().map(large_bytes).sum(), large })
+        Ok(Self { items, large_bytes: large.iter().map(Value::bytes).sum(), large })
     }
 }
 
@@ -161,7 +158,17 @@ impl FeatureReading {
     }
 }
 
-impl CompactReading<'_> {
+impl<'a> CompactReading<'a> {
+    /// Like [`Self::to_reading`], without a copy of a large value.
+    #[inline]
+    #[must_use]
+    pub fn to_borrowed(self) -> FeatureReading<Cow<'a, Value>> {
+        let Self { value, status, inexact_input, partial_coverage, rounded } = self;
+        let value =
+            if let CompactValue::Large(large) = value { Cow::Borrowed(large) } else { Cow::Owned(value.to_value()) };
+        FeatureReading { value, status, inexact_input, partial_coverage, rounded }
+    }
+
     #[inline]
     #[must_use]
     pub fn to_reading(self) -> FeatureReading {

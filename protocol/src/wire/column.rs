@@ -143,14 +143,19 @@ impl FeatureColumn {
     /// The value of the entity at this index of the request; null if the index is out of range.
     #[must_use]
     pub fn value(&self, entity: usize) -> Value {
-        if self.flags_of(entity) & Self::NO_VALUE != 0 { Value::Null } else { self.item(entity) }
+        if self.flags_of(entity) & Self::NO_VALUE != 0 {
+            Value::Null
+        } else {
+            self.item(entity, self.r#type.unwrap_or_default())
+        }
     }
 
     /// Like [`Self::value`], for an entity that is known to have one.
-    pub(super) fn item(&self, entity: usize) -> Value {
+    pub(super) fn item(&self, entity: usize, of: v1::DataType) -> Value {
+        let has_times = of.kind() == v1::data_type::Kind::Timestamp;
         let value = match &self.values {
             None => None,
-            Some(Values::Ints(ints)) if self.r#type.is_some_and(|of| of.kind() == v1::data_type::Kind::Timestamp) => {
+            Some(Values::Ints(ints)) if has_times => {
                 ints.values.get(entity).map(|micros| Value::Timestamp(Timestamp(*micros)))
             }
             Some(Values::Ints(ints)) => ints.values.get(entity).map(|int| Value::Int(i128::from(*int))),
@@ -167,9 +172,15 @@ impl FeatureColumn {
             Some(Values::Mixed(mixed)) => mixed.values.get(entity).and_then(known),
         };
         match value {
-            Some(Value::List(items)) if self.r#type.is_some_and(|of| of.dimension > 0) => {
+            Some(Value::List(items)) if of.dimension > 0 => {
                 let number = |item: &Value| if let Value::Float(float) = item { *float as f32 } else { f32::NAN };
                 Value::Vector(items.iter().map(number).collect())
+            }
+            Some(Value::List(items)) if has_times => {
+                let time = |item| {
+                    if let Value::Int(micros) = item { Value::Timestamp(Timestamp(micros as i64)) } else { item }
+                };
+                Value::List(items.into_iter().map(time).collect())
             }
             value => value.unwrap_or(Value::Null),
         }

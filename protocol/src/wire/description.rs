@@ -4,14 +4,14 @@ use serde::ser::{Serialize, SerializeStruct, Serializer};
 
 use super::v1::data_type::{Kind, Shape};
 use super::v1::{
-    DataType, Description, ServiceDescription, SourceDescription, SourceField, TypedName, ViewDescription,
+    DataType, Description, JoinDescription, JoinedViewDescription, ServiceDescription, SourceDescription, SourceField,
+    TypedName, ViewDescription,
 };
-use super::v1::{JoinDescription, JoinedViewDescription};
 use crate::expression::ValueType;
 use crate::plan::{
-    FieldPlan, PathStep, Plan, RecordPart, ResultType, ServicePlan, ServiceResult, SourcePlan, ViewPlan,
+    FieldPlan, JoinPlan, JoinedViewPlan, PathStep, Plan, ReadableView, RecordPart, RequestValue, ResultType,
+    ServicePlan, ServiceResult, SourcePlan, ViewPlan,
 };
-use crate::plan::{JoinPlan, JoinedViewPlan, ReadableView, RequestValue};
 
 impl From<&Plan> for Description {
     fn from(plan: &Plan) -> Self {
@@ -76,15 +76,18 @@ fn describe_joined_view(plan: &Plan, view: &JoinedViewPlan) -> JoinedViewDescrip
 }
 
 fn describe_results(view: ReadableView<'_>) -> Vec<TypedName> {
-    view.results().enumerate().map(|(result, name)| typed(name, view.result_type(result))).collect()
+    view.results()
+        .enumerate()
+        .map(|(result, name)| typed(name, view.result_type(result), view.sequence_of(result)))
+        .collect()
 }
 
 fn describe_request(values: &[RequestValue]) -> Vec<TypedName> {
-    values.iter().map(|value| typed(&value.name, ResultType::Scalar(value.kind.into()))).collect()
+    values.iter().map(|value| typed(&value.name, value.kind.into(), value.records.as_deref())).collect()
 }
 
-fn typed(name: &str, of: ResultType) -> TypedName {
-    TypedName { name: name.to_owned(), r#type: Some(of.into()) }
+fn typed(name: &str, of: ResultType, sequence: Option<&str>) -> TypedName {
+    TypedName { name: name.to_owned(), r#type: Some(of.into()), sequence: sequence.unwrap_or_default().to_owned() }
 }
 
 fn describe_service(plan: &Plan, service: &ServicePlan) -> ServiceDescription {
@@ -112,19 +115,30 @@ impl From<ResultType> for DataType {
             ValueType::Text => Kind::Text,
             ValueType::Timestamp => Kind::Timestamp,
         };
-        Self { kind: kind.into(), shape: shape.into(), scale: item.scale().unwrap_or_default().into(), dimension }
+        let max_length = if let ResultType::List(list) = result { list.max.into() } else { 0 };
+        Self {
+            kind: kind.into(),
+            shape: shape.into(),
+            scale: item.scale().unwrap_or_default().into(),
+            dimension,
+            max_length,
+        }
     }
 }
 
 /// Writes enums by name, as protobuf's JSON mapping does. The other messages of a description derive their form.
 impl Serialize for DataType {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("DataType", 3 + usize::from(self.dimension > 0))?;
+        let mut fields =
+            serializer.serialize_struct("DataType", 3 + usize::from(self.dimension > 0 || self.max_length > 0))?;
         fields.serialize_field("kind", self.kind().as_str_name())?;
         fields.serialize_field("shape", self.shape().as_str_name())?;
         fields.serialize_field("scale", &self.scale)?;
         if self.dimension > 0 {
             fields.serialize_field("dimension", &self.dimension)?;
+        }
+        if self.max_length > 0 {
+            fields.serialize_field("max_length", &self.max_length)?;
         }
         fields.end()
     }

@@ -91,7 +91,7 @@ impl FeatureMatrix {
                 let numbers = &packed.vectors[rank].as_chunks().0[entity * of.dimension as usize..];
                 Value::Vector(numbers[..of.dimension as usize].iter().copied().map(f32::from_le_bytes).collect())
             }
-            Kind::Other => packed.others[rank].item(entity),
+            Kind::Other => packed.others[rank].item(entity, of),
         }
     }
 }

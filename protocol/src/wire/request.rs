@@ -1,7 +1,8 @@
 //! Builds and decodes the gRPC columns of request values.
 
 use super::v1::request_column::Values;
-use super::v1::{RequestColumn, Texts};
+use super::v1::{Floats, RequestColumn, Texts};
+use crate::limits::REQUEST_VALUES_MAX;
 use crate::number::SCALE_MAX;
 use crate::request::{RawRequestColumn, RawRequestValue, RequestValueError};
 use crate::time::Timestamp;
@@ -12,16 +13,36 @@ impl RequestColumn {
     #[must_use]
     pub fn texts(name: impl Into<String>, values: impl IntoIterator<Item = String>) -> Self {
         let values = Some(Values::Texts(Texts { values: values.into_iter().collect() }));
-        Self { name: name.into(), values, nulls: Vec::new() }
+        Self { name: name.into(), values, ..Self::default() }
+    }
+
+    /// A list of texts for each entity, or a single one for all. The server parses them as the declared type.
+    #[must_use]
+    pub fn lists(name: impl Into<String>, lists: &[Vec<String>]) -> Self {
+        let lengths = lists.iter().map(|list| list.len() as u32).collect();
+        Self { lengths, ..Self::texts(name, lists.concat()) }
+    }
+
+    /// A vector for each entity, or a single one for all.
+    #[must_use]
+    pub fn vectors(name: impl Into<String>, vectors: &[&[f32]]) -> Self {
+        let values = Some(Values::Floats(Floats { values: vectors.concat().into_iter().map(f64::from).collect() }));
+        let lengths = vectors.iter().map(|vector| vector.len() as u32).collect();
+        Self { name: name.into(), values, lengths, ..Self::default() }
     }
 
     /// Decodes the column for `entities` entities, without type conversion.
     pub fn to_raw(&self, entities: usize) -> Result<RawRequestColumn<'_>, RequestValueError> {
         let malformed = |why| RequestValueError::Malformed { name: self.name.clone(), why };
+        let items: usize = self.lengths.iter().map(|length| *length as usize).sum();
+        if items.max(self.lengths.len()) > REQUEST_VALUES_MAX {
+            return Err(RequestValueError::TooManyItems);
+        }
         let mut values: Vec<RawRequestValue<'_>> = match &self.values {
-            None => vec![RawRequestValue::Null; entities],
+            None if self.lengths.is_empty() => vec![RawRequestValue::Null; entities],
+            None => vec![RawRequestValue::Null; self.null_items.len().min(items)],
             Some(Values::Ints(ints)) => ints.values.iter().map(|int| number(int)).collect(),
-            Some(Values::Floats(floats)) => floats.values.iter().map(|float| number(float)).collect(),
+            Some(Values::Floats(floats)) => floats.values.iter().copied().map(RawRequestValue::Float).collect(),
             Some(Values::Decimals(decimals)) => {
                 let scale = u8::try_from(decimals.scale).ok().filter(|scale| *scale <= SCALE_MAX);
                 let scale = scale.ok_or(malformed("a scale is at most 18"))?;
@@ -36,6 +57,21 @@ impl RequestColumn {
                 at.values.iter().map(|micros| RawRequestValue::Timestamp(Timestamp(*micros))).collect()
             }
         };
+        if !self.lengths.is_empty() {
+            if values.len() != items {
+                return Err(malformed("`lengths` must add up to the number of values"));
+            }
+            for place in &self.null_items {
+                *values.get_mut(*place as usize).ok_or_else(|| malformed("`null_items` names no item"))? =
+                    RawRequestValue::Null;
+            }
+            let mut items = values.into_iter();
+            values = self
+                .lengths
+                .iter()
+                .map(|length| RawRequestValue::List(items.by_ref().take(*length as usize).collect()))
+                .collect();
+        }
         for place in &self.nulls {
             let value = usize::try_from(*place).ok().and_then(|place| values.get_mut(place));
             *value.ok_or(malformed("nulls name an entity that has no value anyway"))? = RawRequestValue::Null;
@@ -44,7 +80,6 @@ impl RequestColumn {
     }
 }
 
-/// A number as text; for a float, the shortest form that round-trips.
 fn number(value: &dyn ToString) -> RawRequestValue<'static> {
     RawRequestValue::Number(value.to_string().into())
 }
@@ -55,7 +90,13 @@ mod tests {
     use crate::wire::v1::{Bools, Decimals, Floats, Ints};
 
     fn column(values: Values, nulls: &[u32]) -> RequestColumn {
-        RequestColumn { name: "x".to_owned(), values: Some(values), nulls: nulls.to_vec() }
+        RequestColumn {
+            name: "x".to_owned(),
+            values: Some(values),
+            nulls: nulls.to_vec(),
+            lengths: Vec::new(),
+            null_items: Vec::new(),
+        }
     }
 
     #[test]
@@ -79,7 +120,13 @@ mod tests {
     fn listed_entities_are_null() {
         let some = column(Values::Ints(Ints { values: vec![1, 2] }), &[1]);
         assert_eq!(some.to_raw(2).unwrap().values, [RawRequestValue::Number("1".into()), RawRequestValue::Null]);
-        let none = RequestColumn { name: "x".to_owned(), values: None, nulls: Vec::new() };
+        let none = RequestColumn {
+            name: "x".to_owned(),
+            values: None,
+            nulls: Vec::new(),
+            lengths: Vec::new(),
+            null_items: Vec::new(),
+        };
         assert_eq!(none.to_raw(2).unwrap().values, [RawRequestValue::Null, RawRequestValue::Null]);
         let misplaced = column(Values::Ints(Ints { values: vec![1, 2] }), &[2]);
         let outside = misplaced.to_raw(2);

@@ -8,14 +8,14 @@ use featuregrid_actors::shard::{RangeSnapshot, RowCounts, Shard, ViewReading};
 use featuregrid_actors::training::{TrainingHistory, TrainingMode, TrainingQueries, VisibilityCutoff};
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::convert::encode;
-use featuregrid_base::convert::json::{to_json, written};
+use featuregrid_base::convert::json::to_json;
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::request::{self, RawRequestColumn};
+use featuregrid_protocol::request::{self, RawRequestColumn, RawRequestValue};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, Value};
 use featuregrid_protocol::wire::v1::FeatureColumn;
@@ -191,7 +191,7 @@ impl ScriptRunner {
         let columns: Vec<RawRequestColumn<'_>> = sent
             .iter()
             .zip(&values)
-            .map(|((name, _), value)| RawRequestColumn { name, values: vec![written(value)] })
+            .map(|((name, _), value)| RawRequestColumn { name, values: vec![RawRequestValue::of_json(value)] })
             .collect();
         let sent = request::values(&self.plan, &[0], 1, &columns).map_err(|refused| refused.to_string())?;
         let mut bytes = Vec::new();

@@ -3,7 +3,6 @@
 //! Beyond the limit, the values with the smallest hashes are counted individually and the rest together. In any arrival
 //! order, a value that remains has been counted since its first row.
 
-use featuregrid_protocol::limits::CATEGORIES_MAX;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put};
@@ -26,12 +25,13 @@ fn hash_of(word: i64, text: Option<&str>) -> u64 {
     if text.is_some() { word as u64 } else { mix(word) }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CategorySketch {
     /// In order of hash.
     counted: Vec<CategoryCount>,
     /// Rows of the values whose hashes are larger.
     pub(crate) other: u64,
+    limit: u16,
 }
 
 impl CategoryCount {
@@ -45,22 +45,29 @@ impl CategoryCount {
 }
 
 impl CategorySketch {
+    pub(super) fn new(limit: u16) -> Self {
+        Self { counted: Vec::new(), other: 0, limit }
+    }
+
     pub(super) fn add(&mut self, &CollectionItem { word, text, .. }: &CollectionItem<'_>) {
+        let limit = usize::from(self.limit);
         let hash = hash_of(word, text);
         match self.counted.binary_search_by_key(&hash, |category| category.hash) {
             Ok(at) => self.counted[at].add(text, 1),
-            Err(CATEGORIES_MAX) => self.other += 1,
+            Err(at) if at == limit => self.other += 1,
             Err(at) => {
-                if self.counted.len() == CATEGORIES_MAX {
+                if self.counted.len() == limit {
                     self.other += self.counted.pop().map_or(0, |category| category.n);
                 }
                 self.counted.insert(at, CategoryCount { hash, word, text: text.map(Into::into), n: 1 });
+                self.counted.shrink_to(limit);
             }
         }
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        let largest = self.counted.get(CATEGORIES_MAX - 1).map_or(u64::MAX, |last| last.hash);
+        let limit = usize::from(self.limit);
+        let largest = self.counted.get(limit - 1).map_or(u64::MAX, |last| last.hash);
         let (within, beyond) = other.counted.split_at(other.counted.partition_point(|it| it.hash <= largest));
         merge_sorted(
             &mut self.counted,
@@ -69,10 +76,10 @@ impl CategorySketch {
             |_, category| category.clone(),
             |category, same| category.add(same.text.as_deref(), same.n),
         );
-        let dropped = self.counted.iter().skip(CATEGORIES_MAX);
+        let dropped = self.counted.iter().skip(limit);
         self.other += dropped.chain(beyond).map(|category| category.n).sum::<u64>();
-        self.counted.truncate(CATEGORIES_MAX);
-        self.counted.shrink_to(CATEGORIES_MAX);
+        self.counted.truncate(limit);
+        self.counted.shrink_to(limit);
         if !mutations::enabled(Mutation::OtherForgotten) {
             self.other += other.other;
         }
@@ -109,7 +116,7 @@ impl CategorySketch {
         }
     }
 
-    pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
+    pub(super) fn take(limit: u16, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let other = input.small()?;
         let mut counted: Vec<CategoryCount> = Vec::new();
         for _ in 0..input.count()? {
@@ -121,9 +128,9 @@ impl CategorySketch {
             }
             counted.push(CategoryCount { hash, word, text, n });
         }
-        if counted.len() > CATEGORIES_MAX || (other > 0 && counted.len() < CATEGORIES_MAX) {
+        if counted.len() > limit.into() || (other > 0 && counted.len() < limit.into()) {
             return Err(CorruptState("the number of categories is out of range"));
         }
-        Ok(Self { counted, other })
+        Ok(Self { counted, other, limit })
     }
 }

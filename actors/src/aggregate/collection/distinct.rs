@@ -3,8 +3,6 @@
 //! Registers and estimate: Ertl, New cardinality estimation algorithms for HyperLogLog sketches (arXiv:1702.01284),
 //! algorithm 6 with the functions sigma and tau; it needs no correction for small or large counts.
 
-use featuregrid_protocol::limits::DISTINCT_EXACT_MAX;
-
 use super::{merge_sorted, mix};
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put};
 
@@ -15,108 +13,116 @@ const REGISTERS: usize = 1 << INDEX_BITS;
 const RANK_BITS: u32 = u64::BITS - INDEX_BITS;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum DistinctSketch {
+pub(crate) struct DistinctSketch {
+    /// The most values that it counts exactly.
+    limit: u32,
+    form: SketchForm,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum SketchForm {
     /// All hashes, ascending.
     Exact(Vec<u64>),
-    /// Above [`DISTINCT_EXACT_MAX`] values: the largest rank per register.
+    /// Above the limit: the largest rank per register.
     Registers(Box<[u8; REGISTERS]>),
 }
 
-impl Default for DistinctSketch {
-    fn default() -> Self {
-        Self::Exact(Vec::new())
-    }
-}
-
 impl DistinctSketch {
+    pub(super) fn new(limit: u32) -> Self {
+        Self { limit, form: SketchForm::Exact(Vec::new()) }
+    }
+
     pub(super) fn add(&mut self, word: i64) {
         let hash = mix(word);
-        match self {
-            Self::Exact(hashes) => {
+        match &mut self.form {
+            SketchForm::Exact(hashes) => {
                 let Err(at) = hashes.binary_search(&hash) else { return };
-                if hashes.len() < DISTINCT_EXACT_MAX {
-                    return hashes.insert(at, hash);
+                if hashes.len() < self.limit as usize {
+                    hashes.insert(at, hash);
+                    return hashes.shrink_to(self.limit as usize);
                 }
-                *self = Self::approximate(hashes.iter().chain([&hash]));
+                self.form = Self::approximate(hashes.iter().chain([&hash]));
             }
-            Self::Registers(registers) => raise(registers, hash),
+            SketchForm::Registers(registers) => raise(registers, hash),
         }
     }
 
-    fn approximate<'h>(hashes: impl Iterator<Item = &'h u64>) -> Self {
+    fn approximate<'h>(hashes: impl Iterator<Item = &'h u64>) -> SketchForm {
         let mut registers = Box::new([0; REGISTERS]);
         hashes.for_each(|hash| raise(&mut registers, *hash));
-        Self::Registers(registers)
+        SketchForm::Registers(registers)
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        match (&mut *self, other) {
-            (Self::Exact(hashes), Self::Exact(others)) if 2 * hashes.len() < others.len() => {
+        match (&mut self.form, &other.form) {
+            (SketchForm::Exact(hashes), SketchForm::Exact(others)) if 2 * hashes.len() < others.len() => {
                 let smaller = std::mem::replace(self, other.clone());
                 self.merge(&smaller);
             }
-            (Self::Exact(hashes), Self::Exact(others)) => {
+            (SketchForm::Exact(hashes), SketchForm::Exact(others)) => {
                 merge_sorted(hashes, others.iter().map(|hash| (*hash, ())), |hash| *hash, |hash, ()| hash, |_, ()| {});
-                if hashes.len() > DISTINCT_EXACT_MAX {
-                    *self = Self::approximate(hashes.iter());
+                if hashes.len() > self.limit as usize {
+                    self.form = Self::approximate(hashes.iter());
                 } else {
-                    hashes.shrink_to(DISTINCT_EXACT_MAX);
+                    hashes.shrink_to(self.limit as usize);
                 }
             }
-            (Self::Registers(registers), Self::Exact(hashes)) => hashes.iter().for_each(|hash| raise(registers, *hash)),
-            (Self::Registers(registers), Self::Registers(others)) => {
+            (SketchForm::Registers(registers), SketchForm::Exact(hashes)) => {
+                hashes.iter().for_each(|hash| raise(registers, *hash))
+            }
+            (SketchForm::Registers(registers), SketchForm::Registers(others)) => {
                 registers.iter_mut().zip(others.iter()).for_each(|(rank, other)| *rank = (*rank).max(*other));
             }
-            (Self::Exact(hashes), Self::Registers(others)) => {
+            (SketchForm::Exact(hashes), SketchForm::Registers(others)) => {
                 let mut registers = others.clone();
                 hashes.iter().for_each(|hash| raise(&mut registers, *hash));
-                *self = Self::Registers(registers);
+                self.form = SketchForm::Registers(registers);
             }
         }
     }
 
     /// The exact count, or the rounded estimate.
     pub(crate) fn count(&self) -> u64 {
-        match self {
-            Self::Exact(hashes) => hashes.len() as u64,
-            Self::Registers(registers) => estimate(registers).round() as u64,
+        match &self.form {
+            SketchForm::Exact(hashes) => hashes.len() as u64,
+            SketchForm::Registers(registers) => estimate(registers).round() as u64,
         }
     }
 
     pub(super) fn is_valid_for_count(&self, n: u64) -> bool {
-        match self {
-            Self::Exact(hashes) => hashes.len() as u64 <= n && hashes.is_empty() == (n == 0),
-            Self::Registers(_) => n > DISTINCT_EXACT_MAX as u64,
+        match &self.form {
+            SketchForm::Exact(hashes) => hashes.len() as u64 <= n && hashes.is_empty() == (n == 0),
+            SketchForm::Registers(_) => n > self.limit.into(),
         }
     }
 
     pub(super) fn bytes(&self) -> usize {
-        match self {
-            Self::Exact(hashes) => hashes.capacity() * size_of::<u64>(),
-            Self::Registers(_) => REGISTERS,
+        match &self.form {
+            SketchForm::Exact(hashes) => hashes.capacity() * size_of::<u64>(),
+            SketchForm::Registers(_) => REGISTERS,
         }
     }
 
     /// Format: 0, count, hashes (u64); or 1, registers.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::Exact(hashes) => {
+        match &self.form {
+            SketchForm::Exact(hashes) => {
                 out.push(0);
                 put(out, hashes.len() as u128);
                 hashes.iter().for_each(|hash| out.extend_from_slice(&hash.to_le_bytes()));
             }
-            Self::Registers(registers) => {
+            SketchForm::Registers(registers) => {
                 out.push(1);
                 out.extend_from_slice(&registers[..]);
             }
         }
     }
 
-    pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
+    pub(super) fn take(limit: u32, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         match input.take(1)? {
             [0] => {
                 let count = input.count()?;
-                if count > DISTINCT_EXACT_MAX {
+                if count > limit as usize {
                     return Err(CorruptState("there are too many distinct values"));
                 }
                 let hashes =
@@ -124,13 +130,17 @@ impl DistinctSketch {
                 if !hashes.is_sorted_by(|left, right| left < right) {
                     return Err(CorruptState("hashes are not sorted"));
                 }
-                Ok(Self::Exact(hashes))
+                Ok(Self { limit, form: SketchForm::Exact(hashes) })
             }
             [1] => {
                 let registers = Box::new(input.array()?);
                 let most = RANK_BITS as u8 + 1;
                 let is_rank = registers.iter().all(|rank| *rank <= most);
-                if is_rank { Ok(Self::Registers(registers)) } else { Err(CorruptState("a register is out of range")) }
+                if is_rank {
+                    Ok(Self { limit, form: SketchForm::Registers(registers) })
+                } else {
+                    Err(CorruptState("a register is out of range"))
+                }
             }
             _ => Err(CorruptState("a flag is not 0 or 1")),
         }

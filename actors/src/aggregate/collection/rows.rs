@@ -1,6 +1,8 @@
 //! A bounded list of rows: the first or last in the total order, the least or greatest by value, or the latest row of
 //! each recent distinct value.
 
+use std::collections::BTreeSet;
+
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -13,7 +15,7 @@ use super::{CollectionItem, CollectionKind, put_text, put_value, take_text, take
 /// A value and its place in the total order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CollectedRow {
-    ts: Timestamp,
+    pub(crate) ts: Timestamp,
     position: Position,
     /// The value encoded as a word.
     pub(crate) word: i64,
@@ -51,23 +53,24 @@ impl CollectedRows {
         match self.collects {
             CollectionKind::FirstRows(limit)
             | CollectionKind::LastRows(limit)
-            | CollectionKind::LastDistinct(limit) => limit.into(),
-            CollectionKind::LeastRow | CollectionKind::GreatestRow => 1,
-            CollectionKind::Distinct
+            | CollectionKind::LastDistinct(limit)
+            | CollectionKind::LeastRows(limit)
+            | CollectionKind::GreatestRows(limit) => limit.into(),
+            CollectionKind::Distinct(_)
             | CollectionKind::Quantiles
-            | CollectionKind::Categories
+            | CollectionKind::Categories(_)
             | CollectionKind::WideTotals => 0,
         }
     }
 
     /// Whether the list keeps the first rows rather than the last.
     fn is_first(&self) -> bool {
-        matches!(self.collects, CollectionKind::FirstRows(_) | CollectionKind::LeastRow)
+        matches!(self.collects, CollectionKind::FirstRows(_) | CollectionKind::LeastRows(_))
     }
 
     /// Whether rows are ordered by word first, then by time and position.
     fn is_ranked(&self) -> bool {
-        matches!(self.collects, CollectionKind::LeastRow | CollectionKind::GreatestRow)
+        matches!(self.collects, CollectionKind::LeastRows(_) | CollectionKind::GreatestRows(_))
     }
 
     fn order(&self, word: i64, ts: Timestamp, position: Position) -> (i64, Timestamp, Position) {
@@ -115,10 +118,53 @@ impl CollectedRows {
         self.rows.insert(at, CollectedRow::of(item));
     }
 
+    /// The last `n` rows, ascending.
+    pub(crate) fn latest(&self, n: usize) -> &[CollectedRow] {
+        &self.rows[self.rows.len().saturating_sub(n)..]
+    }
+
+    /// Whether `row` is kept rather than `other`, which is of another tile.
+    fn prefers(&self, row: &CollectedRow, other: &CollectedRow) -> bool {
+        let is_tie = if self.is_ranked() { row.word == other.word } else { row.ts == other.ts };
+        mutations::enabled(Mutation::Q3TiesByTile) && is_tie
+            || (self.order_of(row) < self.order_of(other)) == self.is_first()
+    }
+
+    /// Takes one pass over both lists, and copies only the rows that stay.
     pub(super) fn merge(&mut self, other: &Self) {
-        for row in &other.rows {
-            self.add(&row.item());
+        let limit = self.limit();
+        let Some(best) = other.in_order().next() else { return };
+        if self.in_order().nth(limit - 1).is_some_and(|worst| self.prefers(worst, best)) {
+            return;
         }
+        if other.rows.len() == 1 {
+            return self.add(&best.item());
+        }
+        // The best one is the last.
+        let mut own = std::mem::take(&mut self.rows);
+        if self.is_first() {
+            own.reverse();
+        }
+        self.rows.reserve_exact(limit.min(own.len() + other.rows.len()).next_power_of_two());
+        let mut others = other.in_order().peekable();
+        let mut words = BTreeSet::new();
+        while self.rows.len() < limit {
+            let next = own.pop_if(|row| others.peek().is_none_or(|other| self.prefers(row, other)));
+            let Some(row) = next.or_else(|| others.next().cloned()) else { break };
+            if !self.repeats(&row, &mut words) {
+                self.rows.push(row);
+            }
+        }
+        if !self.is_first() {
+            self.rows.reverse();
+        }
+    }
+
+    /// Whether a list of distinct values has that of `row`. `words` are those of the list, and get that of `row`.
+    fn repeats(&self, row: &CollectedRow, words: &mut BTreeSet<i64>) -> bool {
+        matches!(self.collects, CollectionKind::LastDistinct(_))
+            && !words.insert(row.word)
+            && self.rows.iter().any(|known| known.is_same(row.word, row.text.as_deref()))
     }
 
     /// Reduces the row limit to that of `collects`.
@@ -166,6 +212,7 @@ impl CollectedRows {
         if count > rows.limit() {
             return Err(CorruptState("a list has too many rows"));
         }
+        let mut words = BTreeSet::new();
         for _ in 0..count {
             let ts = Timestamp(input.word()?);
             let position = Position { partition: PartitionId(input.small()?), offset: input.small()? };
@@ -174,8 +221,7 @@ impl CollectedRows {
             if rows.rows.last().is_some_and(|last| rows.order_of(last) >= rows.order_of(&row)) {
                 return Err(CorruptState("rows of a list are not sorted"));
             }
-            let is_known = |other: &CollectedRow| other.is_same(row.word, row.text.as_deref());
-            if matches!(collects, CollectionKind::LastDistinct(_)) && rows.rows.iter().any(is_known) {
+            if rows.repeats(&row, &mut words) {
                 return Err(CorruptState("a value occurs twice"));
             }
             rows.rows.push(row);

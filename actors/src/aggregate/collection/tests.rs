@@ -1,20 +1,24 @@
 //! Checks that collections depend only on the multiset of their items and round-trip through their encoding.
 
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::limits::{BUCKETS_MAX, CATEGORIES_MAX, DISTINCT_EXACT_MAX};
+use featuregrid_protocol::limits::{BUCKETS_MAX, CATEGORIES_MAX, DISTINCT_EXACT_MAX, TEXT_BYTES_MAX};
 use proptest::prelude::*;
 
 use super::*;
 
-const KINDS: [CollectionKind; 8] = [
+const KINDS: [CollectionKind; 12] = [
     CollectionKind::FirstRows(3),
     CollectionKind::LastRows(5),
     CollectionKind::LastDistinct(4),
-    CollectionKind::LeastRow,
-    CollectionKind::GreatestRow,
-    CollectionKind::Distinct,
+    CollectionKind::LeastRows(1),
+    CollectionKind::LeastRows(6),
+    CollectionKind::GreatestRows(1),
+    CollectionKind::GreatestRows(6),
+    CollectionKind::Distinct(128),
+    CollectionKind::Distinct(7),
     CollectionKind::Quantiles,
-    CollectionKind::Categories,
+    CollectionKind::Categories(64),
+    CollectionKind::Categories(7),
 ];
 
 #[derive(Clone, Debug)]
@@ -144,10 +148,10 @@ proptest! {
 proptest! {
     /// The worst case: many values, each with a text of maximum length.
     #[test]
-    fn collection_size_is_within_the_planned_bound(list in events(), n in 1u8..=64, are_texts: bool) {
+    fn collection_size_is_within_the_planned_bound(list in events(), n in 1u16..=200, are_texts: bool) {
         let keeps = [
             AccumulatorSet::first_rows(n), AccumulatorSet::last_rows(n), AccumulatorSet::last_distinct(n), AccumulatorSet::DISTINCT, AccumulatorSet::QUANTILES, AccumulatorSet::CATEGORIES,
-            AccumulatorSet::LEAST_ROW, AccumulatorSet::GREATEST_ROW,
+            AccumulatorSet::LEAST_ROW, AccumulatorSet::greatest_rows(n),
         ];
         let long = |event: &Event| {
             let text = format!("{:>width$}", event.word, width = TEXT_BYTES_MAX);
@@ -157,11 +161,13 @@ proptest! {
             true => list.iter().map(long).collect(),
             false => list.into_iter().map(|event| Event { text: None, ..event }).collect(),
         };
+        let limits = ExactLimits::of(Some(n.into()));
+        let text_bytes = if are_texts { TEXT_BYTES_MAX } else { 0 };
         for keeps in keeps {
-            let collects = CollectionKind::of(keeps).next().unwrap();
+            let collects = CollectionKind::of(keeps, limits).next().unwrap();
             let collection = collect(collects, &list);
             let bytes = collection.bytes() + size_of::<ValueCollection>();
-            prop_assert!(bytes as u64 <= keeps.collected_bytes_max(are_texts), "{:?}: {}", collects, bytes);
+            prop_assert!(bytes as u64 <= keeps.collected_bytes_max(text_bytes, limits), "{:?}: {}", collects, bytes);
         }
     }
 }
@@ -169,7 +175,7 @@ proptest! {
 #[test]
 fn different_values_are_counted_exactly_up_to_the_bound_and_closely_beyond() {
     let count = |n: i64| {
-        let mut distinct = DistinctSketch::default();
+        let mut distinct = DistinctSketch::new(ExactLimits::DEFAULT.distinct);
         (0..n).chain(0..n).for_each(|number| distinct.add(number * 7_919));
         distinct.count()
     };
@@ -182,7 +188,7 @@ fn different_values_are_counted_exactly_up_to_the_bound_and_closely_beyond() {
     }
     // The standard error of HyperLogLog is 1.04 / sqrt(1024).
     let squares = (1..200).map(|times: i64| {
-        let mut distinct = DistinctSketch::default();
+        let mut distinct = DistinctSketch::new(ExactLimits::DEFAULT.distinct);
         (0..3000).for_each(|number| distinct.add(number + times * 1_000_003));
         (distinct.count() as f64 / 3000.0 - 1.0).powi(2)
     });
@@ -193,7 +199,8 @@ fn different_values_are_counted_exactly_up_to_the_bound_and_closely_beyond() {
 #[test]
 fn categories_beyond_the_bound_are_counted_together() {
     let event = |number: i64| Event { ts: 0, position: Position::default(), word: number, text: None };
-    let of = |n: i64| match collect(CollectionKind::Categories, &(0..n).chain(0..n).map(event).collect::<Vec<_>>()) {
+    let of = |n: i64| match collect(CollectionKind::Categories(64), &(0..n).chain(0..n).map(event).collect::<Vec<_>>())
+    {
         ValueCollection::Categories(categories) => (categories.by_hash().len(), categories.other),
         other => panic!("{other:?}"),
     };

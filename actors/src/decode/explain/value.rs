@@ -2,12 +2,12 @@
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
-use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
+use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
 use featuregrid_protocol::number::{self, NumericDomain, SCALE_MAX, WIDE_DIGITS};
-use featuregrid_protocol::plan::FieldKind;
-use featuregrid_protocol::plan::{ErrorPolicy, NULL_SPELLINGS, SourcePlan};
-use featuregrid_protocol::plan::{FieldEncoding, FieldPlan, FieldRules, ReadingVersion};
+use featuregrid_protocol::plan::{
+    ErrorPolicy, FieldEncoding, FieldKind, FieldPlan, FieldRules, NULL_SPELLINGS, ReadingVersion, ResultType,
+    SourcePlan,
+};
 use featuregrid_protocol::time::{Timestamp, civil, epoch};
 
 use super::one_line;
@@ -17,6 +17,7 @@ use crate::decode::field::DecodedField;
 
 pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
     let value = &fault.value;
+    let declared = || field.kind.map_or_else(String::new, |kind| ResultType::from(kind).to_string());
     let problem = match (fault.kind, value) {
         (_, DecodedField::Invalid(text)) => match field.rules.encoding {
             Some(FieldEncoding::Uuid) => "is not the 16 bytes of a UUID".to_owned(),
@@ -45,6 +46,11 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
                 length.map_or_else(|| "is no list of finite numbers".to_owned(), |it| format!("has {it} numbers"));
             format!("{found}, but the type is vector({dimension})")
         }
+        (FaultKind::List(None), _) => "is no list; write it as JSON, such as [1, 2] or [\"a\"]".to_owned(),
+        (FaultKind::List(Some(length)), _) => {
+            format!("has {length} items, but the type is {}; shorten it, or raise `max`", declared())
+        }
+        (FaultKind::ListItem(at), _) => format!("has an unfit item at index {at}; the type is {}", declared()),
         (FaultKind::KeyType, _) => {
             let kind = if field.kind == Some(FieldKind::Number(NumericDomain::Int)) { "int" } else { "number" };
             format!("is no {kind}, as this key must be; {}", key_advice(value))

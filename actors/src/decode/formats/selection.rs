@@ -1,8 +1,7 @@
 //! The declared paths as a tree, and the extraction of their values from a payload that has been validated.
 
 use featuregrid_protocol::limits::RECORD_ROWS_MAX;
-use featuregrid_protocol::plan::FieldKind;
-use featuregrid_protocol::plan::{FieldPlan, FieldSlot, PathStep, RecordPart};
+use featuregrid_protocol::plan::{FieldKind, FieldPlan, FieldSlot, PathStep, RecordPart};
 
 use crate::decode::{DecodedField, follow_json};
 
@@ -31,8 +30,8 @@ pub(super) struct PathTree {
     leaves: Vec<FieldSlot>,
     /// The same for fields with `from: schema`.
     name_leaves: Vec<FieldSlot>,
-    /// The same for vectors.
-    vector_leaves: Vec<FieldSlot>,
+    /// The same for vectors and lists, each with the way to write its items.
+    list_leaves: Vec<(FieldSlot, ItemWriter)>,
     /// The remainders of longer paths, if they may continue inside a text that holds JSON.
     in_json: Vec<(FieldSlot, Vec<PathStep>)>,
     /// On the path of `explode`: the slots that are read in each element here, and shared by the rows below it.
@@ -63,7 +62,8 @@ impl PathTree {
             let end = root.node_at(path);
             match kind {
                 _ if is_name => end.name_leaves.push(slot),
-                Some(FieldKind::Vector(_)) => end.vector_leaves.push(slot),
+                Some(FieldKind::Vector(_)) => end.list_leaves.push((slot, vector_item)),
+                Some(FieldKind::List(_)) => end.list_leaves.push((slot, list_item)),
                 _ => end.leaves.push(slot),
             }
             for length in (0..path.len()).filter(|_| follows_json && !is_name) {
@@ -170,8 +170,8 @@ impl<'a> Extraction<'_, 'a> {
         for slot in &node.name_leaves {
             self.fields[*slot] = value.name();
         }
-        for slot in &node.vector_leaves {
-            self.fields[*slot] = if value.is_list() { json_list(value) } else { value.field() };
+        for (slot, write) in &node.list_leaves {
+            self.fields[*slot] = if value.is_list() { json_list(value, *write) } else { value.field() };
         }
         if node.children.is_empty() {
             return;
@@ -203,9 +203,24 @@ impl<'a> Extraction<'_, 'a> {
     }
 }
 
-/// An item that is no number or text is null.
-fn json_list<'a>(list: &impl EncodedValue<'a>) -> DecodedField<'a> {
+type ItemWriter = fn(&DecodedField<'_>) -> String;
+
+fn json_list<'a>(list: &impl EncodedValue<'a>, write: ItemWriter) -> DecodedField<'a> {
     let mut items = Vec::new();
-    list.items(&mut |item| items.push(item.field().text().unwrap_or("null".into()).into_owned()));
+    list.items(&mut |item| items.push(write(&item.field())));
     DecodedField::Composite(format!("[{}]", items.join(",")).into())
+}
+
+/// An item that is no number or text is null.
+fn vector_item(item: &DecodedField<'_>) -> String {
+    item.text().unwrap_or("null".into()).into_owned()
+}
+
+/// A number becomes a text, which converts to the same value.
+fn list_item(item: &DecodedField<'_>) -> String {
+    match item {
+        DecodedField::Null => "null".to_owned(),
+        DecodedField::Bool(truth) => truth.to_string(),
+        _ => item.text().map_or_else(|| "{}".to_owned(), |text| serde_json::Value::from(text).to_string()),
+    }
 }

@@ -5,12 +5,12 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX};
 use featuregrid_protocol::number::{self, NumericDomain};
-use featuregrid_protocol::plan::{ErrorPolicy, FieldKind, FieldSlot, TableRow, TableValue};
+use featuregrid_protocol::plan::{ErrorPolicy, FieldKind, FieldSlot, ListType, TableRow, TableValue};
 use featuregrid_protocol::row::{RESTORED_ROW, RowBatch, RowHead, pack_value, row_words};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
 
-use super::{CompiledKeyPart, Condition, ProjectionInput, ProjectionOutcome, ViewProjector, WrongType, holds};
+use super::{CompiledKeyPart, Condition, ProjectionInput, ProjectionOutcome, ViewProjector, WrongType, holds, list};
 use crate::decode::fault::{FaultKind, FieldFaults};
 use crate::decode::field::DecodedField;
 use crate::decode::typed::{RecordCells, RequiredCells};
@@ -40,6 +40,7 @@ pub(super) struct CompiledRow {
 enum CompiledField {
     Scalar(RequiredCells, CompiledExpression, ValueType),
     Vector(FieldSlot, u16),
+    List(FieldSlot, ListType),
 }
 
 impl CompiledRow {
@@ -54,6 +55,7 @@ impl CompiledRow {
                 ),
                 value.inputs().into_iter().map(|(slot, _)| slot).collect(),
             ),
+            TableValue::List(slot, list) => (CompiledField::List(*slot, *list), vec![*slot]),
             TableValue::Vector(slot, dimension) => (CompiledField::Vector(*slot, *dimension), vec![*slot]),
         });
         Self { delete_if, values: values.collect() }
@@ -150,21 +152,22 @@ impl CompiledField {
         event: &ProjectionInput<'r>,
     ) -> Result<Value, FaultKind> {
         match self {
-            Self::Vector(slot, _) if event.fields[*slot].is_null(&event.source.fields[*slot].rules) => Ok(Value::Null),
+            Self::Vector(slot, _) | Self::List(slot, _)
+                if event.fields[*slot].is_null(&event.source.fields[*slot].rules) =>
+            {
+                Ok(Value::Null)
+            }
             Self::Vector(slot, dimension) => match vector(&event.fields[*slot], event.source.files().is_some()) {
                 Some(numbers) if numbers.len() == usize::from(*dimension) => Ok(Value::Vector(numbers)),
                 numbers => Err(FaultKind::Vector(numbers.map(|numbers| numbers.len() as u32))),
             },
+            Self::List(slot, of) => list::read(*slot, *of, event, &mut cells.faults.rounding),
             Self::Scalar(needs, ..) if cells.load(needs, inputs, event).is_err() => Ok(Value::Null),
             Self::Scalar(_, program, of) => program.run(&cells.row(event.ts), |cell| match cell {
-                ExpressionCell::Null => Ok(Value::Null),
                 ExpressionCell::Bad => Err(FaultKind::OutOfRange(*of)),
-                ExpressionCell::Bool(truth) => Ok(Value::Bool(truth)),
-                ExpressionCell::Number(unscaled) => Ok(Value::Int(unscaled)),
-                ExpressionCell::Float(float) => Ok(Value::Float(float)),
-                ExpressionCell::Timestamp(at) => Ok(Value::Timestamp(at)),
+
                 ExpressionCell::Text(text) if text.len() > TABLE_TEXT_BYTES_MAX => Err(FaultKind::LongText),
-                ExpressionCell::Text(text) => Ok(Value::Text(text.into())),
+                cell => Ok(cell.to_value(*of)),
             }),
         }
     }

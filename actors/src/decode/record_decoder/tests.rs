@@ -1,15 +1,14 @@
 //! Tests of record classification and of resuming at any position.
 
-use featuregrid_protocol::plan::MissingPolicy;
+use featuregrid_protocol::plan::{
+    AccumulatorSet, ColumnPlan, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
+    MeasureType, MissingPolicy, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan,
+};
 use proptest::prelude::*;
 
 use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{
-    AccumulatorSet, ColumnPlan, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
-    MeasureType, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan,
-};
 use featuregrid_protocol::time::Span;
 
 use super::*;
@@ -23,7 +22,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
         keys: vec![(name.to_owned(), JoinKey::Field(key))],
         filter,
         measures: vec![
-            Measure { id: ColumnId(1), filter: None, value: None, rank: None },
+            Measure { id: ColumnId(1), filter: None, value: None, rank: None, exact_up_to: None },
             Measure {
                 id: ColumnId(2),
                 filter: None,
@@ -32,6 +31,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
                     MeasureType::Numbers(NumericDomain::Decimal(2)),
                 )),
                 rank: None,
+                exact_up_to: None,
             },
         ],
         max_age: None,

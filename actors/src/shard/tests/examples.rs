@@ -63,6 +63,7 @@ fn a_window_begins_after_its_event_and_ends_on_a_hop() {
         window,
         shift: WindowShift::Nothing,
         default: None,
+        field: None,
     };
     spend.features = vec![
         feature("count_5m", Operator::Count, 0, rolling(five)),

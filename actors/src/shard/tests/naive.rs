@@ -7,8 +7,8 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, EXACT_ROWS_MAX, RAW_ROWS_MAX};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
-    CalendarUnit, CalendarWindow, ExponentialDecay, FeaturePlan, LadderLevel, MeasureType, Operator, OperatorArgument,
-    Plan, SessionWindow, VarianceKind, Window, WindowShift,
+    CalendarUnit, CalendarWindow, ExactLimits, ExponentialDecay, FeaturePlan, LadderLevel, MeasureType, Operator,
+    OperatorArgument, Plan, SessionWindow, VarianceKind, Window, WindowShift,
 };
 use featuregrid_protocol::row::{Position, text_word};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -170,7 +170,7 @@ pub(super) fn read(
         good.drain(..feature.window.last_n().map_or(0, |n| good.len().saturating_sub(n.into())));
         let items = measure.items();
         let times: Vec<Timestamp> = good.iter().map(|event| event.ts).collect();
-        if CollectionKind::of(feature.operator.accumulators(items)).next().is_some() {
+        if CollectionKind::of(feature.operator.accumulators(items), ExactLimits::DEFAULT).next().is_some() {
             let baseline = feature.operator.baseline().map(|baseline| baseline.window);
             let beside = baseline.into_iter().flat_map(|window| {
                 within(feature.ladder, feature.column, window, feature.shift).filter(|e| e.present >> original & 1 == 1)
@@ -289,7 +289,15 @@ fn decayed(
 ) -> Value {
     let Some(decay) = feature.window.decay() else { return Value::Null };
     let total = weighed(Some(decay), end, rows, measure);
-    let plain = AnswerSpec { operator: feature.operator, items, span: None, decay: Some(decay), default: None };
+    let plain = AnswerSpec {
+        operator: feature.operator,
+        items,
+        span: None,
+        decay: Some(decay),
+        default: None,
+        field: None,
+        limits: ExactLimits::DEFAULT,
+    };
     answer(&plain, &total, None, end).value
 }
 
@@ -324,7 +332,8 @@ fn collected(
     measure: usize,
     baseline: Option<&MeasureAccumulator>,
 ) -> FeatureReading {
-    let mut collection = CollectionKind::of(feature.operator.accumulators(items)).next().unwrap().empty();
+    let mut collection =
+        CollectionKind::of(feature.operator.accumulators(items), ExactLimits::DEFAULT).next().unwrap().empty();
     for event in rows {
         let number = event.numbers[measure];
         let text = (items == MeasureType::Texts).then(|| text_of(number));
@@ -334,7 +343,8 @@ fn collected(
     }
     let operator = feature.operator;
     let decay = feature.operator.decay(feature.window);
-    let plain = AnswerSpec { operator, items, span: None, decay, default: None };
+    let plain =
+        AnswerSpec { operator, items, span: None, decay, default: None, field: None, limits: ExactLimits::DEFAULT };
     let counted = MeasureAccumulator { n: rows.len() as u64, ..MeasureAccumulator::default() };
     match baseline {
         Some(baseline) => compare_with_baseline(&plain, &counted, &collection, baseline),
@@ -349,7 +359,7 @@ fn compute(operator: Operator, items: MeasureType, numbers: &[i128]) -> Value {
         MeasureType::Numbers(NumericDomain::Int) => Value::Int(unscaled),
         MeasureType::Numbers(NumericDomain::Decimal(scale)) => Value::Decimal { unscaled, scale },
         MeasureType::Bools => Value::Bool(unscaled != 0),
-        MeasureType::Texts | MeasureType::WideDecimals(_) => unreachable!("texts are collected"),
+        MeasureType::Texts | MeasureType::WideDecimals(_) | MeasureType::Records => unreachable!("texts are collected"),
     };
     let sum = numbers.iter().sum::<i128>();
     let n = numbers.len() as u64;

@@ -43,7 +43,7 @@ fn groups() -> Arc<Plan> {
     let feature = |(ladder, operator, window, shift): (usize, Operator, Window, WindowShift)| {
         let name = format!("{ladder} {operator:?} {window:?} {shift:?}");
         let column = usize::from(operator != Operator::Count);
-        FeaturePlan { name, operator, ladder, column, window, shift, default: None }
+        FeaturePlan { name, operator, ladder, column, window, shift, default: None, field: None }
     };
     view.features = features.map(feature).into();
     let counts = [0, 8].map(|at| Expression::input(at, ValueType::Int));

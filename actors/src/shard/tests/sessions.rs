@@ -27,6 +27,7 @@ fn sessions() -> Arc<Plan> {
         window: Window::Session { session: SESSION, is_last },
         shift: WindowShift::Nothing,
         default: None,
+        field: None,
     };
     view.features = vec![
         feature(Operator::Count, 0, false),

@@ -9,11 +9,11 @@ use featuregrid_protocol::ids::{ColumnId, ControlIndex, Offset, PartitionId, Sou
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_protocol::plan::{
     AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, FieldPlan, JoinKey,
-    LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure, MeasureType, Operator, OperatorArgument, Plan,
-    ReadingVersion, SessionWindow, SourcePlan, UndatedPolicy, VarianceKind, ViewPlan, Window, WindowShift,
+    LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure, MeasureType, MissingPolicy, Operator,
+    OperatorArgument, Plan, ReadingVersion, SessionWindow, SourcePlan, UndatedPolicy, VarianceKind, ViewPlan, Window,
+    WindowShift,
 };
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -55,7 +55,10 @@ pub(super) fn measures() -> Vec<Measure> {
     let value = |items: MeasureType| Some((Expression::input(0, items.into()), items));
     let numbers = [NumericDomain::Decimal(2), NumericDomain::Int].map(|domain| value(MeasureType::Numbers(domain)));
     let values = [[None, None], numbers, [value(MeasureType::Texts), value(MeasureType::Bools)]].into_iter().flatten();
-    values.zip(100..).map(|(value, id)| Measure { id: ColumnId(id), filter: None, value, rank: None }).collect()
+    values
+        .zip(100..)
+        .map(|(value, id)| Measure { id: ColumnId(id), filter: None, value, rank: None, exact_up_to: None })
+        .collect()
 }
 
 pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
@@ -143,6 +146,7 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
                     window,
                     shift: WindowShift::Nothing,
                     default: None,
+                    field: None,
                 });
             }
         }
@@ -248,6 +252,7 @@ fn with_calendar(mut view: ViewPlan, windows: &[Option<Window>]) -> ViewPlan {
                 window,
                 shift: WindowShift::Nothing,
                 default: None,
+                field: None,
             });
         }
     }

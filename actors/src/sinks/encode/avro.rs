@@ -25,7 +25,8 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
     let fields = sink.columns().iter().map(|column| {
         let of = match column.of {
             ResultType::Scalar(of) => scalar(of),
-            ResultType::List(of) => json!({ "type": "array", "items": scalar(of) }),
+            ResultType::List(of) if of.is_native => json!({ "type": "array", "items": ["null", scalar(of.item)] }),
+            ResultType::List(of) => json!({ "type": "array", "items": scalar(of.item) }),
             ResultType::Vector(_) => json!({ "type": "array", "items": "float" }),
             ResultType::Counts(_) => json!({ "type": "map", "values": "long" }),
         };
@@ -36,18 +37,19 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
 }
 
 pub fn write_record(columns: &[SinkSlot], values: &[Value], out: &mut Vec<u8>) -> Result<(), SinkError> {
-    columns.iter().zip(values).try_for_each(|(column, value)| {
-        let of = column.of.item();
-        write_long((*value != Value::Null).into(), out);
-        write_value(of, value, out)
-    })
+    columns.iter().zip(values).try_for_each(|(column, value)| write_optional(column.of, value, out))
 }
 
-fn write_value(of: ValueType, value: &Value, out: &mut Vec<u8>) -> Result<(), SinkError> {
+fn write_optional(of: ResultType, value: &Value, out: &mut Vec<u8>) -> Result<(), SinkError> {
+    write_long((*value != Value::Null).into(), out);
+    write_value(of, value, out)
+}
+
+fn write_value(of: ResultType, value: &Value, out: &mut Vec<u8>) -> Result<(), SinkError> {
     match value {
         Value::Null => {}
         Value::Bool(truth) => out.push((*truth).into()),
-        Value::Int(unscaled) | Value::Decimal { unscaled, .. } if matches!(of, ValueType::Decimal(_)) => {
+        Value::Int(unscaled) | Value::Decimal { unscaled, .. } if matches!(of.item(), ValueType::Decimal(_)) => {
             // Two's complement, with one sign bit at least.
             let redundant = (unscaled.leading_zeros().max(unscaled.leading_ones()) - 1) / 8;
             write_bytes(&unscaled.to_be_bytes()[redundant as usize..], out);
@@ -58,7 +60,8 @@ fn write_value(of: ValueType, value: &Value, out: &mut Vec<u8>) -> Result<(), Si
         Value::Text(text) => write_bytes(text.as_bytes(), out),
         Value::List(items) => {
             write_long(items.len() as i64, out);
-            items.iter().try_for_each(|item| write_value(of, item, out))?;
+            let write = if of.is_native_list() { write_optional } else { write_value };
+            items.iter().try_for_each(|item| write(of, item, out))?;
             out.extend((!items.is_empty()).then_some(0));
         }
         Value::Vector(numbers) => {

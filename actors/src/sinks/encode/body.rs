@@ -73,7 +73,7 @@ fn write(part: &BodyTemplate<CompiledValue>, out: &mut Vec<u8>, leaf: &impl Fn(&
 /// Decimals and timestamps are integers, as in slots.
 fn run(code: &CompiledExpression, row: &ExpressionRow<'_>) -> Value {
     code.run(row, |cell| match cell {
-        ExpressionCell::Null | ExpressionCell::Bad => Value::Null,
+        ExpressionCell::Null | ExpressionCell::Bad | ExpressionCell::Collection(_) => Value::Null,
         ExpressionCell::Bool(truth) => Value::Bool(truth),
         ExpressionCell::Number(unscaled) => Value::Int(unscaled),
         ExpressionCell::Float(float) => Value::Float(float),

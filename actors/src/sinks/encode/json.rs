@@ -44,7 +44,7 @@ pub fn write_value(of: ResultType, value: &Value, out: &mut Vec<u8>) {
             out.push(b'[');
             for (at, item) in items.iter().enumerate() {
                 out.extend((at > 0).then_some(b','));
-                write_value(ResultType::Scalar(of), item, out);
+                write_value(ResultType::Scalar(of.item), item, out);
             }
             out.push(b']');
         }

@@ -38,7 +38,12 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
     let fields =
         sink.columns().iter().zip(field_numbers(sink.columns())).map(|(SinkSlot { name, of }, number)| match *of {
             ResultType::Scalar(of) => format!("  optional {} {name} = {number};\n", scalar(of)),
-            ResultType::List(of) => format!("  repeated {} {name} = {number};\n", scalar(of)),
+            // A repeated field has no nulls, so each item that may be one is a message.
+            ResultType::List(of) if of.is_native => format!(
+                "  message ItemOf_{name} {{ optional {} value = 1; }}\n  repeated ItemOf_{name} {name} = {number};\n",
+                scalar(of.item)
+            ),
+            ResultType::List(of) => format!("  repeated {} {name} = {number};\n", scalar(of.item)),
             ResultType::Vector(_) => format!("  repeated float {name} = {number};\n"),
             ResultType::Counts(_) => format!("  map<string, int64> {name} = {number};\n"),
         });
@@ -54,7 +59,13 @@ pub fn write_record(
 ) -> Result<(), SinkError> {
     columns.iter().zip(numbers).zip(values).try_for_each(|((column, number), value)| {
         let of = column.of.item();
-        write_field(*number, of, value, out)
+        let (Value::List(items), true) = (value, column.of.is_native_list()) else {
+            return write_field(*number, of, value, out);
+        };
+        items.iter().try_for_each(|item| {
+            let mut message = Vec::new();
+            write_field(1, of, item, &mut message).map(|()| write_bytes(*number, &message, out))
+        })
     })
 }
 

@@ -8,10 +8,9 @@ use featuregrid_protocol::time::Span;
 
 use super::{Entry, SinkOutbox};
 use crate::ports::MonotonicTime;
-use crate::sinks::SinkTransaction;
 use crate::sinks::dead_letters::of_record;
 use crate::sinks::engine::TickContext;
-use crate::sinks::{DeliveryOutcome, SinkBatch, SinkCommand, SinkError, SinkTicket};
+use crate::sinks::{DeliveryOutcome, SinkBatch, SinkCommand, SinkError, SinkTicket, SinkTransaction};
 
 /// Few enough to be acknowledged well within the lease.
 const BATCH_RECORDS: usize = 4096;
@@ -82,7 +81,7 @@ impl SinkOutbox {
         let is_urgent = context.is_stopping || context.is_recovering || self.bytes >= context.buffer_bytes / 2;
         let most = match &sink.destination {
             _ if idle < Span(0) => 0,
-            SinkDestination::Parquet { every } if idle >= *every || is_urgent => usize::MAX,
+            SinkDestination::Parquet { every, .. } if idle >= *every || is_urgent => usize::MAX,
             SinkDestination::Parquet { .. } => 0,
             SinkDestination::Http(http) => match spacing(http, context) {
                 Some(spacing) => http.batch * (1 + (idle.min(BURST).0 / spacing.0) as usize),

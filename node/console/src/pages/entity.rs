@@ -1,6 +1,6 @@
 //! Entity: a form for the join keys, all values of a view, and the tiles of one feature with its windows.
 
-use featuregrid_protocol::plan::ReadableView;
+use featuregrid_protocol::plan::{ReadableView, ResultType};
 use featuregrid_protocol::wire::v1::{ExplainRequest, ExplainResponse, ExplainedWindow, Status};
 use futures_util::future::join_all;
 use maud::{Markup, html};
@@ -26,7 +26,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let query = &query.with("view", view.name()).with("feature", feature).with("events", "").with("tile", "");
     let request = explain::request(query)?;
     let form = form(query, &definitions, view);
-    if request.keys.is_empty() {
+    if request.keys.is_empty() && !view.join_keys().is_empty() {
         let hint =
             html! { p.card.empty { "Enter the join keys of an entity to see its values and what they are made of." } };
         return Ok(ConsolePage::new("Entity", html! { (form) (hint) }));
@@ -100,7 +100,7 @@ fn form(query: &PageQuery, definitions: &CurrentDefinitions, view: ReadableView<
             @for key in view.join_keys() { (field(&format!("key.{key}"), key, None)) }
             @for it in view.request() {
                 @let name = format!("request.{}", it.name);
-                (field(&name, &name, Some("null")))
+                (field(&name, &name, Some(if ResultType::from(it.kind).is_scalar() { "null" } else { "a JSON list" })))
             }
             (field("as_of", "As of", Some("now, or 2026-01-31T12:00:00Z")))
             button.button.primary { "Look up" }

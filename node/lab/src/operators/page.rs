@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 
 use featuregrid_actors::aggregate::narrow_bytes;
-use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, TILES_MAX};
+use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, TEXT_BYTES_MAX, TILES_MAX};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
-    CalendarUnit, CalendarWindow, LadderLevel, LadderPlan, MeasureType, Operator, OperatorArgument, Window,
+    CalendarUnit, CalendarWindow, ExactLimits, LadderLevel, LadderPlan, MeasureType, Operator, OperatorArgument, Window,
 };
 use featuregrid_protocol::time::Span;
 
@@ -27,8 +27,8 @@ This page lists all aggregation operators and window types. `featuregrid ops` pr
 
 ## Operators
 
-`n` and `k` are at most 64. `baseline` is a window or, for example, `decay 1h`. Results do not depend on the order in
-which events arrive.
+`n` is at most 1,024, and `k` at most `exact_up_to`. `baseline` is a window or, for example, `decay 1h`. Results do
+not depend on the order in which events arrive.
 
 | operator | input | result | without events | state per tile | bytes per tile | exactness |
 |---|---|---|---|---|---|---|
@@ -141,7 +141,7 @@ fn keys(operator: Operator) -> String {
 fn bytes(operator: Operator) -> String {
     let keeps = operator.accumulators(NUMBERS);
     let cell = narrow_bytes(operator.argument() != OperatorArgument::Rows, keeps);
-    match keeps.collected_bytes_max(operator.is_ranked()) {
+    match keeps.collected_bytes_max(if operator.is_ranked() { TEXT_BYTES_MAX } else { 0 }, ExactLimits::DEFAULT) {
         0 => cell.to_string(),
         most => format!("{cell} + up to {most}"),
     }

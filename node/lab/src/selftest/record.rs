@@ -57,6 +57,7 @@ fn value(field: &FieldPlan, now: Timestamp) -> Value {
         None | Some(FieldKind::Text) => json!(NAME),
         Some(FieldKind::Bool) => json!(true),
         Some(FieldKind::Number(_) | FieldKind::WideDecimal(_) | FieldKind::Float) => json!(1),
+        Some(FieldKind::List(_)) => json!([]),
         Some(FieldKind::Vector(dimension)) => json!(vec![1; dimension.into()]),
         Some(FieldKind::Timestamp) => {
             let zone = field.rules.zone.as_ref().map_or("UTC", |zone| zone.name());

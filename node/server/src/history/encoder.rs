@@ -104,7 +104,7 @@ impl EventEncoder {
         for (slot, field) in source.fields.iter().enumerate() {
             let is_reserved =
                 RESERVED_COLUMNS.iter().chain(&row_column).any(|own| own.eq_ignore_ascii_case(&field.name));
-            if !is_reserved && !matches!(field.kind, Some(FieldKind::Vector(_))) {
+            if !is_reserved && !matches!(field.kind, Some(FieldKind::Vector(_) | FieldKind::List(_))) {
                 fields.push((slot, ColumnBuilder::of(field.kind)?));
             }
         }
@@ -224,7 +224,9 @@ impl EventEncoder {
 impl ColumnBuilder {
     fn of(kind: Option<FieldKind>) -> Result<Self, ArrowError> {
         Ok(match kind {
-            None | Some(FieldKind::Text | FieldKind::Vector(_)) => Self::Text(StringBuilder::new()),
+            None | Some(FieldKind::Text | FieldKind::Vector(_) | FieldKind::List(_)) => {
+                Self::Text(StringBuilder::new())
+            }
             Some(FieldKind::Float) => Self::Float(Float64Builder::new()),
             Some(FieldKind::Bool) => Self::Bool(BooleanBuilder::new()),
             Some(FieldKind::Number(NumericDomain::Int)) => Self::Int(Int64Builder::new()),

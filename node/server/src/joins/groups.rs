@@ -8,12 +8,11 @@ use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 
-use crate::routing::ReadAnswers;
-use crate::routing::{ReadError, ReadRouter, RoutedRead};
+use crate::routing::{ReadAnswers, ReadError, ReadRouter, RoutedRead};
 use crate::telemetry::{NodeMetrics, PipelineStage};
 
 /// Views with the same join keys: they are read together.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ViewGroup {
     /// The selected results of each view.
     pub(crate) selections: Vec<ResultSelection>,

@@ -62,6 +62,11 @@ impl ReadAnswers {
         self.tables.extend(subset.tables);
     }
 
+    /// Gives the answers of the only entity to this many.
+    pub(crate) fn repeated(self, entities: usize) -> Self {
+        Self { entities, places: self.places.repeat(entities), ..self }
+    }
+
     /// Fails if an answer is missing.
     pub(super) fn complete(self) -> Result<Self, ReadError> {
         if self.places.contains(&AnswerPlace::MISSING) { Err(ReadError::NoReplica) } else { Ok(self) }

@@ -7,8 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::host::AnswerCharge;
-use featuregrid_actors::host::RangePages;
+use featuregrid_actors::host::{AnswerCharge, RangePages};
 use featuregrid_actors::replicas::{ReplicaState, ReplicaView};
 use featuregrid_actors::shard::{ActorFacts, HotKey};
 use featuregrid_base::memory;
@@ -202,7 +201,8 @@ impl ReadRouter {
         let plan = self.plan();
         let size = answer_size(&plan, read.selections.iter().filter(|_| plan.index == read.index));
         let readings: usize = read.selections.iter().map(|selection| selection.results.len()).sum();
-        let row_bytes = (size.fixed + size.variable_max + readings * READING_BYTES).max(1);
+        let sent: usize = read.sent.iter().map(|sent| sent.row_bytes_max()).sum();
+        let row_bytes = (size.fixed + size.variable_max + readings * READING_BYTES).max(sent).max(1);
         let batches = batches(groups, (REPLY_BYTES_MAX / row_bytes).clamp(1, ENTITIES_MAX));
         let largest = batches.iter().map(|(_, rows)| rows.len() * row_bytes).max().unwrap_or(1);
         let mut in_flight = futures_util::stream::iter(batches)

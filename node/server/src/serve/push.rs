@@ -38,8 +38,7 @@ use super::requested::RequestedResults;
 use super::resolved::{AnswerColumns, ResolvedRead};
 use super::response::{ReplyLayout, ReplyOptions};
 use super::service::{read_status, sent};
-use crate::joins::ReadConditions;
-use crate::joins::ViewGroup;
+use crate::joins::{ReadConditions, ViewGroup};
 use crate::node::Node;
 use crate::routing::ReadError;
 
@@ -170,6 +169,7 @@ async fn decode_event(
 /// For a read that failed after the event was appended. The advice of a [`ReadError`], to try again, does not hold here.
 fn read_failure_status(error: ReadError) -> Status {
     let why = match &error {
+        ReadError::TooManySteps => "its features take too many steps".to_owned(),
         ReadError::Redefined => "the definitions changed before its features were read".to_owned(),
         ReadError::Behind | ReadError::Stale => "is not visible yet".to_owned(),
         ReadError::Rebuilding => "the node is still rebuilding its state from the log".to_owned(),

@@ -70,7 +70,7 @@ fn resolve(plan: &Plan, names: &[u8]) -> Result<ReplyLayout, Status> {
 impl ReadAttempt<'_> {
     async fn run(&self) -> Result<Vec<u8>, Status> {
         let resolved = &self.layout.resolved;
-        let rows = self.request.rows();
+        let rows = self.rows();
         resolved.check_vectors(rows).map_err(Status::invalid_argument)?;
         if rows > READ_ENTITIES_MAX {
             let message = format!("the request has {rows} entities; the limit is {READ_ENTITIES_MAX}: split it");
@@ -78,10 +78,16 @@ impl ReadAttempt<'_> {
         }
         self.ticket.reserve(rows, resolved.size(self.options().width()))?;
         // Boxed, because each layer above would copy their state.
-        match self.options().has_keys || resolved.has_joined_view {
+        match self.options().has_keys || resolved.has_joined_view || resolved.has_keyless_view {
             true => Box::pin(named_keys::read(self)).await,
             false => Box::pin(entities::read(self)).await,
         }
+    }
+
+    /// Views without join keys need no entity.
+    fn rows(&self) -> usize {
+        let is_keyless = !self.layout.resolved.has_join_keys && self.request.options.keys.is_empty();
+        self.request.rows().max(is_keyless.into())
     }
 
     fn options(&self) -> ReplyOptions {
@@ -101,6 +107,7 @@ impl ReadAttempt<'_> {
     fn reply(&self, answers: AnswerColumns<'_>) -> Result<Vec<u8>, Status> {
         let Self { node, plan, layout, .. } = *self;
         let variable = layout.resolved.variable_bytes(answers);
+        layout.resolved.check_lists(answers, variable).map_err(Status::invalid_argument)?;
         self.ticket.reserve_variable(variable)?;
         layout.resolved.sample(node, plan, answers);
         let capacity = layout.capacity(answers.rows(), self.options()) + variable;

@@ -2,10 +2,8 @@
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::diagnostics::suggest;
-use featuregrid_protocol::limits::READ_FEATURES_MAX;
-use featuregrid_protocol::limits::SERVICE_ENTRIES_MAX;
-use featuregrid_protocol::plan::ReadableView;
-use featuregrid_protocol::plan::{Plan, ServiceResult};
+use featuregrid_protocol::limits::{READ_FEATURES_MAX, SERVICE_ENTRIES_MAX};
+use featuregrid_protocol::plan::{Plan, ReadableView, ServiceResult};
 use featuregrid_protocol::wire::v1;
 use thiserror::Error;
 use tonic::Status;
@@ -86,17 +84,24 @@ impl RequestedResults {
 
     /// Single results, each by view and name.
     pub(super) fn of_features(plan: &Plan, features: &[(&str, &str)]) -> Result<Self, UnknownName> {
-        let find = |&(view, name): &(&str, &str)| {
+        let mut found = Vec::with_capacity(features.len());
+        for &(view, name) in features {
             let view = find_readable(plan, view)?;
             let results = || plan.readable(view).results();
-            let result = results().position(|result| result == name).ok_or_else(|| UnknownName::Feature {
-                view: plan.readable(view).name().to_owned(),
-                name: name.to_owned(),
-                known: results().collect::<Vec<_>>().join(", "),
-            })?;
-            Ok(ServiceResult { view, result })
-        };
-        Ok(Self { results: features.iter().map(find).collect::<Result<_, _>>()? })
+            let known = found.len();
+            let named = results()
+                .enumerate()
+                .filter(|(at, result)| *result == name || plan.readable(view).sequence_of(*at) == Some(name));
+            found.extend(named.map(|(result, _)| ServiceResult { view, result }));
+            if found.len() == known {
+                return Err(UnknownName::Feature {
+                    view: plan.readable(view).name().to_owned(),
+                    name: name.to_owned(),
+                    known: results().collect::<Vec<_>>().join(", "),
+                });
+            }
+        }
+        Ok(Self { results: found })
     }
 
     pub(super) fn has_table(&self, plan: &Plan) -> bool {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use featuregrid_actors::joins::{JoinedRead, PreparedRead};
 use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_admission::ReplySize;
+use featuregrid_protocol::expression::{ResultType, ValueType};
 use featuregrid_protocol::limits::REPLY_VECTOR_BYTES_MAX;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
-use featuregrid_protocol::value::CompactValue;
+use featuregrid_protocol::value::{CompactValue, Value};
 
 use super::requested::RequestedResults;
 use crate::node::Node;
@@ -21,6 +22,10 @@ pub(super) struct ResolvedRead {
     pub(super) direct: Arc<[ResultSelection]>,
     pub(super) has_joined_view: bool,
     pub(super) has_table: bool,
+    pub(super) has_timestamps: bool,
+    /// Whether some view of the first round has join keys, and whether some has none.
+    pub(super) has_join_keys: bool,
+    pub(super) has_keyless_view: bool,
     /// In the order of the reply.
     pub(super) columns: Vec<ReplyColumn>,
     /// These three are for one entity.
@@ -37,6 +42,8 @@ pub(super) struct ReplyColumn {
     /// Its index in the readings of the view.
     pub(super) place: usize,
     is_variable: bool,
+    /// Whether it counts towards [`REPLY_VECTOR_BYTES_MAX`]. The lists of earlier releases do not.
+    is_bounded_list: bool,
 }
 
 /// The bytes that values take in one encoding.
@@ -66,7 +73,15 @@ impl ResolvedRead {
         let selections = || read.direct.iter().chain(read.joined.iter().map(|(selection, _)| selection));
         let column = |&ServiceResult { view, result }: &ServiceResult| {
             let place = selections().find(|selection| selection.view == view)?.index_of(result)?;
-            Some(ReplyColumn { view, result, place, is_variable: variable_bytes_max(plan, view, result) > 0 })
+            let is_bounded_list =
+                matches!(plan.readable(view).result_type(result), ResultType::List(list) if list.needs_level_four());
+            Some(ReplyColumn {
+                view,
+                result,
+                place,
+                is_bounded_list,
+                is_variable: variable_bytes_max(plan, view, result) > 0,
+            })
         };
         let columns: Vec<ReplyColumn> = requested.results.iter().filter_map(column).collect();
         let joins = read.joined.iter().flat_map(|(_, evaluator)| evaluator.view.keyed_joins());
@@ -75,6 +90,11 @@ impl ResolvedRead {
             answers: answer_size(plan, selections().chain(keyed)),
             vector_bytes: columns.iter().map(|it| plan.readable(it.view).result_type(it.result).vector_bytes()).sum(),
             variable_bytes_max: columns.iter().map(|it| variable_bytes_max(plan, it.view, it.result)).sum(),
+            has_timestamps: columns
+                .iter()
+                .any(|it| plan.readable(it.view).result_type(it.result).item() == ValueType::Timestamp),
+            has_join_keys: read.direct.iter().any(|it| !plan.views[it.view].keys.is_empty()),
+            has_keyless_view: read.direct.iter().any(|it| plan.views[it.view].keys.is_empty()),
             columns,
             direct: read.direct.as_slice().into(),
             has_joined_view: !read.joined.is_empty(),
@@ -94,6 +114,29 @@ impl ResolvedRead {
         Err(format!(
             "the vectors of {rows} entities exceed {limit} MiB, the limit of a reply; request at most {fitting}"
         ))
+    }
+
+    /// Refuses a reply with too many lists. They count as long as they are, since most are far from full.
+    pub(super) fn check_lists(&self, answers: AnswerColumns<'_>, variable_bytes: usize) -> Result<(), String> {
+        let rows = answers.rows();
+        let mut bytes = self.vector_bytes * rows;
+        // In memory, an item is larger.
+        if bytes + variable_bytes <= REPLY_VECTOR_BYTES_MAX {
+            return Ok(());
+        }
+        for column in self.columns.iter().filter(|column| column.is_bounded_list) {
+            for row in answers.of_view(column.view) {
+                let CompactValue::Large(Value::List(items)) = row.readings.at(column.place).value else { continue };
+                let text = |item: &Value| if let Value::Text(text) = item { text.len() } else { 0 };
+                bytes += items.iter().map(|item| size_of::<i64>() + text(item)).sum::<usize>();
+            }
+        }
+        if bytes <= REPLY_VECTOR_BYTES_MAX {
+            return Ok(());
+        }
+        let limit = REPLY_VECTOR_BYTES_MAX >> 20;
+        let fitting = REPLY_VECTOR_BYTES_MAX / bytes.div_ceil(rows);
+        Err(format!("the lists of {rows} entities exceed {limit} MiB, the limit of a reply; request at most {fitting}"))
     }
 
     /// The larger of an entity's answers and their encoding. Both exist only while the reply is written.

@@ -115,7 +115,7 @@ impl ReplyLayout {
 
     /// With types and sources, a client needs no description.
     fn has_types(&self, options: ReplyOptions) -> bool {
-        options.has_keys || self.resolved.has_table || self.resolved.has_joined_view
+        options.has_keys || self.resolved.has_table || self.resolved.has_joined_view || self.resolved.has_timestamps
     }
 
     fn write_features(

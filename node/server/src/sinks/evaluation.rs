@@ -92,7 +92,12 @@ async fn look_up(
     match table_waits.offsets(&services.progress, &evaluator.plan, view.view, &events).await {
         Ok(tables) => {
             for outcomes in outcomes.chunks_mut(JOINED_ENTITIES) {
-                join(&services.router, evaluator, view, &tables, outcomes).await?;
+                match join(&services.router, evaluator, view, &tables, outcomes).await {
+                    Err(ReadError::TooManySteps) => {
+                        join_singly(&services.router, evaluator, view, &tables, outcomes).await?
+                    }
+                    joined => joined?,
+                }
             }
         }
         Err(LookupError::Read(error)) => return Err(error),
@@ -118,6 +123,25 @@ fn ends_of_events<'r>(records: impl Iterator<Item = &'r SinkRecord>) -> OffsetVe
         *end = (event.offset + 1).max(*end);
     }
     ends
+}
+
+/// Like [`join`], for records whose expressions take too many steps together.
+async fn join_singly(
+    router: &ReadRouter,
+    evaluator: &SinkEvaluator,
+    view: &SinkView,
+    tables: &OffsetVector,
+    outcomes: &mut [&mut TriggerOutcome],
+) -> Result<(), ReadError> {
+    for outcome in outcomes {
+        match join(router, evaluator, view, tables, std::slice::from_mut(outcome)).await {
+            Err(ReadError::TooManySteps) if let Some(record) = with_keys(view, outcome) => {
+                **outcome = TriggerOutcome::skipped(record, "its list expressions take too many steps")
+            }
+            joined => joined?,
+        }
+    }
+    Ok(())
 }
 
 async fn join(

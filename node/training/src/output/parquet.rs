@@ -13,8 +13,9 @@ use arrow_array::{
 };
 use arrow_buffer::{BooleanBuffer, NullBuffer};
 use arrow_schema::{DataType, Field, Schema};
-use featuregrid_files::arrow::vectors;
-use featuregrid_protocol::value::Value;
+use featuregrid_files::arrow;
+use featuregrid_protocol::plan::ResultType;
+
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::{ArrowColumnChunk, ArrowColumnWriter, compute_leaves};
 use parquet::basic::Compression;
@@ -28,6 +29,8 @@ use crate::{TrainingSet, parallel};
 
 /// Rows handed to the writer of a column at a time.
 const BATCH_ROWS: usize = 8192;
+/// The same for the items of lists.
+const BATCH_ITEMS: usize = 1 << 18;
 /// Rows per row group, the default of other writers.
 const GROUP_ROWS: usize = 1 << 20;
 /// The maximum decimal precision, so that a larger sum never changes the column type.
@@ -102,9 +105,16 @@ fn encode(
     rows: Range<usize>,
     mut writers: Vec<ArrowColumnWriter>,
 ) -> anyhow::Result<Vec<ArrowColumnChunk>> {
+    let length = match column {
+        Column::Values(TrainingColumn { values: TrainingValues::Heap(_, ResultType::List(list)), .. }) => {
+            list.max.into()
+        }
+        _ => 1,
+    };
+    let batch = BATCH_ROWS.min(BATCH_ITEMS / length);
     let mut row = rows.start;
     while row < rows.end {
-        let array = array(set, column, field.data_type(), row..(row + BATCH_ROWS).min(rows.end))?;
+        let array = array(set, column, field.data_type(), row..(row + batch).min(rows.end))?;
         row += array.len();
         writers.iter_mut().zip(&compute_leaves(field, &array)?).try_for_each(|(writer, leaf)| writer.write(leaf))?;
     }
@@ -137,14 +147,14 @@ fn columns(set: &TrainingSet) -> Vec<Column<'_>> {
 fn array(set: &TrainingSet, column: Column<'_>, label_type: &DataType, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     Ok(match column {
         Column::Spine(cells) => labels::array(cells, label_type, rows),
-        Column::Values(column) => values(column, rows)?,
+        Column::Values(column) => values(column, set.spine.added.has_native_lists, rows)?,
         // Only their type is needed.
         Column::Statuses(_) => new_empty_array(&DataType::Dictionary(DataType::Int8.into(), DataType::Utf8.into())),
         Column::Flags => flags(set, rows),
     })
 }
 
-fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
+fn values(column: &TrainingColumn, has_native_lists: bool, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     let valid = mask(column.marks(rows.clone()), StatusAndFlags::is_value);
     Ok(match &column.values {
         TrainingValues::Int(values) => Arc::new(Int64Array::new(values[rows].to_vec().into(), valid)),
@@ -157,16 +167,7 @@ fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRe
             Arc::new(TimestampMicrosecondArray::new(values[rows].to_vec().into(), valid).with_timezone("UTC"))
         }
         TrainingValues::Bool(values) => Arc::new(BooleanArray::new(values[rows].to_vec().into(), valid)),
-        TrainingValues::Vector(values, _) => vectors(values[rows].iter()),
-        // Lists and counts are JSON: tables have no column for numbers that keep all their digits in a list.
-        TrainingValues::Heap(values) => {
-            let text = |value: &Value| match value {
-                Value::Text(text) => text.to_string(),
-                value => value.to_string(),
-            };
-            let values = column.marks(rows.clone()).iter().zip(&values[rows]);
-            Arc::new(values.map(|(mark, value)| mark.is_value().then(|| text(value))).collect::<StringArray>())
-        }
+        TrainingValues::Heap(values, of) => arrow::array(*of, has_native_lists, &Vec::from_iter(&values[rows]))?,
     })
 }
 

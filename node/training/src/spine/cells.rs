@@ -57,7 +57,7 @@ impl SpineCells {
             number @ (TableCell::Int(_) | TableCell::Number(_)) => RawRequestValue::Number(number.into_text()),
             text @ (TableCell::Text(_) | TableCell::Bytes(_)) => RawRequestValue::Text(text.into_text()),
             TableCell::Time(time) | TableCell::Date(time) => RawRequestValue::Timestamp(time),
-            TableCell::Nested(_) => RawRequestValue::Composite,
+            nested @ TableCell::Nested(_) => RawRequestValue::Composite(nested.into_text()),
         }
     }
 

@@ -12,8 +12,7 @@ use featuregrid_files::input::{
     TableNotation, names,
 };
 use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::plan::ReadableView;
-use featuregrid_protocol::plan::{FieldKind, Plan};
+use featuregrid_protocol::plan::{FieldKind, Plan, ReadableView};
 use serde_json::Value as Json;
 
 use super::{Budget, KNOWN_AT, SpineCells, SpineColumn};
@@ -57,7 +56,10 @@ pub(super) fn load(
     as_of: &str,
 ) -> anyhow::Result<(SpineOrigin, Vec<SpineColumn>)> {
     let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
-    let texts = plan.readable_views().flat_map(ReadableView::request).filter(|value| value.kind == FieldKind::Text);
+    let texts = plan
+        .readable_views()
+        .flat_map(ReadableView::request)
+        .filter(|value| matches!(value.kind, FieldKind::Text | FieldKind::List(_) | FieldKind::Vector(_)));
     let texts: Vec<String> = keys.chain(texts.map(|value| value.name.clone())).collect();
     let known = [texts.as_slice(), &[as_of.to_owned()]].concat();
     let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };

@@ -8,11 +8,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::fields::FieldResolver;
 use crate::expression::{Expression, canonical};
-use crate::ids::ControlIndex;
-use crate::ids::{ColumnId, ViewId};
+use crate::ids::{ColumnId, ControlIndex, ViewId};
 use crate::number::NumericDomain;
-use crate::plan::{DatedRows, TablePlan, TableRow, TableValue};
-use crate::plan::{FieldPlan, FieldRules, FieldSlot, JoinKey, MeasureType, PathStep, ReadingVersion, RecordPart};
+use crate::plan::{
+    DatedRows, FieldPlan, FieldRules, FieldSlot, JoinKey, Measure, MeasureType, PathStep, ReadingVersion, RecordPart,
+    TablePlan, TableRow, TableValue,
+};
 
 pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
     ViewId(xxh3_64([text("view"), text(project), text(view), text(entity)].concat().as_bytes()))
@@ -41,14 +42,16 @@ pub(super) fn rows(
 /// The id of a measure of a view with these `rows`.
 pub(super) fn column_id(
     rows: &str,
-    filter: Option<&Expression>,
-    value: Option<&(Expression, MeasureType)>,
-    rank: Option<&Expression>,
+    Measure { filter, value, rank, exact_up_to, .. }: &Measure,
     fields: &FieldResolver<'_>,
 ) -> ColumnId {
-    let value = value.map_or_else(|| "none".to_owned(), |(value, of)| expression_text(value, fields) + &items(*of));
-    let rank = rank.map_or_else(String::new, |rank| format!(" by {}", expression_text(rank, fields)));
-    ColumnId(xxh3_64(format!("{rows} where {} value {value}{rank}", condition(filter, fields)).as_bytes()))
+    let value =
+        value.as_ref().map_or_else(|| "none".to_owned(), |(value, of)| expression_text(value, fields) + &items(*of));
+    let rank = rank.as_ref().map_or_else(String::new, |rank| format!(" by {}", expression_text(rank, fields)));
+    let exact = exact_up_to.map_or_else(String::new, |most| format!(" exact up to {most}"));
+    ColumnId(xxh3_64(
+        format!("{rows} where {} value {value}{rank}{exact}", condition(filter.as_ref(), fields)).as_bytes(),
+    ))
 }
 
 /// The id of everything that the stored rows of a table depend on.
@@ -62,6 +65,7 @@ pub(super) fn table_id(
 ) -> ColumnId {
     let values = row.fields.iter().map(|field| match &field.value {
         TableValue::Scalar(value) => text(&format!("{} {}", expression_text(value, fields), value.of)),
+        TableValue::List(slot, list) => text(&format!("{} list({:?}, {})", path(*slot, fields), list.item, list.max)),
         TableValue::Vector(slot, dimension) => text(&format!("{} vector({dimension})", path(*slot, fields))),
     });
     let dated = table.dated.map_or_else(String::new, |DatedRows { delay, ttl }| {
@@ -114,6 +118,7 @@ fn items(items: MeasureType) -> String {
         MeasureType::WideDecimals(scale) => format!("decimal(38, {scale})"),
         MeasureType::Bools => "bool".to_owned(),
         MeasureType::Texts => "text".to_owned(),
+        MeasureType::Records => "record".to_owned(),
     }
 }
 

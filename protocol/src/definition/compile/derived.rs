@@ -7,9 +7,9 @@ use crate::definition::draft::{self, ViewDraft};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::LocatedText;
-use crate::expression::{self, Expression, NameResolver, TypeClass, ValueType, request_name};
-use crate::expression::{SyntaxKind, SyntaxTree};
-use crate::plan::{DerivedFeature, ResultType};
+use crate::expression::{self, Expression, NameResolver, SyntaxKind, SyntaxTree, TypeClass, ValueType, request_name};
+use crate::format_level::FormatLevel;
+use crate::plan::{DerivedFeature, ListType, ResultType, record_fields};
 
 /// Returns `None` after reporting an unknown name or a cycle. `result_types` has the type of each feature result, or
 /// `None` if the feature has a reported error.
@@ -18,9 +18,18 @@ pub(super) fn resolve(
     result_types: Vec<Option<ResultType>>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<DerivedFeature>> {
-    let results = view.features.iter().flat_map(|feature| &feature.results).map(|result| result.name.value.as_str());
+    let results: Vec<_> = view.features.iter().flat_map(draft::FeatureDraft::result_names).collect();
+    let results = results.iter().map(|name| name.value.as_str());
+    let is_sequence = |it: &&draft::FeatureDraft| {
+        !it.fields.is_empty() && it.operator.as_ref().is_some_and(|(operator, _)| operator.list_length().is_some())
+    };
+    let sequences = view.features.iter().filter(is_sequence).flat_map(|feature| {
+        let fields = || feature.fields.iter().map(|field| field.value.clone()).collect();
+        feature.results.iter().map(move |window| (window.name.value.clone(), fields()))
+    });
     let scope = FormulaScope {
         derived: &view.derived,
+        sequences: &sequences.collect(),
         request: view.request.as_deref(),
         are_results_known: view.are_results_known,
         is_joined: false,
@@ -35,7 +44,9 @@ pub(super) struct FormulaScope<'d> {
     /// `None` where the section could not be read.
     pub(super) request: Option<&'d [draft::RequestValueDraft]>,
     pub(super) are_results_known: bool,
-    /// The formulas of a joined view may have any type, and use `as_of()`.
+    /// The fields of each list of records among the results.
+    pub(super) sequences: &'d BTreeMap<String, Vec<String>>,
+    /// The formulas of a joined view may be lists, and use `as_of()`.
     pub(super) is_joined: bool,
 }
 
@@ -58,7 +69,7 @@ pub(super) struct DerivedResolver<'d> {
     /// Result types by index.
     result_types: Vec<Option<ResultType>>,
     /// Input index (after all results) and type of each request value.
-    request_values: BTreeMap<&'d str, (usize, Option<ValueType>)>,
+    request_values: BTreeMap<&'d str, (usize, Option<ResultType>)>,
     /// Index of each derived feature in the draft.
     drafts: BTreeMap<&'d str, usize>,
     state: Vec<VisitState>,
@@ -78,7 +89,7 @@ impl<'d> DerivedResolver<'d> {
         Self {
             first,
             request_values: values
-                .map(|(at, sent)| (sent.name.value.as_str(), (at, sent.kind.map(ValueType::from))))
+                .map(|(at, sent)| (sent.name.value.as_str(), (at, sent.kind.map(ResultType::from))))
                 .collect(),
             drafts: view.derived.iter().zip(0..).map(|(draft, at)| (draft.name.value.as_str(), at)).collect(),
             result_indexes: results.into_iter().zip(0..).collect(),
@@ -132,16 +143,30 @@ impl<'d> DerivedResolver<'d> {
         }
         self.resolve_dependencies(formula, path, errors)?;
         let (formula, of) = match &formula.shape {
-            SyntaxKind::Name(name) if view.is_joined => {
+            SyntaxKind::Name(name) if view.is_joined && self.record_fields(name).is_empty() => {
                 let (input, of) = self.find(name)?;
                 (Expression::input(input, of.item()), of)
             }
             _ => {
-                let formula = expression::check(formula, (!view.is_joined).then_some(TypeClass::Number), self, errors)?;
-                let of = ResultType::Scalar(formula.of);
+                let formula =
+                    expression::check_result(formula, (!view.is_joined).then_some(TypeClass::Number), self, errors)?;
+                let list = formula.length_max().map(|max| ResultType::List(ListType::native(formula.of, max)));
+                let of = list.unwrap_or(formula.of.into());
                 (formula, of)
             }
         };
+        if !view.is_joined && !of.is_scalar() {
+            let advice =
+                "only a joined view returns a computed list; move it to one, or use size(...), sum(...) or [0]";
+            return reject(
+                errors,
+                name.at,
+                format!("derived {} has several values, and {advice}", quoted(&name.value)),
+            );
+        }
+        if !view.is_joined && !formula.of.is_number() {
+            errors.require_level(FormatLevel::FOUR, name.at, "a derived feature that is no number");
+        }
         let default = match written {
             None => None,
             Some(word) => Some(default(word, of, errors)?),
@@ -171,11 +196,14 @@ impl<'d> DerivedResolver<'d> {
         errors: &mut ErrorCollector,
     ) -> Option<()> {
         let name = used.value.as_str();
+        if !self.record_fields(name).is_empty() {
+            return Some(());
+        }
         if let Some(name) = request_name(name) {
             return self.resolve_request_value(used, name, errors);
         }
         if self.result_indexes.contains_key(name) {
-            return Some(());
+            return self.find(name).map(drop);
         }
         if let Some(at) = self.drafts.get(name).copied() {
             return self.visit(at, path, errors);
@@ -183,7 +211,8 @@ impl<'d> DerivedResolver<'d> {
         if self.view.are_results_known {
             let message = format!("this view has no result {}", quoted(name));
             let known = self.result_indexes.keys().chain(self.drafts.keys());
-            let known: std::collections::BTreeSet<&str> = known.copied().collect();
+            let known: std::collections::BTreeSet<&str> =
+                known.copied().chain(self.view.sequences.keys().map(String::as_str)).collect();
             errors.add_unknown(used.at, message, name, known);
         }
         None
@@ -206,7 +235,7 @@ impl<'d> DerivedResolver<'d> {
     /// The input index and type of a name.
     fn find(&self, name: &str) -> Option<(usize, ResultType)> {
         match request_name(name) {
-            Some(name) => self.request_values.get(name).and_then(|(at, of)| Some((*at, ResultType::Scalar((*of)?)))),
+            Some(name) => self.request_values.get(name).and_then(|(at, of)| Some((*at, (*of)?))),
             None => {
                 let place = *self.result_indexes.get(name)?;
                 Some((place, self.result_types.get(place).copied().flatten()?))
@@ -232,18 +261,23 @@ impl NameResolver for DerivedResolver<'_> {
         }
     }
 
-    fn resolve(&mut self, word: &LocatedText, _: Option<TypeClass>, errors: &mut ErrorCollector) -> Option<Expression> {
-        match self.find(&word.value)? {
-            (at, ResultType::Scalar(of)) => Some(Expression::input(at, of)),
-            (_, ResultType::Vector(_)) => {
-                let advice = "an expression needs a single value, so return it as it is";
-                reject(errors, word.at, format!("{} is a vector; {advice}", quoted(&word.value)))
-            }
-            (_, ResultType::List(_) | ResultType::Counts(_)) => {
-                let message = format!("{} has several values; an expression needs a single value", quoted(&word.value));
-                reject(errors, word.at, message)
-            }
-        }
+    fn resolve(&mut self, word: &LocatedText, _: Option<TypeClass>, _: &mut ErrorCollector) -> Option<Expression> {
+        self.find(&word.value).map(|(at, of)| Expression::input(at, of.item()))
+    }
+
+    fn collection_type(&self, name: &str) -> Option<ResultType> {
+        self.find(name).map(|(_, of)| of).filter(|of| !of.is_scalar())
+    }
+
+    fn resolve_collection(&mut self, word: &LocatedText, _: &mut ErrorCollector) -> Option<usize> {
+        self.find(&word.value).map(|(at, _)| at)
+    }
+
+    fn record_fields(&self, name: &str) -> Vec<String> {
+        let Some(name) = request_name(name) else { return self.view.sequences.get(name).cloned().unwrap_or_default() };
+        let lists =
+            self.view.request.into_iter().flatten().filter(|it| it.records.as_ref().is_some_and(|it| it.value == name));
+        record_fields(name, lists.map(|list| list.name.value.as_str()))
     }
 
     fn has_event(&self) -> bool {

@@ -8,6 +8,7 @@ use crate::definition::warnings::typed_declaration;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::expression::{self, Expression, NameResolver, SyntaxTree, TypeClass, ValueType};
+use crate::limits::EVENT_STEPS_MAX;
 use crate::number::DEFAULT_DOMAIN;
 use crate::plan::{FieldKind, FieldPlan, FieldSlot, JoinKey, ReadingVersion};
 
@@ -112,7 +113,10 @@ impl<'d> FieldResolver<'d> {
         if self.declared(slot) == DeclaredType::Kind(FieldKind::Bool) {
             return reject(errors, word.at, format!("{name} is a boolean and cannot be a join key"));
         }
-        if matches!(self.declared(slot), DeclaredType::Kind(FieldKind::Float | FieldKind::Vector(_))) {
+        if matches!(
+            self.declared(slot),
+            DeclaredType::Kind(FieldKind::Float | FieldKind::Vector(_) | FieldKind::List(_))
+        ) {
             return reject(
                 errors,
                 word.at,
@@ -162,8 +166,10 @@ impl NameResolver for FieldResolver<'_> {
         let name = quoted(&word.value);
         let of = match self.declared(slot) {
             DeclaredType::Invalid => return None,
-            DeclaredType::Kind(FieldKind::Vector(_)) => {
-                return reject(errors, word.at, format!("{name} is a vector; an expression needs a single value"));
+            DeclaredType::Kind(kind @ (FieldKind::Vector(_) | FieldKind::List(_))) => {
+                let kind = if let FieldKind::List(_) = kind { "list" } else { "vector" };
+                let advice = "an expression needs a single value here, so compute with it in a joined view";
+                return reject(errors, word.at, format!("{name} is a {kind}; {advice}"));
             }
             DeclaredType::Kind(kind) => kind.into(),
             DeclaredType::Undeclared => {
@@ -205,6 +211,10 @@ impl NameResolver for FieldResolver<'_> {
             }
             _ => Some(Expression::input(slot, of)),
         }
+    }
+
+    fn steps_max(&self) -> u64 {
+        EVENT_STEPS_MAX
     }
 
     fn has_event(&self) -> bool {

@@ -1,12 +1,14 @@
 //! Resolves the joins, keys and results of joined views.
 
+use std::collections::BTreeMap;
+
 use super::derived::{DerivedResolver, FormulaScope};
 use crate::definition::draft::DefinitionsDraft;
 use crate::definition::draft::joined::{JoinDraft, JoinedViewDraft};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::LocatedText;
-use crate::expression::{SyntaxTree, ValueType, request_name};
+use crate::expression::{SyntaxTree, ValueType, field_name, request_name};
 use crate::limits::{FEATURES_PER_VIEW_MAX, REQUEST_VALUES_PER_VIEW_MAX};
 use crate::plan::{DerivedFeature, JoinInput, JoinPlan, JoinedViewPlan, RequestValue, ViewPlan};
 
@@ -34,10 +36,12 @@ fn resolve(
     let found: Vec<_> = draft.joins.iter().map(|join| find_view(join, file, views, errors)).collect();
     let found: Vec<usize> = found.into_iter().collect::<Option<_>>()?;
     let joined: Vec<&ViewPlan> = found.iter().map(|view| &views[*view]).collect();
-    let inputs = find_inputs(draft, &joined, errors)?;
+    let mut sequences = BTreeMap::new();
+    let inputs = find_inputs(draft, &joined, &mut sequences, errors)?;
 
     let scope = FormulaScope {
         derived: &draft.derived,
+        sequences: &sequences,
         request: Some(&draft.request),
         are_results_known: true,
         is_joined: true,
@@ -99,10 +103,11 @@ fn find_view(
     None
 }
 
-/// The distinct names `JOIN.RESULT` of all formulas.
+/// The distinct names `JOIN.RESULT` of all formulas. A sequence stands for its fields, and is added to `sequences`.
 fn find_inputs(
     draft: &JoinedViewDraft,
     joined: &[&ViewPlan],
+    sequences: &mut BTreeMap<String, Vec<String>>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<(String, JoinInput)>> {
     let keys = draft.joins.iter().flat_map(|join| join.key.iter().flatten()).map(|(_, formula)| formula);
@@ -117,13 +122,23 @@ fn find_inputs(
             continue;
         };
         let view = joined[join];
-        let Some(result) = view.result_index(result) else {
-            let message = format!("there is no result {} in feature view {}", quoted(result), quoted(&view.name));
-            errors.add_unknown(at, message, result, view.results());
-            continue;
-        };
-        if inputs.iter().all(|(known, _)| *known != value) {
-            inputs.push((value, JoinInput { join, result }));
+        let fields = view.sequence_fields(result);
+        let mut results: Vec<String> = fields.iter().map(|field| field_name(result, field)).collect();
+        if fields.is_empty() {
+            results.push(result.to_owned());
+        } else {
+            sequences.insert(value.clone(), fields);
+        }
+        for used in results {
+            let Some(result) = view.result_index(&used) else {
+                let message = format!("there is no result {} in feature view {}", quoted(&used), quoted(&view.name));
+                errors.add_unknown(at, message, &used, view.results());
+                continue;
+            };
+            let input = JoinInput { join, result };
+            if inputs.iter().all(|(_, known)| *known != input) {
+                inputs.push((format!("{name}.{used}"), input));
+            }
         }
     }
     (errors.len() == errors_before).then_some(inputs)
@@ -174,8 +189,7 @@ fn request_values(
     joined: &[&ViewPlan],
     errors: &mut ErrorCollector,
 ) -> Option<Vec<RequestValue>> {
-    let own =
-        draft.request.iter().map(|value| Some(RequestValue { name: value.name.value.clone(), kind: value.kind? }));
+    let own = draft.request.iter().map(|value| value.resolved());
     let mut values: Vec<RequestValue> = own.collect::<Option<_>>()?;
     for value in joined.iter().flat_map(|view| &view.request) {
         if values.iter().all(|known| known.name != value.name) {

@@ -16,14 +16,11 @@ use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
-use crate::plan::Measure;
 use crate::plan::{
     AccumulatorSet, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, LadderPlan, LargestEntity, LargestPage,
-    ViewPlan, Window,
+    Measure, Plan, ViewBackfill, ViewPlan, Window, first_whole_time,
 };
-use crate::plan::{Plan, ViewBackfill, first_whole_time};
-use crate::time::Span;
-use crate::time::Timestamp;
+use crate::time::{Span, Timestamp};
 
 /// [`LadderPlan::exact`] and [`LadderPlan::quarters`].
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -98,6 +95,7 @@ pub(super) fn plan(
             window,
             shift,
             default: result.default.clone(),
+            field: result.field.clone(),
         })
     });
     ViewPlan {
@@ -383,8 +381,15 @@ fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors
             format!("{} tiles of {} bytes{rows}", page.tiles(), page.tile_bytes)
         };
         let pages: Vec<String> = largest.pages.iter().map(of_page).collect();
+        let is_long = |result: &ResolvedResult| {
+            result.field.is_some() || view.needs(result).rows().iter().any(|n| *n > limits::SHORT_LIST_ITEMS_MAX)
+        };
+        let lower = match view.measures.iter().any(|it| it.exact_up_to.is_some()) || view.results.iter().any(is_long) {
+            true => "a lower `n` or `exact_up_to`, fewer fields, ",
+            false => "",
+        };
         let message = format!(
-            "an entity of this view could have {} bytes ({}, and its latest events); the limit is {}: use larger hops, shorter windows or a smaller `slack`, or move some features to another view",
+            "an entity of this view could have {} bytes ({}, and its latest events); the limit is {}: use {lower}larger hops, shorter windows or a smaller `slack`, or move some features to another view",
             largest.bytes(),
             pages.join(" + "),
             limits::ENTITY_BYTES_MAX

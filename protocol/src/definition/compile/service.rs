@@ -35,7 +35,9 @@ pub(super) fn resolve(service: &ServiceDraft, plan: &Plan, errors: &mut ErrorCol
         let (name, wanted) = split(entry);
         let Some(at) = plan.readable_index(name) else { continue };
         let view = plan.readable(at);
-        let mut all = view.results().enumerate().filter(|(_, result)| wanted.is_none_or(|wanted| wanted == *result));
+        let mut all = view.results().enumerate().filter(|(at, result)| {
+            wanted.is_none_or(|wanted| wanted == *result || view.sequence_of(*at) == Some(wanted))
+        });
         let first = all.next();
         if let (None, Some(wanted)) = (first, wanted) {
             let message = format!("there is no result {} in feature view {}", quoted(wanted), quoted(name));

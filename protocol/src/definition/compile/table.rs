@@ -10,10 +10,9 @@ use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::expression::{self, NameResolver, TypeClass};
 use crate::ids::{ColumnId, ControlIndex, SourceId};
 use crate::limits::{EVALUATION_TIME_STEP, FEATURES_PER_VIEW_MAX, TABLE_ROW_BYTES_MAX};
-use crate::plan::MissingPolicy;
 use crate::plan::{
-    AccumulatorSet, ColumnPlan, FieldKind, JoinKey, LadderLevel, LadderPlan, Measure, Plan, TableField, TableRow,
-    TableValue, ViewBackfill, ViewPlan,
+    AccumulatorSet, ColumnPlan, FieldKind, JoinKey, LadderLevel, LadderPlan, Measure, MissingPolicy, Plan, TableField,
+    TableRow, TableValue, ViewBackfill, ViewPlan,
 };
 use crate::time::Span;
 
@@ -39,6 +38,10 @@ pub(super) fn resolve(
     let name = &source.name.value;
     let entity = entity.as_ref()?;
     let keys = view::keys(file, &format!("table {}", quoted(name)), entity, fields, errors)?;
+    if keys.is_empty() {
+        let advice = "the rows of a table need a key, so use an entity that has one";
+        return reject(errors, entity.at, format!("the entity {} has no join keys; {advice}", quoted(&entity.value)));
+    }
     let delete_if = match delete_if {
         Some(tree) => Some(expression::check(tree, Some(TypeClass::Bool), fields, errors)?),
         None => None,
@@ -86,6 +89,7 @@ fn results(
             DeclaredType::Kind(FieldKind::Vector(length)) => {
                 TableValue::Vector(fields.slot(&field.name.value)?, length)
             }
+            DeclaredType::Kind(FieldKind::List(list)) => TableValue::List(fields.slot(&field.name.value)?, list),
             _ => TableValue::Scalar(fields.resolve(&field.name, None, errors)?),
         };
         Some(TableField { name: field.name.value.clone(), value })
@@ -106,7 +110,7 @@ fn results(
 }
 
 fn measure(id: ColumnId) -> Measure {
-    Measure { id, filter: None, value: None, rank: None }
+    Measure { id, filter: None, value: None, rank: None, exact_up_to: None }
 }
 
 /// A row counts however old it is, as in a lifetime window.

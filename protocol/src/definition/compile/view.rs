@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::constant::{self, ConstantError};
 use super::fields::FieldResolver;
-use super::{canonical, derived, wide};
+use super::{canonical, derived, sequence, wide};
 use crate::definition::draft::{DefinitionsDraft, FeatureDraft, NamedWindow, ViewDraft};
 use crate::definition::shape::{reject, truth};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
@@ -13,16 +13,17 @@ use crate::expression::{self, Expression, ExpressionFunction, ExpressionKind, Sy
 use crate::ids::{ColumnId, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
-use crate::plan::MissingPolicy;
 use crate::plan::{
-    ConstantValue, DerivedFeature, FieldPlan, JoinKey, Measure, MeasureType, Operator, OperatorArgument, RequestValue,
-    ResultType,
+    ConstantValue, DerivedFeature, FieldPlan, JoinKey, Measure, MeasureType, MissingPolicy, Operator, OperatorArgument,
+    RequestValue, ResultType, SequenceField,
 };
-use crate::time::Span;
-use crate::time::Timestamp;
+use crate::time::{Span, Timestamp};
 
 /// Maximum scale of a computed number that is aggregated; leaves nine integer digits.
 const COMPUTED_SCALE_MAX: u8 = 9;
+
+/// Without its id, which depends on the view.
+const ALL_ROWS: Measure = Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None };
 
 /// A view, ready to be planned.
 pub(super) struct ResolvedView {
@@ -49,6 +50,7 @@ pub(super) struct ResolvedResult {
     pub(super) measure: usize,
     pub(super) default: Option<ConstantValue>,
     pub(super) named: NamedWindow,
+    pub(super) field: Option<SequenceField>,
 }
 
 /// Returns `None` after reporting an error.
@@ -67,8 +69,8 @@ pub(super) fn resolve(
     let answers: Vec<Option<ResultType>> = features
         .iter()
         .flat_map(|(feature, measured)| {
-            let answers = measured.as_ref().map(|it| it.operator.result_type(items(it.value.as_ref())));
-            feature.results.iter().map(move |_| answers)
+            let fields = feature.results.iter().flat_map(|_| 0..feature.fields.len().max(1));
+            fields.map(|at| measured.as_ref().map(|it| it.measure.result_type(it.operator, it.fields.get(at))))
         })
         .collect();
     let derived = derived::resolve(view, answers, errors);
@@ -80,17 +82,12 @@ pub(super) fn resolve(
     let filter = filter?;
     let rows = canonical::rows(&view.source.as_ref()?.value, &keys, filter.as_ref(), fields);
     let mut measures = MeasureSet::default();
-    measures.index(Measure {
-        id: canonical::column_id(&rows, None, None, None, fields),
-        filter: None,
-        value: None,
-        rank: None,
-    });
+    let with_id = |measure: Measure| Measure { id: canonical::column_id(&rows, &measure, fields), ..measure };
+    measures.index(with_id(ALL_ROWS));
     let mut results = Vec::new();
     for (feature, measured) in features {
-        let ResolvedFeature { operator, filter, value, rank, default } = measured?;
-        let id = canonical::column_id(&rows, filter.as_ref(), value.as_ref(), rank.as_ref(), fields);
-        let measure = measures.index(Measure { id, filter, value, rank });
+        let ResolvedFeature { operator, measure, fields, default } = measured?;
+        let measure = measures.index(with_id(measure));
         if measure == limits::MEASURES_PER_VIEW_MAX {
             let message = format!(
                 "a view can have at most {} different pairs of field and `where`, the view itself included; move features to another view",
@@ -98,11 +95,13 @@ pub(super) fn resolve(
             );
             return reject(errors, feature.name.at, message);
         }
-        results.extend(feature.results.iter().map(|named| ResolvedResult {
+        let each = feature.results.iter().flat_map(|named| (0..fields.len().max(1)).map(move |at| (named, at)));
+        results.extend(each.zip(feature.result_names()).map(|((named, at), name)| ResolvedResult {
             operator,
             measure,
             default: default.clone(),
-            named: named.clone(),
+            named: NamedWindow { name: LocatedText { at: named.name.at, ..name }, ..named.clone() },
+            field: fields.get(at).map(|field| SequenceField { sequence: named.name.value.clone(), ..field.clone() }),
         }));
     }
     let mut derived = derived?;
@@ -130,7 +129,8 @@ pub(super) fn resolve(
 fn request(draft: &DefinitionsDraft, view: &ViewDraft, errors: &mut ErrorCollector) -> Option<Vec<RequestValue>> {
     let of_view = |name: &LocatedText| view.entity.as_ref().is_some_and(|entity| entity.value == name.value);
     let entity = draft.entities.iter().flatten().find(|known| of_view(&known.name));
-    let join_keys: Vec<&str> = entity.iter().flat_map(|of| &of.join_keys).map(|key| key.value.as_str()).collect();
+    let join_keys: Vec<&str> =
+        entity.iter().flat_map(|of| &of.join_keys).flatten().map(|key| key.value.as_str()).collect();
     let values = view.request.as_ref()?.iter().map(|sent| {
         let name = sent.name.value.clone();
         if join_keys.contains(&name.as_str()) {
@@ -138,7 +138,7 @@ fn request(draft: &DefinitionsDraft, view: &ViewDraft, errors: &mut ErrorCollect
                 format!("{} is a join key of the view; choose another name for the request value", quoted(&name));
             return reject(errors, sent.name.at, message);
         }
-        Some(RequestValue { name, kind: sent.kind? })
+        sent.resolved()
     });
     // Collect first, so that all errors are reported.
     let values: Vec<Option<RequestValue>> = values.collect();
@@ -176,18 +176,21 @@ pub(super) fn keys(
         errors.add_unknown(entity.at, message, &entity.value, entities.iter().map(|known| known.name.value.as_str()));
         return None;
     };
-    let parts = found.join_keys.iter().map(|key| Some((key.value.clone(), fields.key(key, errors)?)));
+    let parts = found.join_keys.as_ref()?.iter().map(|key| Some((key.value.clone(), fields.key(key, errors)?)));
     // Collect first, so that all errors are reported.
     let parts: Vec<Option<(String, JoinKey)>> = parts.collect();
-    parts.into_iter().collect::<Option<Vec<_>>>().filter(|keys| !keys.is_empty())
+    parts.into_iter().collect()
 }
 
 /// Checks that result names are unique and that their number is within the limit.
 fn check_names(view: &ViewDraft, errors: &mut ErrorCollector) {
     let mut seen: BTreeMap<&str, TextLocation> = BTreeMap::new();
-    let results = view.features.iter().flat_map(|feature| &feature.results).map(|result| &result.name);
-    for (count, name) in results.chain(view.derived.iter().map(|derived| &derived.name)).enumerate() {
-        if count == limits::FEATURES_PER_VIEW_MAX {
+    let results = view.features.iter().flat_map(FeatureDraft::result_names);
+    let results: Vec<_> = results.chain(view.derived.iter().map(|derived| derived.name.clone())).collect();
+    // Expressions know the name of a sequence too.
+    let sequences = view.features.iter().filter(|it| !it.fields.is_empty()).flat_map(|feature| &feature.results);
+    for (count, name) in results.iter().chain(sequences.map(|window| &window.name)).enumerate() {
+        if count == limits::FEATURES_PER_VIEW_MAX && count < results.len() {
             errors.add(
                 name.at,
                 format!("a view can have at most {} results; move some to another view", limits::FEATURES_PER_VIEW_MAX),
@@ -203,16 +206,12 @@ fn check_names(view: &ViewDraft, errors: &mut ErrorCollector) {
     }
 }
 
-/// The input type of a feature; integer if it only counts rows.
-fn items(value: Option<&(Expression, MeasureType)>) -> MeasureType {
-    value.map_or(MeasureType::Numbers(NumericDomain::Int), |(_, items)| *items)
-}
-
 struct ResolvedFeature {
     operator: Operator,
-    filter: Option<Expression>,
-    value: Option<(Expression, MeasureType)>,
-    rank: Option<Expression>,
+    /// Without its id.
+    measure: Measure,
+    /// Empty unless it is a sequence.
+    fields: Vec<SequenceField>,
     default: Option<ConstantValue>,
 }
 
@@ -223,8 +222,12 @@ fn measured(
 ) -> Option<ResolvedFeature> {
     let filter = optional_filter(feature.filter.as_ref(), fields, errors);
     let (operator, number) = feature.operator.as_ref()?;
+    let record = sequence::resolve(feature, *operator, fields, errors)?;
     let value = match number {
-        None => None,
+        None if record.fields.is_empty() => None,
+        None => {
+            Some((Expression::call(ExpressionFunction::Record, record.packed, ValueType::Text), MeasureType::Records))
+        }
         Some(tree) => Some(value(*operator, operator.argument(), tree, fields, errors)?),
     };
     let rank = match &feature.rank {
@@ -232,17 +235,29 @@ fn measured(
         None => None,
         Some(tree) => Some(self::value(*operator, OperatorArgument::Number, tree, fields, errors)?.0),
     };
+    let measure = Measure { value, rank, exact_up_to: feature.exact_up_to, ..ALL_ROWS };
     let default = match &feature.default {
         None => None,
-        Some(word) => Some(default(word, operator.result_type(items(value.as_ref())), errors)?),
+        Some(word) if !record.fields.is_empty() => {
+            return reject(errors, word.at, "`default`: a list of fields has none; use coalesce(...) under `derived`");
+        }
+        Some(word) => Some(default(word, measure.result_type(*operator, None), errors)?),
     };
-    Some(ResolvedFeature { operator: *operator, filter: filter?, value, rank, default })
+    Some(ResolvedFeature {
+        operator: *operator,
+        measure: Measure { filter: filter?, ..measure },
+        fields: record.fields,
+        default,
+    })
 }
 
 /// Parses a default, which must have the feature's result type.
 pub(super) fn default(word: &LocatedText, answers: ResultType, errors: &mut ErrorCollector) -> Option<ConstantValue> {
     if let ResultType::Vector(_) = answers {
         return reject(errors, word.at, "`default`: a vector has none; remove `default`");
+    }
+    if answers.is_native_list() {
+        return reject(errors, word.at, "`default`: a list has none; remove `default`");
     }
     let ResultType::Scalar(of) = answers else {
         return reject(errors, word.at, "`default`: this feature is never null; remove `default`");
@@ -307,7 +322,7 @@ fn optional_filter(
 }
 
 /// Checks the expression that a feature aggregates or ranks by.
-fn value(
+pub(super) fn value(
     operator: Operator,
     argument: OperatorArgument,
     tree: &SyntaxTree,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::source::kind;
-use super::{DeclaredType, FieldDraft, FieldOrigin, expression};
+use super::{DeclaredType, FieldDraft, FieldOrigin, expression, list};
 use crate::definition::shape::{SectionKeys, YamlSection, path, reject};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, YamlStyle};
@@ -181,7 +181,10 @@ fn read_settings(
                 return DeclaredType::Invalid;
             }
         }
-        if matches!(field.kind, None | Some(FieldKind::Bool | FieldKind::Float | FieldKind::Vector(_))) {
+        if matches!(
+            field.kind,
+            None | Some(FieldKind::Bool | FieldKind::Float | FieldKind::Vector(_) | FieldKind::List(_))
+        ) {
             let advice = "add the type of the encoded value, for example `type: decimal(2)` or `type: text`";
             errors.add(encoding.at, format!("{}: {advice}", section.label("encoding")));
             return DeclaredType::Invalid;
@@ -217,18 +220,23 @@ fn read_type(
     is_table: bool,
     errors: &mut ErrorCollector,
 ) -> Option<FieldKind> {
-    let word = section.text("type", errors)?;
     let what = section.label("type");
+    if let Some(node @ YamlNode { value: YamlValue::Map(_), .. }) = section.get("type") {
+        return match is_table {
+            true => list::list_kind(node, &what, errors),
+            false => reject(
+                errors,
+                node.at,
+                format!("{what}: only tables and requests have lists; for events, use `explode`"),
+            ),
+        };
+    }
+    let word = section.text("type", errors)?;
     if is_table && word.value == "float" {
         return Some(FieldKind::Float);
     }
-    if let Some(rest) = word.value.strip_prefix("vector").filter(|_| is_table) {
-        let length = rest.trim().strip_prefix('(').and_then(|rest| rest.strip_suffix(')')?.trim().parse().ok());
-        let advice = format!("write 1 to {} numbers, for example vector(768)", limits::VECTOR_NUMBERS_MAX);
-        return match length {
-            Some(length @ 1..=limits::VECTOR_NUMBERS_MAX) => Some(FieldKind::Vector(length)),
-            _ => reject(errors, word.at, format!("{what}: {} is not valid; {advice}", quoted(&word.value))),
-        };
+    if is_table && word.value.starts_with("vector") {
+        return list::vector_kind(&word, &what, errors);
     }
     let Some(unit) = word.value.strip_prefix("timestamp(").and_then(|rest| rest.strip_suffix(')')) else {
         return kind(&word, &what, errors);

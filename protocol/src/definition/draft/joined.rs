@@ -41,7 +41,7 @@ pub(super) fn read(
     let derived = derived.map(|node| view::derived(node, &section.label("derived"), joined_expression, text, errors));
     let request = match section.get("request") {
         None => Some(Vec::new()),
-        Some(node) => view::request(node, &section.label("request"), errors),
+        Some(node) => super::list::request(node, &section.label("request"), errors),
     };
     Some(JoinedViewDraft { name, joins: joins?, request: request?, derived: derived? })
 }

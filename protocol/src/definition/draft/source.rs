@@ -8,9 +8,9 @@ use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::number::{NumericDomain, SCALE_MAX, WIDE_DIGITS};
-use crate::plan::FieldRules;
-use crate::plan::RecordFormat;
-use crate::plan::{FieldKind, LatePolicy, LatenessClock, PathStep, ReadingVersion, UndatedPolicy};
+use crate::plan::{
+    FieldKind, FieldRules, LatePolicy, LatenessClock, PathStep, ReadingVersion, RecordFormat, UndatedPolicy,
+};
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
 
@@ -204,6 +204,11 @@ pub(super) fn kind(word: &LocatedText, what: &str, errors: &mut ErrorCollector) 
         ("vector", _) => {
             reject(errors, word.at, format!("{what}: only the fields of a table can be vectors; use `tables`"))
         }
+        _ if name.starts_with("list") || name.starts_with("array") => reject(
+            errors,
+            word.at,
+            format!("{what}: write {{ list: text }} in a table or a request; for events, use `explode`"),
+        ),
         (later, _) if UNSUPPORTED_TYPES.contains(&later) => reject(
             errors,
             word.at,

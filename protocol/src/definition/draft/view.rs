@@ -1,18 +1,16 @@
 //! Parses a feature view: entity, source, filter, features, request values and derived features.
 
-use super::ExpressionParser;
 use super::field::one_of;
-use super::source::kind;
+
 use super::window::{self, HopSetting, WindowOptions};
-use super::{DerivedDraft, FeatureDraft, RequestValueDraft, ViewDraft, expression};
+use super::{DerivedDraft, ExpressionParser, FeatureDraft, ViewDraft, expression, list, words};
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, nonzero_duration, reject, truth};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
 use crate::format_level::FormatLevel;
 use crate::limits;
-use crate::plan::MissingPolicy;
-use crate::plan::{FieldKind, Operator, OperatorArgument};
+use crate::plan::{AccumulatorSet, MeasureType, MissingPolicy, Operator, OperatorArgument};
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
 
@@ -66,6 +64,7 @@ pub(super) const FEATURE: SectionKeys = SectionKeys {
         "k",
         "p",
         "sigmas",
+        "exact_up_to",
         "baseline",
         "where",
         "windows",
@@ -105,7 +104,13 @@ pub(super) fn read(
     let section = YamlSection::with_keys(node, name.at, owner, &VIEW, errors)?;
     let mut word = |key: &str, example: &str| section.require(key, example, errors)?.word(&section.label(key), errors);
     let entity = word("entity", "entity: user");
-    let source = word("source", "source: transactions");
+    let source = match section.get("source") {
+        Some(YamlNode { at, value: YamlValue::List(_) }) => {
+            let advice = "define a view for each, and combine their results under `joined_views`";
+            reject(errors, *at, format!("{}: a feature view has one source; {advice}", section.label("source")))
+        }
+        _ => word("source", "source: transactions"),
+    };
     let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
     let max_age = max_age(&section, errors);
     let ttl = ttl(&section, errors);
@@ -133,7 +138,7 @@ pub(super) fn read(
     let derived = derived.unwrap_or_default();
     let request = match section.get("request") {
         None => Some(Vec::new()),
-        Some(node) => request(node, &section.label("request"), errors),
+        Some(node) => list::request(node, &section.label("request"), errors),
     };
     Some(ViewDraft {
         name,
@@ -148,25 +153,6 @@ pub(super) fn read(
         derived,
         request,
     })
-}
-
-/// Parses the declarations of request values.
-pub(super) fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<Vec<RequestValueDraft>> {
-    let section = YamlSection::open(node, node.at, what, errors)?;
-    if let Some((extra, _)) = section.entries.get(limits::REQUEST_VALUES_PER_VIEW_MAX) {
-        let most = limits::REQUEST_VALUES_PER_VIEW_MAX;
-        return reject(errors, extra.at, format!("{what}: a view can have at most {most} request values; remove some"));
-    }
-    let values = section.entries.iter().map(|(name, node)| {
-        check_name(name, "a request value", errors);
-        let owner = format!("request value {}", quoted(&name.value));
-        let kind = node.word(&owner, errors).and_then(|word| kind(&word, &owner, errors));
-        if let Some(FieldKind::WideDecimal(scale)) = kind {
-            errors.add(node.at, format!("{owner}: a request value has at most 18 digits; write decimal({scale})"));
-        }
-        RequestValueDraft { name: name.clone(), kind }
-    });
-    Some(values.collect())
 }
 
 pub(super) fn derived(
@@ -233,6 +219,9 @@ fn feature(
     let owner = format!("feature {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner.clone(), &FEATURE, errors)?;
     let operator = operator_of(&section, ttl, name, &owner, text, errors);
+    let fields = operator.as_ref().and_then(|(operator, _)| sequence_fields(*operator, &section, errors));
+    let operator = operator.filter(|_| fields.is_some());
+    let exact_up_to = operator.as_ref().and_then(|(operator, _)| exact_up_to(*operator, &section, errors));
     let rank = rank_of(&section, operator.as_ref().map(|(operator, _)| *operator), text, errors);
     let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
     let hop = window::hop(&section, errors).unwrap_or(HopSetting::Default);
@@ -282,7 +271,53 @@ fn feature(
         window::check_baseline(baseline.window, &results, edges.shift, &section, errors);
     }
     let default = section.text("default", errors);
-    Some(FeatureDraft { name: name.clone(), operator, rank, filter, default, results })
+    Some(FeatureDraft {
+        name: name.clone(),
+        operator,
+        fields: fields.unwrap_or_default(),
+        exact_up_to,
+        rank,
+        filter,
+        default,
+        results,
+    })
+}
+
+/// The fields of an argument that is a list; empty for any other.
+fn sequence_fields(
+    operator: Operator,
+    section: &YamlSection<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<Vec<LocatedText>> {
+    let Some(node @ YamlNode { value: YamlValue::List(_), .. }) = section.get(operator.name()) else {
+        return Some(Vec::new());
+    };
+    errors.require_level(FormatLevel::FOUR, node.at, "a list of fields");
+    words(node, &section.label(operator.name()), "[item, price]", limits::SEQUENCE_FIELDS_MAX, errors)
+        .filter(|fields| !fields.is_empty())
+}
+
+/// `None` for the default, so that stating it keeps the state. Also checks `k`.
+fn exact_up_to(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<u32> {
+    const KEY: &str = "exact_up_to";
+    let node = section.get(KEY).inspect(|node| errors.require_level(FormatLevel::FOUR, node.at, quoted(KEY)));
+    let [default, most] = match operator.accumulators(MeasureType::Texts) {
+        AccumulatorSet::DISTINCT => [limits::DISTINCT_EXACT_MAX, limits::DISTINCT_DECLARED_MAX as usize],
+        AccumulatorSet::CATEGORIES => [limits::CATEGORIES_MAX, limits::CATEGORIES_DECLARED_MAX.into()],
+        _ => {
+            return reject(
+                errors,
+                node?.at,
+                format!("{}: `{}` does not take `{KEY}`; remove it", section.label(KEY), operator.name()),
+            );
+        }
+    };
+    let limit = if node.is_some() { section.count(KEY, 1..=most, errors)? } else { default };
+    if let Some(k) = operator.list_length().filter(|k| usize::from(*k) > limit) {
+        let advice = format!("write `{KEY}` with the number of different values that an entity can have, at least {k}");
+        errors.add(section.get("k")?.at, format!("{}: only {limit} values are counted; {advice}", section.label("k")));
+    }
+    (limit != default).then_some(limit as u32)
 }
 
 fn operator_of(
@@ -312,6 +347,9 @@ fn operator_of(
         );
     }
     let operator = with_baseline(parameter(operator, section, errors)?, section, ttl, errors)?;
+    if operator.takes_records() && matches!(node.value, YamlValue::List(_)) {
+        return Some((operator, None));
+    }
     if operator.argument() != OperatorArgument::Rows {
         return Some((operator, Some(expression(node, &section.label(key), text, errors)?)));
     }
@@ -336,7 +374,12 @@ fn rank_of(
         return expression(node, &section.label("by"), text, errors);
     }
     let node = section.get("by")?;
-    reject(errors, node.at, format!("{}: `{}` does not take `by`; remove it", section.label("by"), operator.name()))
+    let advice = "for a value by group, use an entity with two keys, such as `join_keys: [user_id, category]`";
+    reject(
+        errors,
+        node.at,
+        format!("{}: `{}` does not take `by`; remove it; {advice}", section.label("by"), operator.name()),
+    )
 }
 
 /// Adds the `baseline` to an operator that takes one, and rejects it for other operators.
@@ -360,6 +403,11 @@ fn with_baseline(
 /// Adds the operator's parameter (`n`, `k`, `p` or `sigmas`) and rejects the other parameters.
 fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Operator> {
     let name = operator.name();
+    let operator = match (operator, section.get("n")) {
+        (Operator::MinBy, Some(_)) => Operator::MinByN(1),
+        (Operator::MaxBy, Some(_)) => Operator::MaxByN(1),
+        _ => operator,
+    };
     let own = operator.parameter();
     for key in PARAMETERS.into_iter().filter(|key| own.as_ref().is_none_or(|(own, _)| own != key)) {
         if let Some(node) = section.get(key) {
@@ -373,7 +421,12 @@ fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCo
     let Some((key, example)) = own else { return Some(operator) };
     let word = section.require(key, &format!("{key}: {example}"), errors)?.word(&section.label(key), errors)?;
     match operator.with_parameter(&word.value) {
-        Some(operator) => Some(operator),
+        Some(operator) => {
+            if operator.is_ranked() || operator.list_length() > Some(limits::SHORT_LIST_ITEMS_MAX) {
+                errors.require_level(FormatLevel::FOUR, word.at, format!("`{name}` with `{key}: {}`", word.value));
+            }
+            Some(operator)
+        }
         None => {
             let written = quoted(&word.value);
             let takes = operator.describe_parameter();

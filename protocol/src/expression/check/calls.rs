@@ -6,10 +6,11 @@ use crate::diagnostics::location::TextLocation;
 use crate::diagnostics::suggest;
 use crate::expression::functions::{CallLowering, FunctionSpec, ParameterKind, ReturnType};
 use crate::expression::parse::{SyntaxKind, SyntaxTree};
+use crate::expression::patterns::unknown_group;
 use crate::expression::{
-    CompareOp, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, literal, pattern,
+    CompareOp, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ListFunction, ValueType,
+    literal, pattern,
 };
-use crate::format_level::FormatLevel;
 use crate::number::SCALE_MAX;
 use crate::time::zone;
 
@@ -24,12 +25,21 @@ impl TypeChecker<'_> {
         trees: &[SyntaxTree],
         wanted: Option<TypeClass>,
     ) -> Option<Expression> {
-        let least = entry.parameters.len() - entry.optional;
-        let most = entry.parameters.len();
-        if trees.len() < least || (trees.len() > most && !entry.repeats) {
-            let message = format!("wrong arguments for {}: {}", quoted(entry.name), entry.signature());
-            return self.reject(at, message);
+        self.check_count(at, entry, trees)?;
+        if let CallLowering::OfList(function) = entry.lowering {
+            return Some(self.list_call(function, trees)?.expression);
         }
+        if let (CallLowering::Plain(function @ (ExpressionFunction::Size | ExpressionFunction::IsNull)), [list]) =
+            (entry.lowering, trees)
+            && self.is_list(list)
+        {
+            let length = ListFunction::Length.call(vec![self.list(list)?.expression], ValueType::Int);
+            return Some(match function {
+                ExpressionFunction::Size => length,
+                _ => Expression::call(ExpressionFunction::IsNull, vec![length], ValueType::Bool),
+            });
+        }
+        self.errors.require_level(entry.level, at, quoted(entry.name));
         if entry.lowering == CallLowering::EventTime && !self.names.has_event() {
             return self.reject(at, "there is no event here, because derived features are computed at read time");
         }
@@ -38,6 +48,25 @@ impl TypeChecker<'_> {
         }
         let arguments = self.arguments(entry, trees, wanted)?;
         self.build(at, entry, arguments, trees)
+    }
+
+    pub(super) fn check_count(&mut self, at: TextLocation, entry: &FunctionSpec, trees: &[SyntaxTree]) -> Option<()> {
+        let most = entry.parameters.len();
+        if trees.len() >= most - entry.optional && (trees.len() <= most || entry.repeats) {
+            return Some(());
+        }
+        let advice =
+            if matches!(entry.name, "min" | "max") { "; for single values, use least or greatest" } else { "" };
+        self.reject(at, format!("wrong arguments for {}: {}{advice}", quoted(entry.name), entry.signature()))
+    }
+
+    pub(super) fn whole_number(&mut self, tree: &SyntaxTree) -> Option<Expression> {
+        match self.check(tree, Some(TypeClass::Number))? {
+            whole if whole.of.scale() == Some(0) => Some(whole),
+            other => {
+                self.reject(tree.at, format!("this is {}; an index is a whole number, so write int(...)", other.of))
+            }
+        }
     }
 
     /// Checks the value arguments. Arguments that must be literals are checked where they are used.
@@ -70,13 +99,10 @@ impl TypeChecker<'_> {
                     let class = self.class(tree).filter(|class| *class == TypeClass::Text);
                     self.check(tree, Some(class.unwrap_or(TypeClass::Number)))
                 }
-                ParameterKind::Text => self.check(tree, Some(TypeClass::Text)),
+                ParameterKind::Whole => self.whole_number(tree),
+                ParameterKind::Text | ParameterKind::TextOrList => self.check(tree, Some(TypeClass::Text)),
                 ParameterKind::Timestamp => self.check(tree, Some(TypeClass::Timestamp)),
-                ParameterKind::Pattern
-                | ParameterKind::Zone
-                | ParameterKind::Digits
-                | ParameterKind::Count
-                | ParameterKind::Ascending => return None,
+                _ => return None,
             })
         });
         let checked: Vec<Option<Expression>> = checked.collect();
@@ -95,7 +121,7 @@ impl TypeChecker<'_> {
         let fixed = match entry.returns {
             ReturnType::Fixed(of) => of,
             ReturnType::Digits => ValueType::Decimal(self.integer_literal(last?, 0, i128::from(SCALE_MAX))? as u8),
-            ReturnType::Same => first_of?,
+            ReturnType::Same | ReturnType::List | ReturnType::Item => first_of?,
         };
         let function = match entry.lowering {
             CallLowering::Plain(function) => function.clone(),
@@ -132,10 +158,14 @@ impl TypeChecker<'_> {
                 return Some(Expression::call(below, vec![value], ValueType::Int));
             }
             CallLowering::Capture => {
-                self.errors.require_level(FormatLevel::TWO, at, "`capture`");
                 arguments.push(self.pattern(last?, true)?);
                 ExpressionFunction::Capture
             }
+            CallLowering::ReplaceMatches => {
+                arguments.extend([self.pattern(&trees[1], false)?, self.replacement(&trees[1], last?)?]);
+                ExpressionFunction::ReplaceMatches
+            }
+            CallLowering::OfList(function) => ExpressionFunction::List(function),
             CallLowering::Matches => {
                 arguments.push(self.pattern(last?, false)?);
                 ExpressionFunction::Matches
@@ -184,6 +214,17 @@ impl TypeChecker<'_> {
             return Some(name.clone());
         }
         self.reject(tree.at, format!("{} is not a time zone; {}", quoted(name), suggest::zone(name)))
+    }
+
+    fn replacement(&mut self, matched: &SyntaxTree, tree: &SyntaxTree) -> Option<Expression> {
+        let (SyntaxKind::Text(matched), SyntaxKind::Text(text)) = (&matched.shape, &tree.shape) else {
+            return self.reject(tree.at, "write the replacement as a text, for example \"\" or \"${1}\"");
+        };
+        if let Some(group) = unknown_group(&pattern(matched).ok()?, text) {
+            let advice = "write ${1} for the first group, and $$ for a dollar sign";
+            return self.reject(tree.at, format!("the pattern has no group {}; {advice}", quoted(group)));
+        }
+        Some(Expression::literal(ExpressionLiteral::Text(text.clone()), ValueType::Text))
     }
 
     fn pattern(&mut self, tree: &SyntaxTree, needs_group: bool) -> Option<Expression> {

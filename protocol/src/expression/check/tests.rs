@@ -112,7 +112,7 @@ fn type_errors_state_the_expected_input() {
 
 #[test]
 fn function_names_are_unique() {
-    let names: Vec<&str> = functions::ALL.iter().flat_map(|entry| [Some(entry.name), entry.alias]).flatten().collect();
+    let names: Vec<&str> = functions::all().flat_map(|entry| [Some(entry.name), entry.alias]).flatten().collect();
     let distinct: std::collections::BTreeSet<&str> = names.iter().copied().collect();
     assert_eq!(names.len(), distinct.len());
 }

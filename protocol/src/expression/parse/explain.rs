@@ -3,7 +3,7 @@
 use crate::diagnostics::errors::quoted;
 use crate::limits;
 
-/// The message for CEL's `has`, which is detected both by the parser and during translation.
+/// The message for CEL's `has`.
 pub(super) const NO_HAS: &str = "`has` is not supported; write !is_null(NAME)";
 /// Advice for a path used in an expression.
 pub(super) const NO_PATHS: &str = "define the path under `fields` of the source, and use its name here";
@@ -16,9 +16,7 @@ pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize,
     if parser_message.contains("ecursion limit") {
         return (at, format!("parentheses can be nested at most {} deep", limits::EXPRESSION_DEPTH_MAX));
     }
-    if parser_message.contains("has() macro") {
-        return (at, NO_HAS.to_owned());
-    }
+
     if let Some(name) = parser_message.strip_prefix("reserved identifier: ") {
         return (at, format!("{} is reserved; choose another name for the field", quoted(name)));
     }

@@ -22,6 +22,8 @@ fn shown(tree: &SyntaxTree) -> String {
     let all = |trees: &[SyntaxTree]| trees.iter().map(shown).collect::<Vec<_>>().join(" ");
     match &tree.shape {
         SyntaxKind::Name(name) | SyntaxKind::Number(name) => name.clone(),
+        SyntaxKind::Variable(name) => format!("${name}"),
+        SyntaxKind::Field(record, name) => format!("{}.{name}", shown(record)),
         SyntaxKind::Null => "null".to_owned(),
         SyntaxKind::Bool(value) => value.to_string(),
         SyntaxKind::Text(text) => format!("{text:?}"),

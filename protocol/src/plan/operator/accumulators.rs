@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{BUCKETS_MAX, CATEGORIES_MAX, DISTINCT_EXACT_MAX, LIST_ITEMS_MAX, TEXT_BYTES_MAX};
+use crate::limits::{BUCKETS_MAX, CATEGORIES_DECLARED_MAX, CATEGORIES_MAX, DISTINCT_EXACT_MAX, LIST_ITEMS_MAX};
 use crate::plan::ExponentialDecay;
 
 /// Sizes of an empty collection, a row in a list, a counted value, and the totals of wide decimals.
@@ -15,14 +15,38 @@ const WIDE_TOTALS_BYTES: u64 = 64;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AccumulatorSet {
     bits: u32,
-    first_rows: u8,
-    last_rows: u8,
-    last_distinct: u8,
+    /// See [`Self::rows`].
+    rows: [u16; 5],
     decay: Option<ExponentialDecay>,
 }
 
 const fn bits(bits: u32) -> AccumulatorSet {
-    AccumulatorSet { bits, first_rows: 0, last_rows: 0, last_distinct: 0, decay: None }
+    AccumulatorSet { bits, rows: [0; 5], decay: None }
+}
+
+const fn rows(list: usize, n: u16) -> AccumulatorSet {
+    let mut set = bits(0);
+    set.rows[list] = n;
+    set
+}
+
+/// How many different values the collections of a measure count exactly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExactLimits {
+    pub distinct: u32,
+    pub categories: u16,
+}
+
+impl ExactLimits {
+    pub const DEFAULT: Self = Self { distinct: DISTINCT_EXACT_MAX as u32, categories: CATEGORIES_MAX as u16 };
+
+    #[must_use]
+    pub fn of(exact_up_to: Option<u32>) -> Self {
+        exact_up_to.map_or(Self::DEFAULT, |most| Self {
+            distinct: most,
+            categories: most.min(CATEGORIES_DECLARED_MAX.into()) as u16,
+        })
+    }
 }
 
 impl AccumulatorSet {
@@ -48,9 +72,9 @@ impl AccumulatorSet {
     /// A count per value.
     pub const CATEGORIES: Self = bits(1024);
     /// The row with the smallest number, the earliest on ties.
-    pub const LEAST_ROW: Self = bits(1 << 14);
+    pub const LEAST_ROW: Self = Self::least_rows(1);
     /// The row with the largest number, the latest on ties.
-    pub const GREATEST_ROW: Self = bits(1 << 15);
+    pub const GREATEST_ROW: Self = Self::greatest_rows(1);
     /// The sum of the row weights within their half-life. Requires a [decay](Self::decaying).
     pub const WEIGHTS: Self = bits(2048);
     /// The sum of the numbers, each times its weight.
@@ -66,13 +90,7 @@ impl AccumulatorSet {
     /// The times of the first row and of the last.
     pub const TIMES: Self = Self::FIRST.and(Self::LAST);
     /// All accumulators of one-word values, without decay.
-    pub const ALL: Self = Self {
-        bits: 0b1100_0111_1111_1111,
-        first_rows: LIST_ITEMS_MAX,
-        last_rows: LIST_ITEMS_MAX,
-        last_distinct: LIST_ITEMS_MAX,
-        decay: None,
-    };
+    pub const ALL: Self = Self { bits: 0b111_1111_1111, rows: [LIST_ITEMS_MAX; 5], decay: None };
 
     /// Sets or clears the decay.
     #[must_use]
@@ -94,42 +112,53 @@ impl AccumulatorSet {
 
     /// The `n` earliest rows in the total order.
     #[must_use]
-    pub const fn first_rows(n: u8) -> Self {
-        Self { first_rows: n, ..Self::NOTHING }
+    pub const fn first_rows(n: u16) -> Self {
+        rows(0, n)
     }
 
     /// The `n` latest rows in the total order.
     #[must_use]
-    pub const fn last_rows(n: u8) -> Self {
-        Self { last_rows: n, ..Self::NOTHING }
+    pub const fn last_rows(n: u16) -> Self {
+        rows(1, n)
     }
 
     /// The latest row of each of the last `n` distinct values.
     #[must_use]
-    pub const fn last_distinct(n: u8) -> Self {
-        Self { last_distinct: n, ..Self::NOTHING }
+    pub const fn last_distinct(n: u16) -> Self {
+        rows(2, n)
     }
 
-    /// How many earliest rows, latest rows, and latest rows of different values are kept.
+    /// The `n` rows with the smallest numbers.
     #[must_use]
-    pub const fn rows(self) -> [u8; 3] {
-        [self.first_rows, self.last_rows, self.last_distinct]
+    pub const fn least_rows(n: u16) -> Self {
+        rows(3, n)
+    }
+
+    /// The `n` rows with the largest numbers.
+    #[must_use]
+    pub const fn greatest_rows(n: u16) -> Self {
+        rows(4, n)
+    }
+
+    /// How many rows are kept: the earliest, the latest, the latest of different values, the least and the greatest.
+    #[must_use]
+    pub const fn rows(self) -> [u16; 5] {
+        self.rows
     }
 
     /// Maximum size of the collections of one tile. Mirrors their layout in `actors`, where a test checks it.
     #[must_use]
-    pub fn collected_bytes_max(self, has_text: bool) -> u64 {
-        let text = if has_text { TEXT_BYTES_MAX as u64 } else { 0 };
-        let ends = [Self::LEAST_ROW, Self::GREATEST_ROW].map(|end| u8::from(self.has(end)));
-        let rows = self.rows().into_iter().chain(ends).filter(|most| *most > 0).map(|most| {
+    pub fn collected_bytes_max(self, text_bytes: usize, limits: ExactLimits) -> u64 {
+        let text = text_bytes as u64;
+        let rows = self.rows.into_iter().filter(|most| *most > 0).map(|most| {
             let most = u64::from(most);
             // A list grows by doubling, from four.
             COLLECTION_BYTES + most.next_power_of_two().max(4) * LIST_ROW_BYTES + most * text
         });
         let others = [
-            (Self::DISTINCT, DISTINCT_EXACT_MAX as u64 * 8),
+            (Self::DISTINCT, u64::from(limits.distinct.max(ExactLimits::DEFAULT.distinct)) * 8),
             (Self::QUANTILES, BUCKETS_MAX as u64 * 16),
-            (Self::CATEGORIES, CATEGORIES_MAX as u64 * (CATEGORY_BYTES + text)),
+            (Self::CATEGORIES, u64::from(limits.categories) * (CATEGORY_BYTES + text)),
             (Self::WIDE_TOTALS, WIDE_TOTALS_BYTES),
         ];
         let others = others.into_iter().filter(|(what, _)| self.has(*what)).map(|(_, bytes)| COLLECTION_BYTES + bytes);
@@ -139,17 +168,15 @@ impl AccumulatorSet {
     /// The union. Both sets must have the same decay, if they have one.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
-        Self {
-            bits: self.bits | other.bits,
-            first_rows: if self.first_rows > other.first_rows { self.first_rows } else { other.first_rows },
-            last_rows: if self.last_rows > other.last_rows { self.last_rows } else { other.last_rows },
-            last_distinct: if self.last_distinct > other.last_distinct {
-                self.last_distinct
-            } else {
-                other.last_distinct
-            },
-            decay: if self.decay.is_some() { self.decay } else { other.decay },
+        let mut rows = self.rows;
+        let mut list = 0;
+        while list < rows.len() {
+            if other.rows[list] > rows[list] {
+                rows[list] = other.rows[list];
+            }
+            list += 1;
         }
+        Self { bits: self.bits | other.bits, rows, decay: if self.decay.is_some() { self.decay } else { other.decay } }
     }
 
     /// The intersection.
@@ -158,9 +185,7 @@ impl AccumulatorSet {
     pub fn intersection(self, other: Self) -> Self {
         Self {
             bits: self.bits & other.bits,
-            first_rows: self.first_rows.min(other.first_rows),
-            last_rows: self.last_rows.min(other.last_rows),
-            last_distinct: self.last_distinct.min(other.last_distinct),
+            rows: std::array::from_fn(|list| self.rows[list].min(other.rows[list])),
             decay: if self.decay == other.decay { self.decay } else { None },
         }
     }

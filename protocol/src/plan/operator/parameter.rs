@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{AnomalyBaseline, Operator, SigmaThreshold};
-use crate::limits::LIST_ITEMS_MAX;
+use crate::limits::{CATEGORIES_DECLARED_MAX, CATEGORIES_MAX, LIST_ITEMS_MAX};
 use crate::number::{NumericDomain, ParsedNumber};
 
 /// A percentage strictly between 0 and 100, with four decimal places.
@@ -72,7 +72,9 @@ impl Operator {
     #[must_use]
     pub fn parameter(self) -> Option<(&'static str, String)> {
         match self {
-            Self::FirstN(n) | Self::LastN(n) | Self::LastNDistinct(n) => Some(("n", n.to_string())),
+            Self::FirstN(n) | Self::LastN(n) | Self::LastNDistinct(n) | Self::MinByN(n) | Self::MaxByN(n) => {
+                Some(("n", n.to_string()))
+            }
             Self::TopK(k) | Self::TopKShare(k) => Some(("k", k.to_string())),
             Self::Percentile(p) => Some(("p", p.to_string())),
             Self::AnomalyCount(baseline) | Self::AnomalyRate(baseline) => Some(("sigmas", baseline.sigmas.to_string())),
@@ -86,7 +88,7 @@ impl Operator {
     pub fn example_options(self, by: &str) -> String {
         let by = self.is_ranked().then(|| ("by", by.to_owned()));
         let baseline = self.baseline().map(|_| ("baseline", "1h".to_owned()));
-        let all = self.parameter().or(by).into_iter().chain(baseline);
+        let all = self.parameter().into_iter().chain(by).chain(baseline);
         all.map(|(key, written)| format!("{key}: {written}, ")).collect()
     }
 
@@ -98,6 +100,9 @@ impl Operator {
             Self::AnomalyCount(_) | Self::AnomalyRate(_) => {
                 "a number above 0 and not above 1000 with at most four digits after the point".to_owned()
             }
+            Self::TopK(_) | Self::TopKShare(_) => {
+                format!("a whole number from 1 to {CATEGORIES_MAX}, or to `exact_up_to`")
+            }
             _ => format!("a whole number from 1 to {LIST_ITEMS_MAX}"),
         }
     }
@@ -105,13 +110,16 @@ impl Operator {
     /// Replaces the parameter; `None` if the value is invalid or the operator has no parameter.
     #[must_use]
     pub fn with_parameter(self, written: &str) -> Option<Self> {
-        let many = || written.parse().ok().filter(|n| (1..=LIST_ITEMS_MAX).contains(n));
+        let up_to = |most: u16| written.parse().ok().filter(|n| (1..=most).contains(n));
+        let many = || up_to(LIST_ITEMS_MAX);
         match self {
             Self::FirstN(_) => many().map(Self::FirstN),
             Self::LastN(_) => many().map(Self::LastN),
             Self::LastNDistinct(_) => many().map(Self::LastNDistinct),
-            Self::TopK(_) => many().map(Self::TopK),
-            Self::TopKShare(_) => many().map(Self::TopKShare),
+            Self::MinByN(_) => many().map(Self::MinByN),
+            Self::MaxByN(_) => many().map(Self::MaxByN),
+            Self::TopK(_) => up_to(CATEGORIES_DECLARED_MAX).map(Self::TopK),
+            Self::TopKShare(_) => up_to(CATEGORIES_DECLARED_MAX).map(Self::TopKShare),
             Self::Percentile(_) => PercentileLevel::read(written).map(Self::Percentile),
             Self::AnomalyCount(of) => {
                 SigmaThreshold::read(written).map(|sigmas| Self::AnomalyCount(AnomalyBaseline { sigmas, ..of }))

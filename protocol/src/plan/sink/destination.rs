@@ -14,6 +14,8 @@ pub enum SinkDestination {
     /// One file per node and `every` in the cluster's object store.
     Parquet {
         every: Span,
+        /// Whether all lists are lists of Parquet, and none is JSON text.
+        has_native_lists: bool,
     },
 }
 

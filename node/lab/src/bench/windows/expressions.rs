@@ -130,7 +130,7 @@ fn case(
 }
 
 fn row<'r>(cells: &'r [ExpressionCell<'r>]) -> ExpressionRow<'r> {
-    ExpressionRow { cells, event_time: Timestamp(0) }
+    ExpressionRow { cells, event_time: Timestamp(0), tally: None }
 }
 
 /// Sums `evaluate` over all items, `rounds` times.

@@ -1,8 +1,10 @@
 //! Explains a result of a joined view: reads its joins, and computes it as a read would.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_actors::expression::EvaluationTally;
 use featuregrid_actors::joins::{JoinedRead, JoinedRow};
 use featuregrid_actors::shard::{ResultSelection, ViewReading};
 use featuregrid_protocol::plan::{FormulaInput, JoinInput};
@@ -29,7 +31,10 @@ pub(super) async fn explain(explainer: &mut Explainer<'_>, view: usize) -> Resul
     let reading = |readings: &JoinReadings, read: usize, result: usize| {
         let (_, view) = readings.get(&read)?;
         let reading = view.readings.get(result)?;
-        Some(FeatureReading { rounded: reading.rounded || view.edge == EdgePrecision::Rounded, ..reading.clone() })
+        Some(
+            FeatureReading { rounded: reading.rounded || view.edge == EdgePrecision::Rounded, ..reading.clone() }
+                .map(Cow::Owned),
+        )
     };
     let own = sent[&view].row(0);
 
@@ -38,16 +43,27 @@ pub(super) async fn explain(explainer: &mut Explainer<'_>, view: usize) -> Resul
     for (at, join) in direct.chain(joined.keyed_joins()) {
         let key = match join.key {
             None => Some(explainer.key_of(join.view)),
-            Some(_) => evaluator
-                .key(at, JoinedRow { as_of, sent: own, reading: &|read, result| reading(&readings, read, result) }),
+            Some(_) => evaluator.key(
+                at,
+                JoinedRow {
+                    as_of,
+                    sent: own,
+                    tally: &EvaluationTally::default(),
+                    reading: &|read, result| reading(&readings, read, result),
+                },
+            ),
         };
         let Some(key) = key.filter(|_| !readings.contains_key(&join.read)) else { continue };
         let query = explainer.query(join.view, key, sent[&join.view].clone());
         let explanation = explainer.entity(join.read, &query).await?;
         readings.insert(join.read, (query.key, explanation.reading));
     }
-    let results =
-        evaluator.results(JoinedRow { as_of, sent: own, reading: &|read, result| reading(&readings, read, result) });
+    let results = evaluator.results(JoinedRow {
+        as_of,
+        sent: own,
+        tally: &EvaluationTally::default(),
+        reading: &|read, result| reading(&readings, read, result),
+    });
     let values = reply::values(plan.readable(view), &results, EdgePrecision::Exact);
 
     let input = |(input, _)| match joined.formula_input(input) {

@@ -105,11 +105,13 @@ async fn answer(
         let (evaluation_time, answers) = match read_at_common_time(node, &plan, &query, ticket).await {
             // The definitions changed during the read: resolve the names again.
             Err(ReadError::Redefined) if backoff.pause_before(ticket.expires() - DEADLINE_MARGIN).await => continue,
+            Err(error @ ReadError::TooManySteps) => return Err(FeastError::bad_request(error.to_string())),
             answered => answered?,
         };
         let (selections, columns) = answers.columns();
         let columns = AnswerColumns { selections: &selections, answers: &columns };
         let variable_bytes = resolved.variable_bytes(columns);
+        resolved.check_lists(columns, variable_bytes).map_err(FeastError::bad_request)?;
         ticket.reserve_variable(variable_bytes)?;
         node.sinks.log_answers(&plan, &answers);
         resolved.sample(node, &plan, columns);

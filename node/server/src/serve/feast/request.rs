@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::joins::JoinedRead;
-use featuregrid_base::convert::json;
+use featuregrid_protocol::key::FEAST_KEYLESS_COLUMN;
+use featuregrid_protocol::request::{self, RawRequestColumn, RawRequestValue, TypedRequestColumns};
+
 use featuregrid_protocol::limits::{FEAST_VALUES_MAX, KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
-use featuregrid_protocol::plan::ReadableView;
-use featuregrid_protocol::plan::{Plan, ReadingVersion, ViewPlan};
-use featuregrid_protocol::request::{self, RawRequestColumn, TypedRequestColumns};
+use featuregrid_protocol::plan::{Plan, ReadableView, ReadingVersion, ViewPlan};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -66,7 +66,10 @@ pub(super) fn parse_query<'a>(
         let features = parse_body::<Vec<String>>(bytes)?.features.unwrap_or_default();
         FeastNames::new(plan, service, &features, body.full_feature_names)
     })?;
-    let rows = rows(&body.entities, names.resolved.columns.len())?;
+    let rows = match body.entities.is_empty() && !names.resolved.has_join_keys {
+        true => 1,
+        false => rows(&body.entities, names.resolved.columns.len())?,
+    };
     names.resolved.check_vectors(rows).map_err(FeastError::bad_request)?;
     let read = names.resolved.read.bind(plan);
     let sent = request_values(plan, &read.views(), rows, &body.entities)?;
@@ -122,9 +125,10 @@ fn request_values(
         if requested_views().any(|view| declares(view, name)) {
             request::check_count(columns.len() + 1, rows)
                 .map_err(|refused| FeastError::bad_request(refused.to_string()))?;
-            let values = values.iter().map(|value| json::written(value)).collect();
+            let values = values.iter().map(|value| RawRequestValue::of_json(value)).collect();
             columns.push(RawRequestColumn { name, values });
-        } else if requested_views().any(|view| !view.request().is_empty())
+        } else if name != FEAST_KEYLESS_COLUMN
+            && requested_views().any(|view| !view.request().is_empty())
             && !plan.readable_views().any(|view| declares(view, name) || is_keyed(view, name))
         {
             let known: Vec<&str> =

@@ -113,7 +113,7 @@ impl EventChecker {
         }
         // A default key would become the value of the fields that read the key.
         if new.key.is_none() && !reads(decoder.source_plan(), RecordPart::Key) {
-            new.key = chunk.rows.iter().next().map(|row| producer_key(row.key));
+            new.key = chunk.rows.iter().min_by_key(|row| row.key == key::KEYLESS).map(|row| producer_key(row.key));
         }
         let warnings = warning.into_iter().chain(rounding.lines(decoder.source_plan())).collect();
         Ok(CheckedEvent { chunk, times, warnings })

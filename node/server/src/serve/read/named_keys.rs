@@ -7,7 +7,7 @@ use featuregrid_actors::joins::JoinedRead;
 use featuregrid_base::clock;
 use featuregrid_base::convert::encode;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
-use featuregrid_protocol::plan::{JoinedViewPlan, Plan, ViewPlan};
+use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::{BorrowedRequest, v1};
 use tonic::Status;
@@ -19,9 +19,10 @@ use crate::serve::service::{read_status_with_halt, sent};
 
 pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let ReadAttempt { node, plan, request, layout, ticket, deadline } = *attempt;
-    let rows = count_rows(request)?;
+    check_columns(request)?;
+    let rows = attempt.rows();
     let read = layout.resolved.read.bind(plan);
-    let keys = key_columns(request, &read)?;
+    let keys = key_columns(plan, request, &read)?;
     let sent = sent(plan, &read.views(), rows, &request.options.request)?;
     let views = read.direct.iter().cloned().zip(sent.iter().cloned());
     let groups = group_by_join_keys(plan, views, |view, names| encode_keys(plan, view, names, &keys, rows))?;
@@ -43,13 +44,15 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     Ok(reply)
 }
 
-/// The join keys by name. The parts of `entities` are those of the first joined view.
+/// The join keys by name. The parts of `entities` are those of the first view that has some, joined views first.
 fn key_columns<'r>(
+    plan: &Plan,
     request: &'r BorrowedRequest<'_>,
     read: &JoinedRead<'_>,
 ) -> Result<Cow<'r, [v1::KeyColumn]>, Status> {
-    let joined = read.joined.first().map(|(_, evaluator)| evaluator.view);
-    let Some(JoinedViewPlan { keys: names, .. }) = joined.filter(|_| request.options.keys.is_empty()) else {
+    let views = read.joined.iter().map(|(selection, _)| selection).chain(&read.direct);
+    let mut names = views.filter(|_| request.options.keys.is_empty()).map(|it| plan.readable(it.view).join_keys());
+    let Some(names) = names.find(|names| !names.is_empty()) else {
         return Ok(request.options.keys.as_slice().into());
     };
     if request.entities.iter().any(|entity| request.parts(entity).len() != names.len()) {
@@ -58,15 +61,15 @@ fn key_columns<'r>(
             names.join(", ")
         )));
     }
-    let column = |(part, name): (usize, &String)| v1::KeyColumn {
-        name: name.clone(),
+    let column = |(part, name): (usize, &str)| v1::KeyColumn {
+        name: name.to_owned(),
         values: request.entities.iter().map(|entity| request.parts(entity)[part].to_owned()).collect(),
         nulls: Vec::new(),
     };
-    Ok(names.iter().enumerate().map(column).collect())
+    Ok(names.into_iter().enumerate().map(column).collect())
 }
 
-fn count_rows(request: &BorrowedRequest<'_>) -> Result<usize, Status> {
+fn check_columns(request: &BorrowedRequest<'_>) -> Result<(), Status> {
     let rows = request.rows();
     let problem = if !request.entities.is_empty() && !request.options.keys.is_empty() {
         "send `keys` or `entities`, not both".to_owned()
@@ -75,7 +78,7 @@ fn count_rows(request: &BorrowedRequest<'_>) -> Result<usize, Status> {
     {
         format!("keys: `{name}` has {} values and the first column {rows}; send the same number for each", values.len())
     } else {
-        return Ok(rows);
+        return Ok(());
     };
     Err(Status::invalid_argument(problem))
 }

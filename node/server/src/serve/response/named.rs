@@ -1,5 +1,6 @@
 //! Writes a feature as a `FeatureColumn`.
 
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{CompactValue, Value};
 use featuregrid_protocol::wire::v1;
 
@@ -22,6 +23,11 @@ const VECTORS: u8 = 12;
 const ITEMS: u8 = 1;
 const SCALE: u8 = 2;
 const DIMENSION: u8 = 2;
+// Fields of `Value`.
+const INT: u8 = 1;
+const DECIMAL: u8 = 2;
+const TEXT: u8 = 5;
+const LIST: u8 = 6;
 
 /// `head` has its names.
 #[inline]
@@ -59,9 +65,39 @@ pub(super) fn write_values(out: &mut Vec<u8>, column: &GatheredColumn<'_>, packs
             out.number(DIMENSION, dimension as u64);
         }),
         ColumnForm::Vectors { .. } | ColumnForm::Mixed => out.nested(MIXED, |out| {
-            column
-                .values()
-                .for_each(|value| prost::encoding::message::encode(ITEMS.into(), &v1::Value::from(value), out));
+            column.values().for_each(|value| write_mixed(out, value));
         }),
+    }
+}
+
+/// An item of `Mixed`. Those that sequences have by the hundred take no detour through a message.
+fn write_mixed(out: &mut Vec<u8>, value: CompactValue<'_>) {
+    out.nested(ITEMS, |out| match value {
+        CompactValue::Int(int) | CompactValue::Large(&Value::Timestamp(Timestamp(int))) if int != 0 => {
+            out.number(INT, zigzag(int))
+        }
+        CompactValue::Decimal { unscaled, scale } => {
+            out.nested(DECIMAL, |out| write_digits(out, unscaled, scale.into()))
+        }
+        CompactValue::Large(Value::Text(text)) => out.bytes(TEXT, text.as_bytes()),
+        CompactValue::Large(Value::List(items)) => {
+            out.nested(LIST, |out| items.iter().for_each(|item| write_mixed(out, item.compact())))
+        }
+        other => v1::Value::from(other).kind.iter().for_each(|kind| kind.encode(out)),
+    });
+}
+
+/// Equal to the text of a [`Value::Decimal`].
+fn write_digits(out: &mut Vec<u8>, unscaled: i64, scale: usize) {
+    let mut buffer = itoa::Buffer::new();
+    let digits = buffer.format(unscaled.unsigned_abs());
+    let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));
+    out.extend((unscaled < 0).then_some(b'-'));
+    out.extend_from_slice(if whole.is_empty() { b"0" } else { whole.as_bytes() });
+    let significant = fraction.trim_end_matches('0');
+    if !significant.is_empty() {
+        out.push(b'.');
+        out.resize(out.len() + scale - fraction.len(), b'0');
+        out.extend_from_slice(significant.as_bytes());
     }
 }

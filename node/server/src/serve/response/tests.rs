@@ -8,7 +8,7 @@ use featuregrid_fixtures::TestRng;
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::plan::{ResultType, ServiceResult};
+use featuregrid_protocol::plan::{ListType, ResultType, ServiceResult};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueCounts};
@@ -74,8 +74,8 @@ impl RandomCase {
         let value = match of {
             _ if self.is_irregular() => Value::Null,
             ResultType::Scalar(of) => self.item(of),
-            ResultType::List(of) => Value::List(items.map(|_| self.item(of)).collect()),
-            ResultType::Counts(of) => Value::Counts(Box::new(ValueCounts {
+            ResultType::List(ListType { item: of, .. }) => Value::List(items.map(|_| self.item(of)).collect()),
+            ResultType::Counts(ListType { item: of, .. }) => Value::Counts(Box::new(ValueCounts {
                 values: items.map(|count| (self.item(of), count)).collect(),
                 other: 1,
             })),

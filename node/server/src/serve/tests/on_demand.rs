@@ -19,7 +19,13 @@ fn definitions() -> String {
 }
 
 fn column(name: &str, values: Values, nulls: &[u32]) -> RequestColumn {
-    RequestColumn { name: name.to_owned(), values: Some(values), nulls: nulls.to_vec() }
+    RequestColumn {
+        name: name.to_owned(),
+        values: Some(values),
+        nulls: nulls.to_vec(),
+        lengths: Vec::new(),
+        null_items: Vec::new(),
+    }
 }
 
 fn texts(values: &[&str]) -> Values {

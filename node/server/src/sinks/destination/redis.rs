@@ -139,12 +139,17 @@ fn script_call(
         return Ok(call);
     }
     let names = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str());
-    let entity = feast_layout::entity_key(&names.zip(parts.iter().map(String::as_str)).collect(), &to.entity_types)?;
+    let keyless = parts.is_empty().then_some((key::FEAST_KEYLESS_COLUMN, ""));
+    let entity = feast_layout::entity_key(
+        &names.zip(parts.iter().map(String::as_str)).chain(keyless).collect(),
+        &to.entity_types,
+    )?;
     call.key([&entity, context.services.router.plan().project.as_bytes()].concat()).arg(guard);
     for view in &sink.views {
         call.arg(format!("_ts:{}", view.name)).arg(feast_layout::timestamp(record.at.0));
     }
     for (view, slot, value) in features {
+        feast_layout::check_items(slot, value)?;
         call.arg(&feast_layout::field(&view.name, &slot.name)[..]).arg(feast_layout::value(slot.of, value));
     }
     Ok(call)

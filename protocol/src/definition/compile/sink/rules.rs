@@ -56,7 +56,9 @@ fn destination(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> Option
             let unknown = redis.entity_types.keys().find(|name| !keys.contains(&name.as_str()))?;
             &format!("{} in `entity_types` is not a join key; write one of {}", quoted(unknown), keys.join(", "))
         }
-        SinkDestination::Parquet { every } if sink.follows_log() => return beyond_slack("parquet.every", *every, sink),
+        SinkDestination::Parquet { every, .. } if sink.follows_log() => {
+            return beyond_slack("parquet.every", *every, sink);
+        }
         _ => return None,
     };
     Some(why.to_owned())

@@ -5,7 +5,9 @@ use crate::definition::draft::sink::{BodyDraft, ModelDraft, RecordDraft, SinkDra
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
-use crate::expression::{self, Expression, ExpressionFunction, ExpressionKind, NameResolver, TypeClass, ValueType};
+use crate::expression::{
+    self, Expression, ExpressionFunction, ExpressionKind, NameResolver, TypeClass, ValueType, field_name,
+};
 use crate::plan::sink::{
     BodyTemplate, BodyValue, ConditionStage, EventInput, ModelPlan, SinkCondition, SinkDestination, SinkPlan, SinkSlot,
     SinkTrigger, SinkView, SlotIndex,
@@ -310,11 +312,27 @@ impl NameResolver for SlotResolver<'_> {
         errors: &mut ErrorCollector,
     ) -> Option<Expression> {
         let slot = self.slot_of(word, wanted, errors)?;
-        let ResultType::Scalar(of) = self.sink.slots[slot].of else {
-            let message = format!("{} has several values; an expression needs a single value", quoted(&word.value));
-            return reject(errors, word.at, message);
-        };
-        Some(Expression::input(slot, of))
+        Some(Expression::input(slot, self.sink.slots[slot].of.item()))
+    }
+
+    fn collection_type(&self, name: &str) -> Option<ResultType> {
+        let (view, result) = self.find_feature(name.strip_prefix(PREVIOUS).unwrap_or(name))?;
+        Some(self.plan.readable(self.sink.views[view].view).result_type(result)).filter(|of| !of.is_scalar())
+    }
+
+    fn resolve_collection(&mut self, word: &LocatedText, errors: &mut ErrorCollector) -> Option<usize> {
+        self.slot_of(word, None, errors)
+    }
+
+    fn record_fields(&self, name: &str) -> Vec<String> {
+        let name = name.strip_prefix(PREVIOUS).unwrap_or(name);
+        let views = self.sink.views.iter().filter_map(|view| self.plan.views.get(view.view));
+        let mut fields = views.map(|view| view.sequence_fields(name)).find(|it| !it.is_empty()).unwrap_or_default();
+        // A result of another view may hide the sequence, or one of its lists.
+        fields.retain(|field| {
+            self.find_feature(name).is_none() && self.collection_type(&field_name(name, field)).is_some()
+        });
+        fields
     }
 
     fn has_event(&self) -> bool {

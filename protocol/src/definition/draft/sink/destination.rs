@@ -4,6 +4,7 @@ use super::options::NO_ADDRESS;
 use crate::definition::shape::{SectionKeys, YamlSection, reject};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue};
+use crate::format_level::FormatLevel;
 use crate::limits::DURATION_MAX;
 use crate::plan::sink::{
     EntityKeyType, HttpDestination, KafkaDestination, RedisDestination, RedisLayout, SinkDestination, SinkFormat,
@@ -18,7 +19,7 @@ pub(in crate::definition) const HTTP: SectionKeys = SectionKeys {
 };
 pub(in crate::definition) const REDIS: SectionKeys =
     SectionKeys { known: &["connection", "layout", "ttl", "entity_types"], unsupported: NO_ADDRESS };
-pub(in crate::definition) const PARQUET: SectionKeys = SectionKeys { known: &["every"], unsupported: &[] };
+pub(in crate::definition) const PARQUET: SectionKeys = SectionKeys { known: &["every", "lists"], unsupported: &[] };
 
 type Parser = fn(&YamlSection<'_>, &mut ErrorCollector) -> Option<SinkDestination>;
 const KINDS: [(&str, &SectionKeys, Parser); 4] =
@@ -95,7 +96,11 @@ fn redis(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<SinkD
 
 fn parquet(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<SinkDestination> {
     section.require("every", "every: 1m", errors)?;
+    if let Some(lists) = section.get("lists") {
+        errors.require_level(FormatLevel::FOUR, lists.at, "`lists`");
+    }
     Some(SinkDestination::Parquet {
+        has_native_lists: section.choice("lists", &[("json", false), ("native", true)], errors),
         every: section.span("every", Span::seconds(1)..=Span::seconds(3600), errors)?.value,
     })
 }

@@ -23,19 +23,6 @@ impl YamlSection<'_> {
         chosen.unwrap_or(&choices[0]).1
     }
 
-    pub(super) fn count(
-        &self,
-        key: &str,
-        allowed: RangeInclusive<usize>,
-        errors: &mut ErrorCollector,
-    ) -> Option<usize> {
-        let word = self.text(key, errors)?;
-        word.value.parse().ok().filter(|count| allowed.contains(count)).or_else(|| {
-            let (least, most) = allowed.into_inner();
-            reject(errors, word.at, format!("{}: write a whole number from {least} to {most}", self.label(key)))
-        })
-    }
-
     pub(super) fn span(
         &self,
         key: &str,

@@ -331,6 +331,9 @@ fn last(
         let text = quoted(&n.value);
         return reject(errors, n.at, format!("{what}: {text} is not a number of events from 1 to {most}"));
     };
+    if count > limits::SHORT_LIST_ITEMS_MAX {
+        errors.require_level(FormatLevel::FOUR, n.at, format!("a window of {count} events"));
+    }
     let reach = span.map_or(Some(ttl), |span| span.map(Some))?;
     let reach = reach.map(|span| LadderLevel { hop: default_hop(span), span });
     if let Some(LadderLevel { hop, span }) = reach.filter(|level| level.span < level.hop) {

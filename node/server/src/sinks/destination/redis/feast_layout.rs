@@ -7,7 +7,7 @@ pub(super) use featuregrid_actors::sinks::encode::protobuf::timestamp;
 use featuregrid_actors::sinks::encode::{count_entries, to_float, to_text};
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::ResultType;
-use featuregrid_protocol::plan::sink::EntityKeyType;
+use featuregrid_protocol::plan::sink::{EntityKeyType, SinkSlot};
 use featuregrid_protocol::value::Value;
 use prost::encoding::{bool, bytes, double, int64, string};
 
@@ -17,6 +17,8 @@ const INT32: u32 = 3;
 const INT64: u32 = 4;
 const DOUBLE: u32 = 5;
 const BOOL: u32 = 7;
+/// Whole seconds.
+const UNIX_TIMESTAMP: u32 = 8;
 /// Added to the number of the element's type.
 const LIST: u32 = 10;
 const MAP: u32 = 20;
@@ -47,19 +49,47 @@ pub(super) fn field(view: &str, feature: &str) -> [u8; 4] {
     murmur3::murmur3_32(&mut [view, ":", feature].concat().as_bytes(), 0).unwrap_or_default().to_le_bytes()
 }
 
+/// The lists of Feast have no nulls. Only doubles and timestamps have a value that stands for one.
+pub(super) fn check_items(column: &SinkSlot, value: &Value) -> Result<(), SinkError> {
+    let lacks_null = matches!(column.of.item(), ValueType::Text | ValueType::Bool | ValueType::Int);
+    if lacks_null && matches!(value, Value::List(items) if items.contains(&Value::Null)) {
+        let advice = "give the field a value with coalesce(...), or use `layout: plain`";
+        return Err(SinkError::refused(format!(
+            "`{}` has a null item, which Feast cannot hold; {advice}",
+            column.name
+        )));
+    }
+    Ok(())
+}
+
+/// Null is the smallest number, which Feast reads as NaT.
+fn seconds(time: &Value) -> i64 {
+    match time {
+        Value::Timestamp(at) => at.0.div_euclid(1_000_000),
+        Value::Int(micros) => micros.div_euclid(1_000_000) as i64,
+        _ => i64::MIN,
+    }
+}
+
 /// As on the Feast port, decimals and integers beyond 64 bits are doubles, and empty lists are null.
 pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     let mut inner = Vec::new();
     let int = |value: &Value| if let Value::Int(int) = value { i64::try_from(*int).ok() } else { None };
     match (value, of) {
+        (Value::Int(_), ResultType::Scalar(ValueType::Timestamp)) => {
+            int64::encode(UNIX_TIMESTAMP, &seconds(value), &mut out)
+        }
         (Value::Bool(truth), _) => bool::encode(BOOL, truth, &mut out),
         (Value::Text(_), _) => string::encode(STRING, &to_text(value), &mut out),
         _ if let Some(int) = int(value) => int64::encode(INT64, &int, &mut out),
         _ if let Some(float) = to_float(value) => double::encode(DOUBLE, &float, &mut out),
         (Value::List(items), ResultType::List(of)) if !items.is_empty() => {
             let items = items.iter();
-            let (element, ()) = match of {
+            let (element, ()) = match of.item {
+                ValueType::Timestamp => {
+                    (UNIX_TIMESTAMP, int64::encode_packed(1, &items.map(seconds).collect::<Vec<_>>(), &mut inner))
+                }
                 ValueType::Text => {
                     (STRING, string::encode_repeated(1, &items.map(to_text).collect::<Vec<_>>(), &mut inner))
                 }
@@ -70,7 +100,14 @@ pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
                 ValueType::Int => {
                     (INT64, int64::encode_packed(1, &items.filter_map(int).collect::<Vec<_>>(), &mut inner))
                 }
-                _ => (DOUBLE, double::encode_packed(1, &items.filter_map(to_float).collect::<Vec<_>>(), &mut inner)),
+                _ => (
+                    DOUBLE,
+                    double::encode_packed(
+                        1,
+                        &items.map(|it| to_float(it).unwrap_or(f64::NAN)).collect::<Vec<_>>(),
+                        &mut inner,
+                    ),
+                ),
             };
             bytes::encode(LIST + element, &inner, &mut out);
         }

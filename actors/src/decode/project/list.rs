@@ -1,0 +1,53 @@
+//! Reads a field of a table that is a list. Its items are converted like single fields of their type.
+
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::limits::TABLE_TEXT_BYTES_MAX;
+use featuregrid_protocol::number::ParsedNumber;
+use featuregrid_protocol::plan::{FieldSlot, ListType};
+use featuregrid_protocol::request::RawRequestValue;
+use featuregrid_protocol::value::Value;
+use serde_json::value::RawValue;
+
+use super::ProjectionInput;
+use crate::decode::fault::FaultKind;
+use crate::decode::field::DecodedField;
+use crate::decode::rounding::RoundingTally;
+use crate::decode::typed::by_rules;
+
+pub(super) fn read(
+    slot: FieldSlot,
+    of: ListType,
+    event: &ProjectionInput<'_>,
+    rounding: &mut RoundingTally,
+) -> Result<Value, FaultKind> {
+    let (DecodedField::Composite(json) | DecodedField::Text(json)) = &event.fields[slot] else {
+        return Err(FaultKind::List(None));
+    };
+    let items: Vec<&RawValue> = serde_json::from_str(json).map_err(|_| FaultKind::List(None))?;
+    if items.len() > of.max.into() {
+        return Err(FaultKind::List(Some(items.len() as u32)));
+    }
+    let field = &event.source.fields[slot];
+    let mut convert = |item: DecodedField<'_>| match (&item, of.item.domain()) {
+        _ if !field.rules.nulls.is_empty() && item.is_listed_as_null(field) => Some(Value::Null),
+        (DecodedField::Text(text) | DecodedField::Number(text), _) if text.len() > TABLE_TEXT_BYTES_MAX => None,
+        (DecodedField::Text(text), _) if of.item == ValueType::Text => Some(Value::Text((**text).into())),
+        (_, Some(domain)) if let ParsedNumber::Unscaled(unscaled) = item.number(domain) => {
+            rounding.count(slot, unscaled.into(), || item.digits_beyond(domain.scale()));
+            Some(Value::Int(unscaled.into()))
+        }
+        _ => by_rules(&item, of.item, &field.rules, event.source.level).map(|cell| cell.to_value(of.item)),
+    };
+    let items = (0..).zip(items).map(|(at, item)| convert(decoded(item)).ok_or(FaultKind::ListItem(at)));
+    items.collect::<Result<_, _>>().map(Value::List)
+}
+
+fn decoded(item: &RawValue) -> DecodedField<'_> {
+    match RawRequestValue::of_json(item) {
+        RawRequestValue::Null => DecodedField::Null,
+        RawRequestValue::Bool(truth) => DecodedField::Bool(truth),
+        RawRequestValue::Number(digits) => DecodedField::Number(digits),
+        RawRequestValue::Text(text) => DecodedField::Text(text),
+        _ => DecodedField::COMPOSITE,
+    }
+}

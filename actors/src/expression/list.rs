@@ -1,0 +1,251 @@
+//! Compiles the expressions that yield a list, and runs loops. Stored lists are borrowed.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::fmt;
+use std::sync::Arc;
+
+use featuregrid_protocol::expression::{AbsenceReason, Expression, ExpressionKind, ListFunction, ValueType};
+use featuregrid_protocol::limits::COMPUTED_TEXT_BYTES_MAX;
+use featuregrid_protocol::value::Value;
+use smallvec::SmallVec;
+
+use super::shared::{all, both, unchecked};
+use super::tally::TEXT_BYTES_PER_STEP;
+use super::{CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow, of_result, text, text_edits};
+
+pub(super) type ListCode = Arc<dyn for<'r> Fn(&ExpressionRow<'r>) -> Result<ItemList<'r>, AbsenceReason> + Send + Sync>;
+
+/// A compiled expression that has an [`Expression::length_max`].
+pub struct CompiledList {
+    code: ListCode,
+    of: ValueType,
+}
+
+impl CompiledList {
+    #[must_use]
+    pub fn new(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
+        Self { code: compile(expression, inputs), of: expression.of }
+    }
+
+    /// A bad list is null, and so is a bad item.
+    #[must_use]
+    pub fn run(&self, row: &ExpressionRow<'_>) -> Value {
+        (self.code)(row).map_or(Value::Null, |list| Value::List(list.cells().map(|it| it.to_value(self.of)).collect()))
+    }
+}
+
+impl fmt::Debug for CompiledList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("List")
+    }
+}
+
+#[derive(Clone)]
+pub(super) enum ListItem<'r> {
+    Cell(ExpressionCell<'r>),
+    Text(String),
+}
+
+impl ListItem<'_> {
+    /// Keeps a computed value.
+    fn of(cell: ExpressionCell<'_>) -> Self {
+        Self::Cell(match cell {
+            ExpressionCell::Text(text) if text.len() <= COMPUTED_TEXT_BYTES_MAX => return Self::Text(text.to_owned()),
+            ExpressionCell::Text(_) | ExpressionCell::Bad | ExpressionCell::Collection(_) => ExpressionCell::Bad,
+            ExpressionCell::Null => ExpressionCell::Null,
+            ExpressionCell::Bool(truth) => ExpressionCell::Bool(truth),
+            ExpressionCell::Number(number) => ExpressionCell::Number(number),
+            ExpressionCell::Float(float) => ExpressionCell::Float(float),
+            ExpressionCell::Timestamp(at) => ExpressionCell::Timestamp(at),
+        })
+    }
+
+    #[inline]
+    pub(super) fn cell(&self) -> ExpressionCell<'_> {
+        match self {
+            Self::Cell(cell) => *cell,
+            Self::Text(text) => ExpressionCell::Text(text),
+        }
+    }
+}
+
+pub(super) enum ItemList<'r> {
+    Values(&'r [Value]),
+    Vector(&'r [f32]),
+    Indexes(usize),
+    Computed(Vec<ListItem<'r>>),
+}
+
+impl<'r> ItemList<'r> {
+    #[inline]
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Values(items) => items.len(),
+            Self::Vector(items) => items.len(),
+            Self::Indexes(length) => *length,
+            Self::Computed(items) => items.len(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn cell(&self, at: usize) -> ExpressionCell<'_> {
+        match self {
+            Self::Values(items) => of_result(&items[at]),
+            Self::Vector(numbers) => ExpressionCell::Float(f64::from(numbers[at]) + 0.0),
+            Self::Indexes(_) => ExpressionCell::Number(at as i128),
+            Self::Computed(items) => items[at].cell(),
+        }
+    }
+
+    pub(super) fn cells(&self) -> impl Iterator<Item = ExpressionCell<'_>> {
+        (0..self.len()).map(|at| self.cell(at))
+    }
+
+    /// Unlike a cell, it outlives the list.
+    #[inline]
+    pub(super) fn item(&self, at: usize) -> ListItem<'r> {
+        match self {
+            Self::Values(items) => ListItem::Cell(of_result(&items[at])),
+            Self::Computed(items) => items[at].clone(),
+            Self::Vector(_) | Self::Indexes(_) => ListItem::of(self.cell(at)),
+        }
+    }
+
+    /// The indexes of the items that an aggregate takes: those that are not null. It is bad if an item is.
+    pub(super) fn present(&self, row: &ExpressionRow<'_>) -> Result<impl Iterator<Item = usize>, AbsenceReason> {
+        row.spend(self.cells().map(|cell| 1 + text_steps(cell)).sum())?;
+        if self.cells().any(|cell| matches!(cell, ExpressionCell::Bad)) {
+            return Err(AbsenceReason::Bad);
+        }
+        Ok((0..self.len()).filter(|at| !matches!(self.cell(*at), ExpressionCell::Null)))
+    }
+
+    /// Of two items that are present.
+    pub(super) fn order(&self, one: usize, other: usize) -> Ordering {
+        match (self.cell(one), self.cell(other)) {
+            (ExpressionCell::Number(one), ExpressionCell::Number(other)) => one.cmp(&other),
+            (ExpressionCell::Float(one), ExpressionCell::Float(other)) => one.total_cmp(&other),
+            (ExpressionCell::Text(one), ExpressionCell::Text(other)) => one.cmp(other),
+            (ExpressionCell::Timestamp(one), ExpressionCell::Timestamp(other)) => one.cmp(&other),
+            (ExpressionCell::Bool(one), ExpressionCell::Bool(other)) => one.cmp(&other),
+            _ => Ordering::Equal,
+        }
+    }
+}
+
+#[inline]
+pub(super) fn text_steps(cell: ExpressionCell<'_>) -> usize {
+    if let ExpressionCell::Text(text) = cell { text.len() / TEXT_BYTES_PER_STEP } else { 0 }
+}
+
+/// A list, and a body whose row has the current item as a further, last cell.
+pub(super) struct ListLoop {
+    list: ListCode,
+    body: CompiledExpression,
+    steps: usize,
+}
+
+impl ListLoop {
+    pub(super) fn new(list: &Expression, body: &Expression, inputs: &mut ExpressionInputs) -> Self {
+        Self {
+            list: compile(list, inputs),
+            body: CompiledExpression::new(body, inputs),
+            steps: body.steps_as_body() as usize,
+        }
+    }
+
+    /// Passes the list, each index and the result of the body to `proceed`, while that returns true.
+    pub(super) fn run<'r>(
+        &self,
+        row: &ExpressionRow<'r>,
+        mut proceed: impl FnMut(&ItemList<'r>, usize, ExpressionCell<'_>) -> bool,
+    ) -> Result<(), AbsenceReason> {
+        let list = (self.list)(row)?;
+        let mut cells = SmallVec::<[ExpressionCell<'_>; 8]>::from_slice(row.cells);
+        let outer: usize = cells.iter().copied().map(text_steps).sum();
+        for (at, item) in list.cells().enumerate() {
+            row.spend(self.steps * (1 + outer + text_steps(item)))?;
+            cells.push(item);
+            if !self.body.run(&ExpressionRow { cells: &cells, ..*row }, |result| proceed(&list, at, result)) {
+                break;
+            }
+            cells.pop();
+        }
+        Ok(())
+    }
+}
+
+/// The cell of an input that is a collection.
+pub(super) fn input_cell(input: &Expression, inputs: &mut ExpressionInputs) -> usize {
+    let ExpressionKind::Input(at) = input.kind else { unchecked(input) };
+    inputs.cell(at, input.of)
+}
+
+pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> ListCode {
+    match (expression.list_function(), expression.arguments()) {
+        (Some(ListFunction::Items(_)), [input]) => {
+            let cell = input_cell(input, inputs);
+            Arc::new(move |row| match row.cells[cell] {
+                ExpressionCell::Collection(Value::List(items)) => Ok(ItemList::Values(items)),
+                ExpressionCell::Collection(Value::Vector(numbers)) => Ok(ItemList::Vector(numbers)),
+                _ => Err(AbsenceReason::Null),
+            })
+        }
+        (Some(ListFunction::Written), items) => {
+            let items = all(items, inputs, CompiledExpression::new);
+            Arc::new(move |row| Ok(ItemList::Computed(items.iter().map(|item| item.run(row, ListItem::of)).collect())))
+        }
+        (Some(ListFunction::Split), [whole, separator]) => {
+            let [whole, separator] = [whole, separator].map(|it| text::compile(it, inputs));
+            Arc::new(move |row| {
+                let (whole, separator) = both(whole(row), separator(row))?;
+                let parts = split(whole, &separator).ok_or(AbsenceReason::Bad)?;
+                row.spend(parts.len()).map(|()| ItemList::Computed(parts))
+            })
+        }
+        (Some(ListFunction::Indexes), [list]) => {
+            let list = compile(list, inputs);
+            Arc::new(move |row| Ok(ItemList::Indexes(list(row)?.len())))
+        }
+        (Some(function @ (ListFunction::Filter | ListFunction::Map)), [list, body]) => {
+            let each = ListLoop::new(list, body, inputs);
+            Arc::new(move |row| {
+                let mut items = Vec::new();
+                each.run(row, |list, at, result| {
+                    match result {
+                        _ if function == ListFunction::Map => items.push(ListItem::of(result)),
+                        ExpressionCell::Bool(true) => items.push(list.item(at)),
+                        _ => {}
+                    }
+                    true
+                })?;
+                Ok(ItemList::Computed(items))
+            })
+        }
+        (Some(ListFunction::Distinct), [list]) => {
+            let list = compile(list, inputs);
+            Arc::new(move |row| distinct(&list(row)?, row))
+        }
+        _ => unchecked(expression),
+    }
+}
+
+fn split<'r>(whole: Cow<'r, str>, separator: &str) -> Option<Vec<ListItem<'r>>> {
+    let cells = |whole| Some(text_edits::split(whole, separator)?.into_iter().map(ExpressionCell::Text));
+    Some(match whole {
+        Cow::Borrowed(whole) => cells(whole)?.map(ListItem::Cell).collect(),
+        Cow::Owned(whole) => {
+            text_edits::split(&whole, separator)?.into_iter().map(|part| ListItem::Text(part.to_owned())).collect()
+        }
+    })
+}
+
+fn distinct<'r>(list: &ItemList<'r>, row: &ExpressionRow<'_>) -> Result<ItemList<'r>, AbsenceReason> {
+    let mut firsts: Vec<usize> = list.present(row)?.collect();
+    // The sort is stable, so the first occurrence stays.
+    firsts.sort_by(|one, other| list.order(*one, *other));
+    firsts.dedup_by(|one, other| list.order(*one, *other).is_eq());
+    firsts.sort_unstable();
+    Ok(ItemList::Computed(firsts.into_iter().map(|at| list.item(at)).collect()))
+}

@@ -1,0 +1,162 @@
+//! Compiles the expressions that yield one value from lists, histograms or vectors.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::expression::{AbsenceReason, Expression, ListFunction, ValueType};
+use featuregrid_protocol::value::Value;
+
+use super::float::finite;
+use super::list::{self, ItemList, ListItem, ListLoop, text_steps};
+use super::quotient::{self, OperandScales};
+use super::shared::{CellScalar, CompiledOperand, both, scalar, unchecked};
+use super::{CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow, exact, of_result};
+
+/// Products of vectors cost far less than other steps.
+const PRODUCTS_PER_STEP: usize = 8;
+
+type ItemCode = Arc<dyn for<'r> Fn(&ExpressionRow<'r>) -> Result<ListItem<'r>, AbsenceReason> + Send + Sync>;
+type CellResult = Result<ExpressionCell<'static>, AbsenceReason>;
+
+pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> ItemCode {
+    let Some(function) = expression.list_function() else { unchecked(expression) };
+    match (function, expression.arguments()) {
+        (ListFunction::Variable(depth), []) => {
+            Arc::new(move |row| Ok(ListItem::Cell(row.cells[row.cells.len() - 1 - usize::from(depth)])))
+        }
+        (ListFunction::Exists | ListFunction::All, [list, body]) => {
+            let each = ListLoop::new(list, body, inputs);
+            Arc::new(move |row| Ok(ListItem::Cell(quantify(&each, function == ListFunction::Exists, row))))
+        }
+        (ListFunction::Contains, [list, value]) => {
+            let list = list::compile(list, inputs);
+            let value = CompiledExpression::new(value, inputs);
+            Arc::new(move |row| {
+                let list = list(row).map_err(|_| AbsenceReason::Null)?;
+                value.run(row, |value| contains(&list, value, row)).map(ListItem::Cell)
+            })
+        }
+        (ListFunction::CountOf(_), [histogram, value]) => {
+            let cell = list::input_cell(histogram, inputs);
+            let value = CompiledExpression::new(value, inputs);
+            Arc::new(move |row| value.run(row, |value| count_of(row.cells[cell], value, row)).map(ListItem::Cell))
+        }
+        (ListFunction::Index, [list, index]) => {
+            let list = list::compile(list, inputs);
+            let index = CompiledOperand::new(index, inputs, exact::compile);
+            Arc::new(move |row| {
+                let (list, index) = both(list(row), index.evaluate(row))?;
+                let item =
+                    list.item(usize::try_from(index).ok().filter(|at| *at < list.len()).ok_or(AbsenceReason::Null)?);
+                row.spend(text_steps(item.cell())).map(|()| item)
+            })
+        }
+        (ListFunction::Dot | ListFunction::Cosine, [left, right]) => {
+            let [left, right] = [left, right].map(|side| list::compile(side, inputs));
+            Arc::new(move |row| {
+                let (left, right) = both(left(row), right(row))?;
+                row.spend(left.len() / PRODUCTS_PER_STEP)?;
+                Ok(ListItem::Cell(ExpressionCell::Float(product(function, &left, &right)?)))
+            })
+        }
+        (_, [list]) => {
+            let of = list.of;
+            let list = list::compile(list, inputs);
+            Arc::new(move |row| aggregate(function, &list(row)?, of, row))
+        }
+        _ => unchecked(expression),
+    }
+}
+
+/// `||` or `&&` over the bodies: it ends at the first one that is `decisive`.
+fn quantify(each: &ListLoop, decisive: bool, row: &ExpressionRow<'_>) -> ExpressionCell<'static> {
+    let mut answer = Some(!decisive);
+    let ended = each.run(row, |_, _, result| {
+        let truth = bool::of(result);
+        if truth != Some(!decisive) {
+            answer = truth;
+        }
+        truth != Some(decisive)
+    });
+    ended.ok().and(answer).map_or(ExpressionCell::Null, ExpressionCell::Bool)
+}
+
+fn contains(list: &ItemList<'_>, value: ExpressionCell<'_>, row: &ExpressionRow<'_>) -> CellResult {
+    let is_absent = |cell| matches!(cell, ExpressionCell::Null | ExpressionCell::Bad);
+    let mut answer = ExpressionCell::Bool(false);
+    for (at, item) in list.cells().enumerate() {
+        if is_absent(item) || is_absent(value) {
+            answer = ExpressionCell::Null;
+        } else if item == value {
+            return row.spend(at + 1).map(|()| ExpressionCell::Bool(true));
+        }
+    }
+    row.spend(list.len()).map(|()| answer)
+}
+
+fn count_of(histogram: ExpressionCell<'_>, value: ExpressionCell<'_>, row: &ExpressionRow<'_>) -> CellResult {
+    let ExpressionCell::Collection(Value::Counts(counts)) = histogram else { return Err(AbsenceReason::Null) };
+    if matches!(value, ExpressionCell::Null | ExpressionCell::Bad) {
+        return Err(AbsenceReason::Null);
+    }
+    row.spend(counts.values.len())?;
+    match counts.values.iter().find(|(counted, _)| of_result(counted) == value) {
+        None if counts.other > 0 => Err(row.overflow()),
+        found => Ok(ExpressionCell::Number(found.map_or(0, |(_, count)| (*count).into()))),
+    }
+}
+
+fn aggregate<'r>(
+    function: ListFunction,
+    list: &ItemList<'r>,
+    of: ValueType,
+    row: &ExpressionRow<'_>,
+) -> Result<ListItem<'r>, AbsenceReason> {
+    let order = |one: &usize, other: &usize| list.order(*one, *other);
+    let extreme = match function {
+        ListFunction::Length => return Ok(ListItem::Cell(ExpressionCell::Number(list.len() as i128))),
+        ListFunction::Min => list.present(row)?.min_by(order),
+        ListFunction::Max => list.present(row)?.max_by(order),
+        _ => return total(function, list.present(row)?.map(|at| list.cell(at)), of).map(ListItem::Cell),
+    };
+    extreme.map(|at| list.item(at)).ok_or(AbsenceReason::Null)
+}
+
+/// The sum or the mean.
+fn total<'r>(function: ListFunction, numbers: impl Iterator<Item = ExpressionCell<'r>>, of: ValueType) -> CellResult {
+    let mut count = 0_u32;
+    let numbers = numbers.inspect(|_| count += 1);
+    let Some(scale) = of.scale() else {
+        let sum = numbers.filter_map(f64::of).fold(0.0, |sum, number| sum + number);
+        return match function {
+            ListFunction::Sum => finite(sum).map(ExpressionCell::Float),
+            _ if count == 0 => Err(AbsenceReason::Null),
+            _ => finite(sum / f64::from(count)).map(ExpressionCell::Float),
+        };
+    };
+    let sum = numbers.filter_map(i128::of).try_fold(0, i128::checked_add).ok_or(AbsenceReason::Bad)?;
+    if function == ListFunction::Sum {
+        return Ok(ExpressionCell::Number(sum));
+    }
+    let mean = quotient::nearest(sum, count.into(), OperandScales { left: scale, right: 0 });
+    mean.map(ExpressionCell::Float).ok_or(AbsenceReason::Null)
+}
+
+fn product(function: ListFunction, left: &ItemList<'_>, right: &ItemList<'_>) -> Result<f64, AbsenceReason> {
+    if let (ItemList::Vector(left), ItemList::Vector(right)) = (left, right) {
+        return product_of_pairs(function, left.iter().zip(*right).map(|(x, y)| [f64::from(*x), f64::from(*y)]));
+    }
+    if left.cells().chain(right.cells()).any(|cell| cell == ExpressionCell::Null) {
+        return Err(AbsenceReason::Null);
+    }
+    let pairs = left.cells().zip(right.cells()).map(|(x, y)| Ok([scalar(x)?, scalar(y)?]));
+    product_of_pairs(function, pairs.collect::<Result<Vec<_>, _>>()?.into_iter())
+}
+
+/// The compiler may neither reorder nor fuse these operations, so every machine gets the same bits (trace Q7).
+fn product_of_pairs(function: ListFunction, pairs: impl Iterator<Item = [f64; 2]>) -> Result<f64, AbsenceReason> {
+    if function == ListFunction::Dot {
+        return finite(pairs.fold(0.0, |sum, [x, y]| sum + x * y));
+    }
+    let [xy, xx, yy] = pairs.fold([0.0; 3], |[xy, xx, yy], [x, y]| [xy + x * y, xx + x * x, yy + y * y]);
+    Ok(finite(xy / finite(xx * yy)?.sqrt())?.clamp(-1.0, 1.0))
+}

@@ -1,0 +1,46 @@
+//! Takes texts apart, and replaces in them. `None` stands for an invalid result.
+
+use featuregrid_protocol::expression::Regex;
+use featuregrid_protocol::limits::{COMPUTED_TEXT_BYTES_MAX, LIST_ITEMS_DEFAULT};
+
+fn bounded(text: &str) -> Option<&str> {
+    (text.len() <= COMPUTED_TEXT_BYTES_MAX).then_some(text)
+}
+
+/// The characters from `start` to before `end`, as far as there are any.
+pub(super) fn substring(text: &str, start: i128, end: i128) -> Option<&str> {
+    let offset = |index: i128| {
+        usize::try_from(index)
+            .ok()
+            .and_then(|index| text.char_indices().nth(index))
+            .map_or(text.len(), |(offset, _)| offset)
+    };
+    (0..=end).contains(&start).then(|| &text[offset(start)..offset(end)]).and_then(bounded)
+}
+
+pub(super) fn split<'t>(text: &'t str, separator: &str) -> Option<Vec<&'t str>> {
+    let most = usize::from(LIST_ITEMS_DEFAULT);
+    // An empty separator also matches at both ends.
+    let parts = bounded(text)?.split(separator).filter(|part| !part.is_empty() || !separator.is_empty());
+    Some(parts.take(most + 1).collect::<Vec<_>>()).filter(|parts| parts.len() <= most)
+}
+
+pub(super) fn replace(text: &str, old: &str, new: &str) -> Option<String> {
+    let count = bounded(text)?.matches(old).count();
+    (text.len() - count * old.len() + count * new.len() <= COMPUTED_TEXT_BYTES_MAX).then(|| text.replace(old, new))
+}
+
+/// Patterns match bytes, so the result is also invalid if a match ends inside a character.
+pub(super) fn replace_matches(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
+    let text = bounded(text)?.as_bytes();
+    let mut replaced = Vec::new();
+    let mut copied = 0;
+    for groups in pattern.captures_iter(text) {
+        let matched = groups.get(0).filter(|_| replaced.len() <= COMPUTED_TEXT_BYTES_MAX)?;
+        replaced.extend_from_slice(&text[copied..matched.start()]);
+        groups.expand(replacement.as_bytes(), &mut replaced);
+        copied = matched.end();
+    }
+    replaced.extend_from_slice(&text[copied..]);
+    String::from_utf8(replaced).ok().filter(|replaced| bounded(replaced).is_some())
+}

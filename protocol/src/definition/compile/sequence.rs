@@ -1,0 +1,58 @@
+//! Resolves the fields of a sequence.
+
+use super::fields::FieldResolver;
+use super::view;
+use crate::definition::draft::FeatureDraft;
+use crate::definition::shape::reject;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::LocatedText;
+use crate::expression::{Expression, NameResolver as _, SyntaxKind, SyntaxTree, TypeClass, ValueType};
+use crate::plan::{Operator, OperatorArgument, SequenceField};
+
+/// The event's time, unless the source has a field of this name.
+const EVENT_TIME: &str = "event_time";
+
+#[derive(Default)]
+pub(super) struct ResolvedRecord {
+    pub(super) fields: Vec<SequenceField>,
+    /// The values of those that have a place.
+    pub(super) packed: Vec<Expression>,
+}
+
+/// The record is empty if the feature is no sequence.
+pub(super) fn resolve(
+    feature: &FeatureDraft,
+    operator: Operator,
+    source: &mut FieldResolver<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<ResolvedRecord> {
+    let mut record = ResolvedRecord::default();
+    for name in &feature.fields {
+        let mut field = SequenceField { sequence: feature.name.value.clone(), place: None, of: ValueType::Timestamp };
+        if name.value != EVENT_TIME || source.contains(EVENT_TIME) {
+            let Some(value) = value(name, operator, source, errors) else { continue };
+            field.place = Some(record.packed.len() as u8);
+            field.of = value.of;
+            record.packed.push(value);
+        }
+        record.fields.push(field);
+    }
+    (record.fields.len() == feature.fields.len()).then_some(record)
+}
+
+fn value(
+    name: &LocatedText,
+    operator: Operator,
+    source: &mut FieldResolver<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<Expression> {
+    if name.value.contains(['(', ' ']) {
+        let advice = "define an expression under `fields` of the source; the time of the event is `event_time`";
+        return reject(errors, name.at, format!("{} is not the name of a field; {advice}", quoted(&name.value)));
+    }
+    if source.class(&name.value) == Some(TypeClass::Timestamp) {
+        return source.resolve(name, None, errors);
+    }
+    let tree = SyntaxTree { at: name.at, shape: SyntaxKind::Name(name.value.clone()) };
+    view::value(operator, OperatorArgument::Any, &tree, source, errors).map(|(value, _)| value)
+}

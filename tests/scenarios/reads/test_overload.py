@@ -7,7 +7,7 @@ import pytest
 
 from clusters import Cluster, balanced
 from kafka_topics import Topic
-from raw_reads import ReadStorm, entities
+from raw_reads import ReadStorm, burst, entities
 from servers import PUSH, until
 
 USERS = [f"u{number}" for number in range(30)]
@@ -47,3 +47,8 @@ def test_no_range_moves_and_a_backfill_ends_under_five_times_the_admitted_reads(
     until("all reads have ended", lambda: not any(it.metric("featuregrid_reads_in_flight") for it in cluster))
     assert node.online_features(["spend:ever"], {"user_id": ["u1", "other"]}) == [[500, 1000]]
     report(**storm.counts)
+
+
+def test_connection_outlasts_ten_thousand_calls_that_arrive_at_once(servers):
+    node = servers.node("--definitions", PUSH, "--ranges", 2).ready()
+    assert burst(node.address, 10_000, views=["spend"], entities=entities(["u1"])) == 10_000

@@ -11,6 +11,9 @@ import grpc
 from python_package import import_package
 from servers import PATIENCE_SECONDS
 
+DATA, HEADERS, RESET, SETTINGS, GO_AWAY, WINDOW_UPDATE = 0, 1, 3, 4, 7, 8
+END_STREAM, END_HEADERS = 1, 4
+
 
 def method():
     return import_package()._wire.GET_FEATURES
@@ -62,20 +65,45 @@ class ReadStorm:
                 self.counts["refused"] += 1
 
 
+def frame(kind, flags, stream, body=b""):
+    return struct.pack(">IBBI", len(body), kind, flags, stream)[1:] + body
+
+
+def head(stream):
+    names = {":method": "POST", ":scheme": "http", ":path": method().path, ":authority": "node", "grpc-timeout": "5M"}
+    fields = (bytes([0, len(name), *name.encode(), len(text), *text.encode()]) for name, text in names.items())
+    return frame(HEADERS, END_HEADERS, stream, b"".join(fields))
+
+
+def message(**fields):
+    encoded = method().request(**fields).SerializeToString()
+    return struct.pack(">BI", 0, len(encoded)) + encoded
+
+
+def connect(address):
+    peer = socket.create_connection(tuple(address.split(":")), PATIENCE_SECONDS)
+    peer.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0))
+    return peer
+
+
 def unfetched_read(address, **fields):
     """Returns its socket when the reply has begun. The window of HTTP/2 is never raised, so the rest stays in the node."""
-    data, headers, reset, settings = 0, 1, 3, 4
-
-    def frame(kind, flags, stream, body=b""):
-        return struct.pack(">IBBI", len(body), kind, flags, stream)[1:] + body
-
-    names = {":method": "POST", ":scheme": "http", ":path": method().path, ":authority": "node", "grpc-timeout": "5M"}
-    head = b"".join(bytes([0, len(name), *name.encode(), len(text), *text.encode()]) for name, text in names.items())
-    message = method().request(**fields).SerializeToString()
-    peer = socket.create_connection(tuple(address.split(":")), PATIENCE_SECONDS)
-    peer.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(settings, 0, 0) + frame(headers, 4, 1, head))
-    peer.sendall(frame(data, 1, 1, struct.pack(">BI", 0, len(message)) + message))
+    peer = connect(address)
+    peer.sendall(head(1) + frame(DATA, END_STREAM, 1, message(**fields)))
     with peer.makefile("rb") as received:
-        while (prefix := received.read(9))[3] not in (headers, reset):
+        while (prefix := received.read(9))[3] not in (HEADERS, RESET):
             received.read(int.from_bytes(prefix[:3]))
     return peer
+
+
+def burst(address, calls, **fields):
+    """Sends all calls in one write, as tonic frames them, and returns how many have ended before the connection."""
+    streams, request, ended = range(1, 2 * calls, 2), message(**fields), 0
+    frames = [frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 1 << 30)), *map(head, streams)]
+    frames += [frame(DATA, 0, stream, request) + frame(DATA, END_STREAM, stream) for stream in streams]
+    with connect(address) as peer, peer.makefile("rb") as received:
+        peer.sendall(b"".join(frames))
+        while ended < calls and (prefix := received.read(9))[3] != GO_AWAY:
+            received.read(int.from_bytes(prefix[:3]))
+            ended += prefix[3] == HEADERS and prefix[4] & END_STREAM
+    return ended

@@ -110,8 +110,8 @@ fn invalid_features_are_reported() {
         ("a: { max: amount, windows: [5m], default: }", "15:47 feature `a`, `default` is empty"),
         ("a: { last_n: amount, windows: [5m] }", "15:7 feature `a`: `n` is missing; add, for example, `n: 3`"),
         (
-            "a: { last_n: amount, n: 65, windows: [5m] }",
-            "15:31 feature `a`, `n`: `65` is not a whole number from 1 to 64",
+            "a: { last_n: amount, n: 1025, windows: [5m] }",
+            "15:31 feature `a`, `n`: `1025` is not a whole number from 1 to 1024",
         ),
         ("a: { max: amount, n: 5, windows: [5m] }", "15:28 feature `a`, `n`: `max` does not take `n`; remove it"),
         ("a: { max_by: amount, windows: [5m] }", "15:7 feature `a`: `by` is missing; add, for example, `by: amount`"),

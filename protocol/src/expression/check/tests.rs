@@ -87,7 +87,7 @@ fn type_errors_state_the_expected_input() {
         ("bucketize(amount, [2, 1])", "23 bounds must increase"),
         ("bucketize(amount, 2)", "19 write a list of numbers here"),
         ("country in []", "9 the list is empty; add a value"),
-        ("country in ['a', ok]", "18 a list can contain only texts, numbers, true and false"),
+        ("country in ['a', ok]", "18 this is true or false; expected text"),
         ("country in country", "12 expected a list after `in`, for example [\"web\", \"app\"]"),
         (
             "hour_of_day(born, 'Mars')",
@@ -97,7 +97,11 @@ fn type_errors_state_the_expected_input() {
         ("country.matches('(')", "17 `(` is not a valid regular expression: error: unclosed group"),
         ("country.matches('(?u:ü)')", "17 `(?u:ü)` is not a valid regular expression: the flag `u`"),
         ("ok ? amount : country", "15 this is text; expected a number"),
-        ("[1, 2]", "1 a list is possible only after `in` and in bucketize"),
+        ("[1, 2] > 1", "1 this list has several values"),
+        ("sum(['a'])", "5 each item is text, but expected numbers"),
+        ("[1][0.5]", "5 this is decimal(1); an index is a whole number"),
+        ("dot([1], [1, 2])", "10 this vector has 2 numbers, and the first has 1"),
+        ("replace_matches(country, '(a)', '$1x')", "33 the pattern has no group `1x`"),
         ("null", "1 the type of null is unknown here"),
         (
             "amuont > 3 && countr == 'x'",

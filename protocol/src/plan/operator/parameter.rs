@@ -166,6 +166,6 @@ mod tests {
                 assert_eq!(operator.with_parameter("0"), None);
             }
         }
-        assert_eq!(Operator::LastN(3).with_parameter("65"), None);
+        assert_eq!(Operator::LastN(3).with_parameter("1025"), None);
     }
 }

@@ -60,7 +60,7 @@ fn invalid_windows_are_reported() {
         ),
         (
             "a: { count: true, window: last 0 }",
-            "15:33 feature `a`, `window`: `0` is not a number of events from 1 to 64",
+            "15:33 feature `a`, `window`: `0` is not a number of events from 1 to 1024",
         ),
         (
             "a: { count: true, window: last_n 10 }",

@@ -31,12 +31,17 @@ class Reply:
     intervals: list
 
 
+def rank(value):
+    """It does not fall when further events count. Lists have the largest amount first."""
+    return [value] if value and not isinstance(value, list) else value or []
+
+
 def compare(place, subject, value, flags, expected):
     details = f"{subject} is {value} {list(flags)}, and the model has {expected.value}"
     require(set(flags) <= {FLAG}, f"{place}: other flag", details)
     if flags:
         require(expected.is_flag_allowed, f"{place}: flag is not due", details)
-        is_between = (expected.least or 0) <= (value or 0) <= (expected.value or 0)
+        is_between = rank(expected.least) <= rank(value) <= rank(expected.value)
         require(is_between, f"{place}: flagged value", f"{details}, or at least {expected.least}")
     else:
         require(value == expected.value, f"{place}: wrong value", details)
@@ -72,12 +77,13 @@ def check_imports(world):
 
 def explain(world, reply, name, **fields):
     view, feature = name.split("__")
-    return world.deployment.call("Explain", view=view, feature=feature, keys={"user": reply.user}, scan=0, **fields)
+    keys = {} if reply.columns[name].is_keyless else {"user": reply.user}
+    return world.deployment.call("Explain", view=view, feature=feature, keys=keys, scan=0, **fields)
 
 
 def some(replies, turn):
-    """Pairs of a reply and one of its features: all, or one that depends on the turn."""
-    pairs = [(reply, name) for reply in replies for name in reply.columns]
+    """Pairs of a reply and one of its aggregates: all, or one that depends on the turn."""
+    pairs = [(reply, name) for reply in replies for name, it in reply.columns.items() if not it.feature.derived(name)]
     return pairs if turn is None or not pairs else [pairs[turn * 7919 % len(pairs)]]
 
 
@@ -110,7 +116,7 @@ def check_explain_reply(world, turn):
         served = {
             "control_index": reply.spine["control_index"],
             "views": views,
-            "value": json.dumps(reply.values[name]),
+            "value": json.dumps(reply.values[name], separators=(",", ":")),
         }
         found = explain(world, reply, name, served=served)
         details = (
@@ -179,7 +185,7 @@ def check_tokens(world):
                 require(reply.flags[name] or NEVER < trimmed >= column.feature.start(reply.time), rule, details)
             elif reply.flags[name]:
                 # A training set has the events that a feature lacked because of --from-now.
-                require((value or 0) >= (served or 0), rule, details)
+                require(rank(value) >= rank(served), rule, details)
             else:
                 require(value == served, rule, details)
 

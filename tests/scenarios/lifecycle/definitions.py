@@ -2,7 +2,8 @@
 
 import copy
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 
 from .tables.definitions import ENTITY, KEY
 
@@ -22,6 +23,9 @@ class Feature:
     window: str
     above: int
 
+    # What its name is followed by in the name of the result that is compared.
+    suffix = ""
+
     def start(self, time):
         """The oldest event time that counts in a read at `time`."""
         if self.window == "lifetime":
@@ -36,6 +40,42 @@ class Feature:
         where = {"where": f"amount > {self.above}"} if self.above else {}
         return {self.operator: True if self.operator == "count" else "amount", "window": self.window} | where
 
+    def derived(self, name):
+        return {}
+
+
+class ExactCount(Feature):
+    def value(self, amounts):
+        return len(set(amounts))
+
+    def document(self):
+        return super().document() | {"exact_up_to": 1000}
+
+
+class TopRecords(Feature):
+    suffix = "_amount"
+
+    def value(self, amounts):
+        return sorted(amounts, reverse=True)[:3]
+
+    def document(self):
+        return super().document() | {self.operator: ["amount", "event_time"], "by": "amount", "n": 3}
+
+
+class SequenceSum(Feature):
+    """The sequence has room for all events of a user, so the order of those with equal times does not matter."""
+
+    suffix = "_odd"
+
+    def value(self, amounts):
+        return sum(it for it in amounts if it % 2)
+
+    def document(self):
+        return super().document() | {self.operator: ["amount", "event_time"], "n": 1024}
+
+    def derived(self, name):
+        return {name + self.suffix: f"sum({name}.filter(r, r.amount % 2 == 1).map(r, r.amount))"}
+
 
 # Every view has this feature, so that none is empty.
 EVENTS = Feature("count", "7d", 0)
@@ -46,7 +86,7 @@ FEATURES = {
     "today": (Feature("sum", "24h", 3), Feature("sum", "7d", 103)),
     "recent": (Feature("count", "2h", 4), Feature("count", "lifetime", 104)),
 }
-VIEWS = ("spend", "risk")
+LIST_FEATURES = {"top": TopRecords("max_by", "30d", 5), "amounts": ExactCount("distinct_count", "7d", 6)}
 SINKS = ("archive",)
 
 
@@ -54,11 +94,22 @@ SINKS = ("archive",)
 class View:
     features: dict = field(default_factory=lambda: {"events": EVENTS, "total": FEATURES["total"][0]})
     above: int = 0
+    is_keyless: bool = False
 
     def document(self):
         features = {name: feature.document() for name, feature in self.features.items()}
         where = {"where": f"amount > {self.above}"} if self.above else {}
-        return {"entity": "user", "source": SOURCE, "missing": "empty", "features": features} | where
+        derived = dict(it for name, feature in self.features.items() for it in feature.derived(name).items())
+        view = {"entity": "everyone" if self.is_keyless else "user", "source": SOURCE, "missing": "empty"}
+        return view | {"features": features} | where | ({"derived": derived} if derived else {})
+
+
+VIEWS = {"spend": View(), "risk": View()}
+# These need format level 4.
+LIST_VIEWS = {
+    "bought": View({"events": EVENTS, "latest": SequenceSum("last_n", "7d", 7)} | LIST_FEATURES),
+    "overall": View({"events": EVENTS} | LIST_FEATURES, is_keyless=True),
+}
 
 
 @dataclass
@@ -77,9 +128,10 @@ class Column:
     view: str
     view_above: int
     feature: Feature
+    is_keyless: bool
 
-    def takes(self, event):
-        return event.amount > max(self.view_above, self.feature.above)
+    def takes(self, event, user):
+        return (self.is_keyless or event.user == user) and event.amount > max(self.view_above, self.feature.above)
 
 
 @dataclass
@@ -91,7 +143,7 @@ class Definitions:
     def columns(self):
         """By the full name of their features, VIEW__FEATURE."""
         return {
-            f"{name}__{feature_name}": Column(name, view.above, feature)
+            f"{name}__{feature_name}{feature.suffix}": Column(name, view.above, feature, view.is_keyless)
             for name, view in sorted(self.views.items())
             for feature_name, feature in sorted(view.features.items())
         }
@@ -105,6 +157,8 @@ class Definitions:
             "sources": {SOURCE: source | {"event_timestamp": "at", "event_id": "id"}},
             "feature_views": {name: view.document() for name, view in self.views.items()},
         }
+        if any(view.is_keyless for view in self.views.values()):
+            document["entities"]["everyone"] = {"join_keys": []}
         if self.tables:
             document["entities"][ENTITY] = {"join_keys": [KEY]}
             document["tables"] = {name: table.document(topic) for name, table in self.tables.items()}
@@ -157,13 +211,16 @@ def edit_feature(definitions, verb, which):
     return edit_entry(features, verb, which, names=FEATURES, create=lambda name: FEATURES[name][0], change=other_form)
 
 
-def edit_view(definitions, verb, which):
-    def other_filter(_, view):
-        return View(view.features, 0 if view.above else 50)
+def edit_view(views, definitions, verb, which):
+    def create(name):
+        return copy.deepcopy(views[name])
 
-    if verb == "remove" and len(definitions.views) == 1:
+    def other_filter(_, view):
+        return replace(view, above=0 if view.above else 50)
+
+    if verb == "remove" and views is VIEWS and sum(original(it) in VIEWS for it in definitions.views) == 1:
         return None
-    name = edit_entry(definitions.views, verb, which, names=VIEWS, create=lambda _: View(), change=other_filter)
+    name = edit_entry(definitions.views, verb, which, names=views, create=create, change=other_filter)
     for sink_name, sink in list(definitions.sinks.items()):
         if sink.view == name and verb == "rename":
             sink.view = renamed(name)
@@ -180,4 +237,9 @@ def edit_sink(definitions, verb, which):
     return edit_entry(definitions.sinks, verb, which, names=SINKS, create=lambda _: Sink(view), change=other_trigger)
 
 
-EDITS = {"feature": edit_feature, "view": edit_view, "sink": edit_sink}
+EDITS = {
+    "feature": edit_feature,
+    "view": partial(edit_view, VIEWS),
+    "view of lists": partial(edit_view, LIST_VIEWS),
+    "sink": edit_sink,
+}

@@ -85,8 +85,8 @@ class Expected:
     """Without a flag, the value comes from `events`. With one, it is at least `least`."""
 
     events: list
-    value: int | None
-    least: int | None
+    value: int | list | None
+    least: int | list | None
     is_flag_due: bool
     is_flag_allowed: bool
 
@@ -284,8 +284,7 @@ class Model:
 
     def expect(self, column, user, time, coverage):
         start = column.feature.start(time)
-        events = [it for it in self.events() if it[0].user == user and start <= it[0].time < time]
-        events = [it for it in events if column.takes(it[0])]
+        events = [it for it in self.events() if start <= it[0].time < time and column.takes(it[0], user)]
         gap = self.gap | coverage.gap
         return Expected(
             events=[event for event, _ in events],

@@ -4,7 +4,22 @@ from collections import Counter
 
 import pytest
 
-from .actions import ACTIONS, AddTable, CancelTableChange, Crash, Import, OnTime, Overload, Rebuild, Rest, Split
+from .actions import (
+    ACTIONS,
+    AddTable,
+    Apply,
+    CancelTableChange,
+    ChangeTable,
+    Crash,
+    Evict,
+    Import,
+    OnTime,
+    Overload,
+    PushRows,
+    Rebuild,
+    Rest,
+    Split,
+)
 from .generator import Mixed, MostlyTables, generate
 from .soak import Ledger, chosen_seeds, run_seeds
 
@@ -37,6 +52,15 @@ def test_three_nodes_have_a_digest_after_a_table_that_never_loaded(three_nodes):
 @pytest.mark.parametrize("form", ["one_node", "three_nodes"])
 def test_changes_end_under_a_storm_of_reads(request, form):
     outcome = request.getfixturevalue(form).run([Overload(during=it()) for it in (OnTime, Import, Split, Rebuild)])
+    assert not outcome.fault, outcome
+
+
+@pytest.mark.parametrize("form", ["one_node", "three_nodes"])
+def test_lists_outlast_each_change(request, form):
+    views = [Apply(subject="view of lists"), Apply(subject="view of lists", from_now=True), OnTime(count=4)]
+    tables = [AddTable(table="topic", has_list=True), PushRows(), AddTable(), ChangeTable(what="list")]
+    changes = [Apply(subject="sink", which=1), Import(), Crash(during=Split(), millis=60), Evict(), OnTime()]
+    outcome = request.getfixturevalue(form).run([OnTime(count=4), *views, *tables, *changes])
     assert not outcome.fault, outcome
 
 

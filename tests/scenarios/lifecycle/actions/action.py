@@ -4,6 +4,9 @@ import dataclasses
 
 from hypothesis import strategies
 
+# What an action needs if its definitions have lists, which came with this flag.
+LISTS = ("training-set", "--lists")
+
 
 def choice(*values):
     """An argument of an action. The first value is the simplest one, and a repeated value is more likely."""

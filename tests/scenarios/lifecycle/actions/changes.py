@@ -6,10 +6,10 @@ from ..definitions import DAY, HOUR, MINUTE, SOURCE, pick
 from ..deployment import iso, payload
 from ..model import USERS, Export
 from ..world import Backfill, require, said
-from .action import Action, ViewAction, choice
+from .action import LISTS, Action, ViewAction, choice
 
 VERBS = ("add", "add", "change", "rename", "remove")
-SUBJECTS = ("feature", "feature", "view", "sink")
+SUBJECTS = ("feature", "feature", "view", "view of lists", "view of lists", "sink")
 
 
 def finish(world, done, commit, is_import=False):
@@ -66,6 +66,9 @@ class Apply(ViewAction):
     subject: str = choice(*SUBJECTS)
     which: int = choice(0, 1, 2, 3)
     from_now: bool = choice(False, False, True)
+
+    def needs(self):
+        return [LISTS] * (self.subject == "view of lists")
 
     def run(self, world, *flags):
         definitions = edit(world, self.verb, self.subject, self.which)

@@ -10,10 +10,10 @@ from ..tables.reads import check_refusal, check_rows, lacks_marker, summary_of, 
 from ..tables.refusals import in_order
 from ..tables.sources import SUCCESS
 from ..world import require, said
-from .action import Action, choice
+from .action import LISTS, Action, choice
 from .changes import apply
 
-EDITS = ("field", "field", "column", "typo", "path", "created", "delay")
+EDITS = ("field", "field", "list", "column", "typo", "path", "created", "delay")
 
 
 class TableAction(Action):
@@ -76,13 +76,14 @@ class AddTable(Action):
     table: str = choice(*KINDS)
     has_extra: bool = choice(False, False, True)
     has_created: bool = choice(False, False, True)
+    has_list: bool = choice(False, True)
 
     def needs(self):
-        return [("tables sync", "--prune")] * self.has_created
+        return [("tables sync", "--prune")] * self.has_created + [LISTS] * self.has_list
 
     def run(self, world, *flags):
         if self.table not in map(original, world.model.definitions.tables):
-            table = Table(self.table, has_extra=self.has_extra)
+            table = Table(self.table, has_extra=self.has_extra, has_list=self.has_list)
             apply_table(world, self.table, replace(table, has_created=self.has_created and table.is_dated), *flags)
 
 
@@ -95,7 +96,7 @@ class ChangeTable(TableAction):
 
     def needs(self):
         # The setting came with that flag.
-        return [("tables sync", "--prune")] * (self.what == "created")
+        return [("tables sync", "--prune")] * (self.what == "created") + [LISTS] * (self.what == "list")
 
     def run_on(self, world, name, table, *flags):
         world.counts[f"table edit: {self.what}"] += 1

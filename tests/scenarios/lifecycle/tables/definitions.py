@@ -16,13 +16,14 @@ DELAY_SECONDS = 18 * 3600
 
 @dataclass(frozen=True)
 class Table:
-    """Its result `value` comes from `column`, and `extra` from the column `x`."""
+    """Its result `value` comes from `column`, `extra` from the column `x`, and the list `items` from `l`."""
 
     kind: str
     # Each kind has several sources, which this tells apart.
     suffix: str = ""
     column: str = "v"
     has_extra: bool = False
+    has_list: bool = False
     has_created: bool = False
     delay: int = 0
 
@@ -37,7 +38,8 @@ class Table:
 
     def columns(self):
         """By the names of the results."""
-        return {"value": self.column} | ({"extra": "x"} if self.has_extra else {})
+        extra = {"extra": "x"} if self.has_extra else {}
+        return {"value": self.column} | extra | ({"items": "l"} if self.has_list else {})
 
     def values(self, cells):
         """The results of a row, or None if it is rejected."""
@@ -46,6 +48,8 @@ class Table:
 
     def document(self, project):
         fields = {name: {"path": column, "type": "int"} for name, column in self.columns().items()}
+        if self.has_list:
+            fields["items"]["type"] = {"list": "int"}
         if self.kind == "topic":
             source = {"kafka": {"topic": f"{project}-{self.path}"}, "format": "json"}
             return {"entity": ENTITY, "fields": fields | {KEY: {"from": "key"}}} | source
@@ -68,6 +72,8 @@ class Table:
                 return replace(self, suffix="" if self.suffix else "-moved")
             case "column":
                 return replace(self, column="w" if self.column == "v" else "v")
+            case "list":
+                return replace(self, has_list=not self.has_list)
             case "typo" if self.kind != "topic":
                 return replace(self, column="vlaue")
             case "created" if self.is_dated:

@@ -11,6 +11,10 @@ from ..deployment import iso
 TIMES = ("ts", "made")
 
 
+def csv_cell(cell):
+    return f'"{json.dumps(cell)}"' if isinstance(cell, list) else str(cell)
+
+
 @dataclass(frozen=True)
 class File:
     """Each row is a dict of cells. One that is not among `columns` is not written, such as the time of a `day=` folder.
@@ -32,7 +36,7 @@ class File:
         if self.format == "json":
             lines = list(map(json.dumps, rows))
         else:
-            lines = [",".join(map(str, cells)) for cells in [self.columns, *(row.values() for row in rows)]]
+            lines = [",".join(map(csv_cell, cells)) for cells in [self.columns, *(row.values() for row in rows)]]
         if self.damage == "NUL":
             lines[-1] = "\0" * len(lines[-1])
         text = "\n".join(lines)

@@ -58,7 +58,7 @@ class TableSources:
     def cells(self, key, time=0):
         """Every value is new, and has the same length. The order of `made` is not that of the writes."""
         number = next(self.numbers) % 9000 + 1000
-        values = {column: (number * 10 + at) * 1000 for at, column in enumerate("xwv")}
+        values = {column: (number * 10 + at) * 1000 for at, column in enumerate("xwv")} | {"l": [number, None]}
         return {KEY: key, "ts": time, "made": FIRST_MODIFIED + number * number % 7 * HOUR} | values
 
     def place(self, table, day=0, part=0, folder=0):
@@ -76,7 +76,7 @@ class TableSources:
     def new_file(self, table, time, keys=KEYS, flaw=None, format="csv"):
         rows = [self.cells(key, time) for key in keys]
         times = {"daily": ["made"], "stamped": ["ts", "made"]}.get(table.kind, [])
-        values = [column for column in "xwv" if flaw != f"no {column}"]
+        values = [column for column in "lxwv" if flaw != f"no {column}"]
         for row in rows:
             row.pop(flaw.removeprefix("no ") if flaw else None, None)
         if not rows:

@@ -14,7 +14,9 @@ import pyarrow.parquet as pq
 import pytest
 
 from basket_history import DEFINITIONS, HOURS, PARTITIONS, STRICT, VIEWS
-from servers import Servers, run
+from list_workload import VIEWS as LIST_VIEWS
+from list_workload import ListWorkload
+from servers import PATIENCE_SECONDS, Servers, run
 from spark_lab import SparkLab, assert_same
 from stored_history import StoredHistory, replies_between_imports
 
@@ -102,6 +104,27 @@ def test_one_machine_with_32_mib_reads_each_file_once_per_round(lab, large, expe
     assert_read_once_per_round(lab, large)
     wanted, wanted_report = expected("as-known")
     assert_same((table, report), (wanted[::3], wanted_report), counts="records late routed")
+
+
+def test_lists_vectors_and_a_view_without_keys_have_the_served_bits(lab, servers):
+    now = datetime.now(UTC)
+    shop = ListWorkload(servers.path("lists"), end=now)
+    spine = pq.read_table(shop.spine)
+    spine = spine.append_column("row", pa.array(range(len(spine))))
+    settings = servers.write("settings.yaml", f"connections: {{ exports: {{ url: '{shop.folder.as_uri()}' }} }}")
+    with lab.package.LocalNode(shop.definitions, flags={"config": settings}, timeout=PATIENCE_SECONDS) as node:
+        node.sync_table("embeddings", timeout=PATIENCE_SECONDS)
+        token = node.push_many("purchases", shop.purchases).token
+        served = node.get(LIST_VIEWS, spine, as_of=now, at_least=token)
+    events = {"purchases": lab.session.read.parquet(str(shop.purchases)), "embeddings": shop.embeddings}
+    options = {"features": LIST_VIEWS, "known": "as-happened", "lists": "native", "buckets": 3, "part_rows": 150}
+    table, _ = lab.on_spark(shop.definitions, events, spine, **options)
+    assert len(served[0]["recent_price"]) == 200 and None in served[0]["recent_price"] and served[0]["items"] > 1000
+    expected = served.to_arrow()
+    for name, statuses in served.status.items():
+        # Unlike equality, the text tells 0.0 from -0.0.
+        is_same = repr(table[name].to_pylist()) == repr(expected[name].to_pylist())
+        assert is_same and table[f"{name}__status"].to_pylist() == statuses and "PRESENT" in statuses, name
 
 
 def test_groups_are_decoded_again_if_the_definitions_find_other_event_times(lab, small):

@@ -23,14 +23,14 @@ def import_package():
     return __import__("featuregrid")
 
 
-def released_package(servers):
-    """The environment in which Python imports the package of e8495e68."""
+def released_package(servers, commit="e8495e68"):
+    """The environment in which Python imports the package of this commit."""
     (tree := servers.path("release")).mkdir()
-    run("sh", "-c", 'git -C "$0" archive e8495e68 protocol | tar -x -C "$1"', ROOT, tree)
+    run("sh", "-c", 'git -C "$0" archive "$2" protocol | tar -x -C "$1"', ROOT, tree, commit)
     source = tree / "protocol/python/src"
     output = f"--descriptor_set_out={source}/featuregrid/descriptors.binpb"
     protoc = [sys.executable, "-m", "grpc_tools.protoc", f"-I{tree}/protocol/proto", "--include_imports", output]
-    run(*protoc, "featuregrid/v1/admin.proto")
+    run(*protoc, *tree.glob("protocol/proto/featuregrid/v1/*.proto"))
     return {"PYTHONPATH": str(source)}
 
 

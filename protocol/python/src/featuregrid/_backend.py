@@ -132,13 +132,11 @@ class ClusterBackend:
                 self._nodes.refresh_members()
                 batch = request.empty_batch(catalog, self._exact)
                 parts = list(request.messages(batch))
-                calls = [ClusterCall(self._nodes, context, GET_FEATURES, part) for part in parts]
+                calls = [ClusterCall(self._nodes, context, GET_FEATURES, part) for part, _ in parts]
                 replies = yield from run_parallel(calls)
                 # Under other definitions, a service may have other features, and a feature another type.
                 if all(reply.control_index == catalog.control_index for reply in replies):
-                    return decode(
-                        batch, [(reply, len(part.keys[0].values)) for reply, part in zip(replies, parts, strict=True)]
-                    )
+                    return decode(batch, [(reply, rows) for reply, (_, rows) in zip(replies, parts, strict=True)])
             except (InvalidRequest, NotFound, UnsupportedNode) as error:
                 catalog = yield from self._changed_catalog(catalog, error, context)
             else:

@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import TypeAlias
 
 from ._diagnostics import suggest
-from ._schema import ResultType, types_by_name
+from ._schema import ResultType, sequences_of, types_by_name
 from ._wire import Message
 from .errors import NotFound
 
@@ -56,10 +56,11 @@ class Selection:
         }
         self.views = list(dict.fromkeys(view for view, _ in unique))
         self.keys = list(dict.fromkeys(key for view in self.views for key in view.keys))
-        self.request = list(dict.fromkeys(name for view in self.views for name in view.request))
+        self.request = {name: of for view in self.views for name, of in view.request.items()}
         self.names = {(view.name, result): name for name, (view, result) in self.columns.items()}
         self.types = {name: view.results[result] for name, (view, result) in self.columns.items()}
-        self.vector_numbers = sum(of.dimension for of in self.types.values())
+        self.has_vectors = any(of.dimension for of in self.types.values())
+        self.reply_bytes = sum(of.reply_bytes() for of in self.types.values())
         # By the layout of a packed reply, the index of each column among its features.
         self.layouts: dict[int, list[int]] = {}
         self.known_layout = 0
@@ -104,9 +105,11 @@ class Catalog:
             raise NotFound(f"there is no view or service `{name}`; {suggest(name, [*self.views, *self.services])}")
         if not separator:
             return [(view, result) for result in view.results]
-        if result not in view.results:
-            raise NotFound(f"view `{name}` has no feature `{result}`; {suggest(result, view.results)}")
-        return [(view, result)]
+        found = [(view, it) for it, of in view.results.items() if result in (it, of.sequence or it)]
+        if not found:
+            known = [*view.results, *sequences_of(view.results)]
+            raise NotFound(f"view `{name}` has no feature `{result}`; {suggest(result, known)}")
+        return found
 
     def _view(self, view: Message) -> View:
         return _view(view, {view.name: self.sources[view.source]})

@@ -2,22 +2,28 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
+from decimal import Decimal
 from functools import partial
-from typing import Any, Literal, TypedDict
+from types import MappingProxyType
+from typing import Any, Literal, TypeAlias, TypedDict
+from uuid import UUID
 
 from ._backend import Backend, ClusterBackend
-from ._batch import Token
+from ._batch import Batch, Token
 from ._catalog import Features
+from ._column_dict import listed_key
 from ._credentials import BearerToken, Credentials, FilePath
 from ._diagnostics import optional_import
-from ._encoding import key_text, plain, request_texts
+from ._encoding import as_list, key_text, plain, request_text
 from ._nodes import NodePool
 from ._program import JSON, flags
 from ._progress import progress_bar
 from ._push_many import PushManyOptions
+from ._request_values import program_text, shared_values
 from ._requests import ReadRequest
 from ._scratch import scratch_folder
+from ._streams import library_of
 from ._tables import InputTable, Table
 from ._times import Duration, Time, from_micros, to_micros, to_seconds
 from ._values import Decimals, is_exact
@@ -62,6 +68,9 @@ class ExplainOptions(TypedDict, total=False):
 
 
 UNLIMITED = timedelta(days=365)
+SingleValues: TypeAlias = Mapping[str, str | bytes | float | Decimal | UUID | datetime | None]
+"""A dict that is one entity by its type. With a list in it, that depends on the definitions."""
+NO_KEYS: SingleValues = MappingProxyType({})
 
 
 class ClientBase:
@@ -116,13 +125,11 @@ class ClientBase:
         return self._timeout if timeout is None else to_seconds(timeout, "timeout")
 
     def _read(self, features: Features, entities: Any, **options: Any) -> Callable[[CallContext], Steps[Row | Rows]]:
-        is_single = isinstance(entities, Mapping)
-        table = InputTable([entities] if is_single else entities, "entities")
+        table = entities if isinstance(entities, Mapping) else InputTable(entities, "entities")
         request = ReadRequest(features, table, **options)
 
         def operation(context: CallContext) -> Steps[Row | Rows]:
-            batch = yield from self._backend.read(request, context)
-            return Row(batch, 0) if is_single else Rows(batch, entities.index if table.library == "pandas" else None)
+            return _result((yield from self._backend.read(request, context)), entities)
 
         return operation
 
@@ -158,10 +165,17 @@ class ClientBase:
         for name in ("as_of", "tile"):
             if values.get(name) is not None:
                 values[name] = from_micros(to_micros(plain(values[name]), name)).isoformat()
-        request = {name: request_texts(name, [it])[0] for name, it in (values.pop("request", None) or {}).items()}
+        request = self._request_texts(feature, values.pop("request", None) or {})
         given = [f"--request={name}={text}" for name, text in request.items() if text is not None]
         keys = [f"{name}={key_text(plain(value))}" for name, value in entity.items()]
         return self._backend.run_command(["explain"], [JSON, *flags(**values), *given, "--", feature, *keys])
+
+    def _request_texts(self, feature: str, request: Mapping[str, Any]) -> dict[str, str | None]:
+        # Only lists need the declared types.
+        if all(as_list(value) is None for value in request.values()):
+            return {name: request_text(name, plain(value)) for name, value in request.items()}
+        selection = run_blocking(self._backend.fetch_catalog, self._timeout).select(feature)
+        return {name: program_text(value) for name, value in shared_values(request, selection).items()}
 
     def _imports(self, source: str | None) -> list[dict[str, Any]]:
         intervals: list[dict[str, Any]] = self._backend.run_command(["status"], [JSON]).get("imports", [])
@@ -182,3 +196,11 @@ class ClientBase:
 
     def _clear_health_reference(self) -> None:
         self._backend.run_command(["health", "reference"], ["--clear"])
+
+
+def _result(batch: Batch, entities: Any) -> Row | Rows:
+    if isinstance(entities, Mapping):
+        if (key := listed_key(entities, batch.selection)) is None:
+            return Row(batch, 0)
+        entities = entities[key]
+    return Rows(batch, getattr(entities, "index", None) if library_of(entities) == "pandas" else None)

@@ -43,12 +43,11 @@ class Column:
         if self.type.dimension:
             return pa.array(values, pa.list_(pa.float32()))
         if item == "timestamp":
-            return pa.array(values, pa.timestamp("us", "UTC"))
-        kind = (
-            pa.decimal128(_DECIMAL_DIGITS, self.type.scale)
-            if item == "decimal"
-            else pa.type_for_alias(_ARROW_TYPES[item])
-        )
+            kind = pa.timestamp("us", "UTC")
+        elif item == "decimal":
+            kind = pa.decimal128(_DECIMAL_DIGITS, self.type.scale)
+        else:
+            kind = pa.type_for_alias(_ARROW_TYPES[item])
         return pa.array(values, pa.list_(kind) if self.type.shape == "list" else kind)
 
     def to_floats(self) -> list[float] | list[list[float]]:

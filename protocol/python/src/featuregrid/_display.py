@@ -39,7 +39,9 @@ def _cells(batch: Batch, rows: range) -> list[list[str]]:
     columns = list(batch.columns.values())[:_FEATURES_MAX]
     lines = [keys + [column.name for column in columns]]
     for row in rows[:_ROWS_MAX]:
-        lines.append([_shorten(batch.inputs[key][row]) for key in keys] + [_cell(column, row) for column in columns])
+        lines.append(
+            [_shorten(str(batch.inputs[key][row])) for key in keys] + [_cell(column, row) for column in columns]
+        )
     return lines
 
 

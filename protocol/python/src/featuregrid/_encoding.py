@@ -29,6 +29,17 @@ def plain(value: Any) -> Any:
     return value
 
 
+def as_list(value: Any) -> list[Any] | None:
+    """The items of a list, a tuple, a range, an array or a series. None for other values."""
+    if type(value) in (str, int, float):
+        return None
+    value = plain(value)
+    for method in ("to_pylist", "to_list", "tolist"):
+        if hasattr(type(value), method):
+            value = getattr(value, method)()
+    return list(value) if isinstance(value, list | tuple | range) else None
+
+
 def convert_column(name: str, values: Iterable[Any], convert: Callable[[Any], T], first_row: int = 0) -> list[T]:
     converted = []
     for row, value in enumerate(values, first_row):
@@ -62,9 +73,9 @@ def key_texts(name: str, values: list[Any]) -> list[str | None]:
     return values if set(map(type, values)) == {str} else convert_column(name, values, nullable_key_text)
 
 
-def request_texts(name: str, values: Iterable[Any]) -> list[str | None]:
+def request_text(name: str, value: object) -> str | None:
     """The node parses text as the declared type, so text serves for all types and loses no digits."""
-    return convert_column(name, values, lambda value: None if value is None else _scalar_text(value, name))
+    return None if value is None else _scalar_text(value, name)
 
 
 def event_json(value: Any, path: str = "event") -> str:

@@ -7,8 +7,11 @@ from typing import Any, Protocol, TypeAlias
 
 from ._batch import Batch, Token
 from ._catalog import Catalog, Features, Selection
-from ._diagnostics import suggest
-from ._encoding import event_json, key_texts, plain, request_texts
+from ._column_dict import dict_table
+from ._encoding import event_json, key_texts, plain
+from ._read_parts import is_shared, split_rows
+from ._request_values import convert_request, request_columns, shared_values
+from ._schema import ResultType
 from ._streams import library_of
 from ._tables import InputTable
 from ._times import Duration, Time, to_micros, to_seconds
@@ -26,15 +29,12 @@ Event: TypeAlias = NamedValues | str | bytes
 
 # A node of an earlier release ignores `nulls`, and does not find this key.
 _NULL_KEY = "\0null"
-_ENTITIES_MAX = 4096
-_REQUEST_VALUES_MAX = 262_144
-_VECTOR_NUMBERS_MAX = 8 << 20
 
 
 @dataclass(frozen=True)
 class ReadRequest:
     features: Features
-    entities: InputTable
+    entities: InputTable | Mapping[str, Any]
     request: Mapping[str, Any] | None = None
     as_of: Time | None = None
     at_least: Token | None = None
@@ -45,27 +45,28 @@ class ReadRequest:
         selection = catalog.select(self.features, self.full_names)
         if not selection.columns:
             raise InvalidRequest("`features` is empty; name a service, views or `VIEW:FEATURE`")
-        table = self.entities
+        table = self.entities if isinstance(self.entities, InputTable) else dict_table(self.entities, selection)
         inputs = _request_values(self.request, selection, len(table))
-        remaining = [name for name in selection.request if name not in inputs]
-        for name in table.optional_columns(remaining, known=[*selection.keys, *inputs]):
-            inputs[name] = request_texts(name, table.values(name))
+        for name, column in request_columns(table, selection, known=[*selection.keys, *inputs]).items():
+            inputs[name] = convert_request(name, column, table.values(column), selection.request)
         for key in selection.keys:
             inputs[key] = key_texts(key, table.values(key))
         return Batch(selection, len(table), inputs, catalog.control_index, exact)
 
-    def messages(self, batch: Batch) -> Iterator[Message]:
-        """A call has a limited number of rows."""
-        options = self._options() | {"packed": True, "known_layout": batch.selection.known_layout}
-        step = min(_ENTITIES_MAX, _REQUEST_VALUES_MAX // len(batch.inputs))
-        if numbers := batch.selection.vector_numbers:
+    def messages(self, batch: Batch) -> Iterator[tuple[Message, int]]:
+        """The message of each call, and the number of its rows."""
+        selection = batch.selection
+        options = self._options() | {"packed": True, "known_layout": selection.known_layout}
+        if selection.has_vectors:
             options["packed_vectors"] = True
-            step = min(step, _VECTOR_NUMBERS_MAX // numbers)
-        for start in range(0, batch.size, step):
-            inputs = {name: values[start : start + step] for name, values in batch.inputs.items()}
-            keys = [_key_column(key, inputs[key]) for key in batch.selection.keys]
-            request = _request_columns(batch.selection, inputs)
-            yield GET_FEATURES.request(keys=keys, features=batch.selection.references, request=request, **options)
+        for rows in split_rows(batch):
+            inputs = {name: values[rows.start : rows.stop] for name, values in batch.inputs.items()}
+            if selection.keys:
+                options["keys"] = [_key_column(key, inputs[key]) for key in selection.keys]
+            else:
+                options["entities"] = [{}] * len(rows)
+            request = _wire_columns(selection, inputs)
+            yield GET_FEATURES.request(features=selection.references, request=request, **options), len(rows)
 
     def _options(self) -> dict[str, Any]:
         options: dict[str, Any] = {}
@@ -104,7 +105,7 @@ class PushRequest:
             delete=self.deletes,
             headers=[{"name": name, "value": _bytes(value)} for name, value in (self.headers or {}).items()],
             views=[view.name for view in batch.selection.views],
-            request=_request_columns(batch.selection, batch.inputs),
+            request=_wire_columns(batch.selection, batch.inputs),
         )
 
     def payload(self) -> bytes:
@@ -137,7 +138,7 @@ class PushRequest:
 def _key_column(name: str, keys: list[str | None]) -> dict[str, Any]:
     if None not in keys:
         return {"name": name, "values": keys}
-    nulls = [row for row, key in enumerate(keys) if key is None]
+    nulls = _null_places(keys)
     return {"name": name, "values": [_NULL_KEY if key is None else key for key in keys], "nulls": nulls}
 
 
@@ -146,24 +147,22 @@ def _bytes(value: str | bytes | None) -> bytes | None:
 
 
 def _request_values(request: Mapping[str, Any] | None, selection: Selection, rows: int) -> dict[str, list[Any]]:
-    columns = {}
-    for name, value in (request or {}).items():
-        if name not in selection.request:
-            raise InvalidRequest(f"no requested view has a request value `{name}`; {suggest(name, selection.request)}")
-        value = plain(value)
-        if isinstance(value, list | tuple) or (library_of(value) and hasattr(value, "__len__")):
-            raise InvalidRequest(f"`request` has several values of `{name}`; make them a column of the entities")
-        columns[name] = request_texts(name, [value]) * rows
-    return columns
+    return {name: [value] * rows for name, value in shared_values(request, selection).items()}
 
 
-def _request_columns(selection: Selection, inputs: Mapping[str, list[Any]]) -> list[dict[str, Any]]:
-    return [
-        {
-            "name": name,
-            "texts": {"values": [text or "" for text in texts]},
-            "nulls": [row for row, text in enumerate(texts) if text is None],
-        }
-        for name, texts in inputs.items()
-        if name in selection.request
-    ]
+def _wire_columns(selection: Selection, inputs: Mapping[str, list[Any]]) -> list[dict[str, Any]]:
+    return [_wire_column(name, of, inputs[name]) for name, of in selection.request.items() if name in inputs]
+
+
+def _wire_column(name: str, of: ResultType, values: list[Any]) -> dict[str, Any]:
+    column = {"name": name, "nulls": _null_places(values)}
+    if of.shape == "list":
+        lists = values[:1] if is_shared(values) else [items or () for items in values]
+        values = [item for items in lists for item in items]
+        column |= {"lengths": list(map(len, lists)), "null_items": _null_places(values)}
+    field, filler = ("floats", 0.0) if (of.shape, of.item) == ("list", "float") else ("texts", "")
+    return {**column, field: {"values": [filler if value is None else value for value in values]}}
+
+
+def _null_places(values: list[Any]) -> list[int]:
+    return [place for place, value in enumerate(values) if value is None]

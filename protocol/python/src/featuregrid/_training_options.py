@@ -18,11 +18,14 @@ from .errors import Error, InvalidRequest
 _WRITE_HISTORY_SECONDS = 30
 
 
-def program_flags(known: str, incomplete: str, **others: object) -> list[str]:
+def program_flags(known: str, incomplete: str, lists: str, **others: object) -> list[str]:
     if known not in ("as-known", "as-happened"):
         raise InvalidRequest(f'`known` is {known!r}; use "as-known" or "as-happened"')
     if incomplete not in ("refuse", "allow"):
         raise InvalidRequest(f'`incomplete` is {incomplete!r}; use "refuse" or "allow"')
+    if lists not in ("json", "native"):
+        raise InvalidRequest(f'`lists` is {lists!r}; use "json" or "native"')
+    others["lists"] = lists == "native" and lists
     return flags(known=known, incomplete=incomplete, full_names=True, report="json", end_with_stdin=True, **others)
 
 

@@ -1,6 +1,7 @@
 """Converts the values of replies. Repeated fields are sliced, which is much faster than iterating over them."""
 
 import json
+from copy import copy
 from typing import Any
 
 from ._columns import Column
@@ -33,11 +34,21 @@ def column_values(column: Column, feature: Message, rows: int) -> list[Any]:
         case "vectors":
             numbers, step = feature.vectors.values, feature.vectors.dimension
             return [numbers[start : start + step] for start in range(0, len(numbers), step)]
+        case "mixed" if column.type.shape == "list":
+            return _lists(column, feature.mixed.values[:])
         case "mixed":
             return [_value(column, value) for value in feature.mixed.values]
         case kind:
             values: list[Any] = getattr(feature, kind).values[:]
             return values
+
+
+def _lists(column: Column, values: list[Message]) -> list[Any]:
+    """The lists of a user repeat for each candidate, and comparing them is much faster than converting them."""
+    lists: list[Any] = []
+    for row, value in enumerate(values):
+        lists.append(copy(lists[-1]) if row and value == values[row - 1] else _value(column, value))
+    return lists
 
 
 def _value(column: Column, value: Message) -> Any:
@@ -46,10 +57,12 @@ def _value(column: Column, value: Message) -> Any:
             return None
         case "decimal":
             return number(value.decimal, column.type, column.exact)
+        case "int" if column.type.item == "timestamp":
+            return from_micros(value.int)
         case "int":
             return number(str(value.int), column.type, column.exact)
         case "list":
-            return [_value(column, item) for item in value.list.values]
+            return [_value(column, item) for item in value.list.values[:]]
         case "counts":
             counts = dict(zip(map(_category, value.counts.values), value.counts.counts, strict=True))
             return counts | {"__other__": value.counts.other} if value.counts.other else counts

@@ -9,7 +9,16 @@ from typing import TYPE_CHECKING, Any, overload
 
 from ._catalog import Catalog, Features
 from ._changes import ApplyRequest
-from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ExplainOptions, ImportOptions, ReadOptions
+from ._client_base import (
+    NO_KEYS,
+    UNLIMITED,
+    ApplyOptions,
+    ClientBase,
+    ExplainOptions,
+    ImportOptions,
+    ReadOptions,
+    SingleValues,
+)
 from ._credentials import FilePath
 from ._definitions_text import WrittenDefinitions, read
 from ._progress import progress_bar
@@ -28,10 +37,12 @@ class AsyncClient(ClientBase):
     """`Client` for asyncio. It is not bound to one event loop, and cancelling a task cancels its calls."""
 
     @overload
-    async def get(self, features: Features, entities: Mapping[str, Any], **options: Unpack[ReadOptions]) -> Row: ...
+    async def get(self, features: Features, entities: SingleValues = ..., **options: Unpack[ReadOptions]) -> Row: ...
+    @overload
+    async def get(self, features: Features, entities: Mapping[str, Any], **options: Unpack[ReadOptions]) -> Any: ...
     @overload
     async def get(self, features: Features, entities: Table, **options: Unpack[ReadOptions]) -> Rows: ...
-    async def get(self, features: Features, entities: object, **options: Unpack[ReadOptions]) -> Row | Rows:
+    async def get(self, features: Features, entities: object = NO_KEYS, **options: Unpack[ReadOptions]) -> Row | Rows:
         """See `Client.get`."""
         timeout = self._seconds(options.pop("timeout", None))
         return await run_async(self._read(features, entities, **options), timeout)
@@ -100,7 +111,7 @@ class AsyncClient(ClientBase):
         return await asyncio.to_thread(self._imports, source)
 
     async def explain(
-        self, feature: str, entity: Mapping[str, Any], **options: Unpack[ExplainOptions]
+        self, feature: str, entity: Mapping[str, Any] = NO_KEYS, **options: Unpack[ExplainOptions]
     ) -> dict[str, Any]:
         """See `Client.explain`. It runs in a thread, which cancelling does not end."""
         return await asyncio.to_thread(self._explain, feature, entity, options)

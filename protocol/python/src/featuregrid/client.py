@@ -8,7 +8,16 @@ from typing import TYPE_CHECKING, Any, overload
 
 from ._catalog import Catalog, Features
 from ._changes import ApplyRequest
-from ._client_base import UNLIMITED, ApplyOptions, ClientBase, ExplainOptions, ImportOptions, ReadOptions
+from ._client_base import (
+    NO_KEYS,
+    UNLIMITED,
+    ApplyOptions,
+    ClientBase,
+    ExplainOptions,
+    ImportOptions,
+    ReadOptions,
+    SingleValues,
+)
 from ._credentials import FilePath
 from ._definitions_text import WrittenDefinitions, read
 from ._progress import progress_bar
@@ -27,23 +36,26 @@ class Client(ClientBase):
     """Reads features and pushes events. Threads can share a client, and it can be used after a fork."""
 
     @overload
-    def get(self, features: Features, entities: Mapping[str, Any], **options: Unpack[ReadOptions]) -> Row: ...
+    def get(self, features: Features, entities: SingleValues = ..., **options: Unpack[ReadOptions]) -> Row: ...
+    @overload
+    def get(self, features: Features, entities: Mapping[str, Any], **options: Unpack[ReadOptions]) -> Any: ...
     @overload
     def get(self, features: Features, entities: Table, **options: Unpack[ReadOptions]) -> Rows: ...
-    def get(self, features: Features, entities: object, **options: Unpack[ReadOptions]) -> Row | Rows:
-        """Returns a `Row` for a dict, and `Rows` for a list of dicts or a frame.
+    def get(self, features: Features, entities: object = NO_KEYS, **options: Unpack[ReadOptions]) -> Row | Rows:
+        """Returns a `Row` for the dict of an entity, and `Rows` for a list of dicts, a frame or a dict of columns.
 
         A read fails over if a node is unavailable. After 50 ms it is also sent to a second node, in the long run for
-        at most one read in ten. It is one call, also with several entity types. Beyond 4,096 rows it is split, and
-        each part has its own evaluation time.
+        at most one read in ten. It is one call, also with several entity types. Beyond 4,096 rows, or fewer with
+        long lists, it is split, and each part has its own evaluation time.
 
         Args:
             features: One or several of SERVICE, VIEW and VIEW:FEATURE. A feature name that several of the views
-                have becomes VIEW__FEATURE.
+                have becomes VIEW__FEATURE. VIEW:SEQUENCE stands for all fields of a sequence.
             entities: Join keys and request values by name. Other columns are ignored. The views whose key is null
-                are NOT_FOUND in that row.
+                are NOT_FOUND in that row. A dict has columns if one of the join keys is a list or an array; a single
+                value in it then holds for all rows. Views without join keys need no entities.
             request: Request values that apply to all rows. They take precedence over columns. Timestamps are
-                datetimes or RFC 3339 text.
+                datetimes or RFC 3339 text. Lists and vectors are lists or arrays, and records a list of dicts.
             full_names: Whether every feature is VIEW__FEATURE, so that no other view can change its name.
             as_of: The evaluation time of all rows. Default: now.
             at_least: The token of a push or read. The read waits for state that includes it.
@@ -168,7 +180,9 @@ class Client(ClientBase):
         """Returns the imported intervals in order of time, each with `source`, `from`, `until` and `rows`."""
         return self._imports(source)
 
-    def explain(self, feature: str, entity: Mapping[str, Any], **options: Unpack[ExplainOptions]) -> dict[str, Any]:
+    def explain(
+        self, feature: str, entity: Mapping[str, Any] = NO_KEYS, **options: Unpack[ExplainOptions]
+    ) -> dict[str, Any]:
         """Returns the report of `featuregrid explain`: a value with its window and tiles, or with its inputs.
 
         Args:

@@ -72,7 +72,7 @@ FieldDict = TypedDict(
     "FieldDict",
     {
         "path": 'str | list[str | SupportsIndex]',
-        "type": 'str',
+        "type": 'str | Literal["float"] | ListTypeDict',
         "from": 'Literal["payload", "key", "headers", "record", "schema"]',
         "zone": 'str',
         "pattern": 'str',
@@ -83,6 +83,11 @@ FieldDict = TypedDict(
     },
     total=False,
 )
+
+
+class ListTypeDict(TypedDict, total=False):
+    list: Required[str | Literal["float"] | dict[str, str | Literal["float"]]]
+    max: SupportsIndex
 
 
 EventTimestampDict = TypedDict(
@@ -119,7 +124,7 @@ class ViewDict(TypedDict, total=False):
     max_age: Duration
     ttl: Duration
     features: Required[dict[str, FeatureDict]]
-    request: dict[str, str]
+    request: dict[str, str | ListTypeDict]
     derived: dict[str, str | DerivedDict]
     missing: Literal["not_found", "empty"]
 
@@ -152,9 +157,9 @@ class FeatureDict(TypedDict, total=False):
     baseline: Window | str
     any: str
     all: str
-    first_n: str
-    last_n: str
-    last_n_distinct: str
+    first_n: str | list[str]
+    last_n: str | list[str]
+    last_n_distinct: str | list[str]
     percentile: str
     median: str
     distinct_count: str
@@ -164,11 +169,12 @@ class FeatureDict(TypedDict, total=False):
     top_k_share: str
     histogram: str
     entropy: str
-    min_by: str
-    max_by: str
+    min_by: str | list[str]
+    max_by: str | list[str]
     by: str
     n: SupportsIndex
     k: SupportsIndex
+    exact_up_to: SupportsIndex
     p: SupportsFloat
     where: str
     windows: list[Window]
@@ -248,7 +254,7 @@ class TableFilesDict(TypedDict, total=False):
 
 class JoinedViewDict(TypedDict, total=False):
     joins: Required[dict[str, str | JoinDict]]
-    request: dict[str, str]
+    request: dict[str, str | ListTypeDict]
     derived: Required[dict[str, str | DerivedDict]]
 
 
@@ -323,6 +329,7 @@ class SinkRedisDict(TypedDict, total=False):
 
 class SinkParquetDict(TypedDict, total=False):
     every: Required[Duration]
+    lists: Literal["json", "native"]
 
 
 class FormatDict(TypedDict, total=False):

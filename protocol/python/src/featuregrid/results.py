@@ -8,6 +8,7 @@ from typing import Any
 from ._batch import Batch, Token
 from ._diagnostics import optional_import, suggest
 from ._display import as_html, as_text
+from ._padding import padded_matrix
 from ._times import from_micros
 from ._values import Status
 from .errors import InvalidRequest, MissingValue
@@ -134,9 +135,12 @@ class Rows(_BatchSlice):
     def to_numpy(self, dtype: Any = "float64") -> Any:
         """A matrix of rows by features, with NaN for null. A vector takes a column for each number.
 
-        Only numbers, booleans and vectors are accepted.
+        A list takes a column for each item that it can have. The matrix is then a masked array, in which padding and
+        nulls are masked, and `dtype` may also be int64 or object. Only object accepts texts and timestamps.
         """
         numpy = optional_import("numpy")
+        if any(of.max_length for of in self._batch.selection.types.values()):
+            return padded_matrix(self._batch.columns.values(), numpy.dtype(dtype))
         if numpy.dtype(dtype).kind != "f":
             raise InvalidRequest(f"the dtype {dtype} cannot represent null; use float32 or float64")
         if self._batch.packed and all(of.is_numeric() for of in self._batch.selection.types.values()):

@@ -11,7 +11,7 @@ from ._catalog import Catalog, View
 from ._changes import ApplyRequest
 from ._client_base import ClientBase
 from ._diagnostics import suggest
-from ._encoding import event_json
+from ._encoding import as_list, event_json, plain
 from ._progress import ShowProgress
 from ._push_many import PushManyOptions
 from ._requests import PushRequest, ReadRequest
@@ -142,6 +142,8 @@ class _FakeControls(ClientBase):
             if name not in batch.columns:
                 raise NotFound(f"`{features}` has no feature `{name}`; {suggest(name, batch.columns)}")
             view, result = batch.selection.columns[name]
+            if view.results[result].shape == "list" and (items := as_list(value)) is not None:
+                value = list(map(plain, items))
             default = Status.NULL_VALUE if value is None else Status.PRESENT
             stored = self._fake.entities.setdefault(_entity_id(view, batch, 0), {})
             stored[result] = (value, Status(status or default))

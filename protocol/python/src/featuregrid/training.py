@@ -41,6 +41,7 @@ class EvaluateOptions(TypedDict, total=False):
     full_names: bool
     status: bool
     decimals: Decimals
+    lists: Literal["json", "native"]
     prefix: str
     progress: bool | None
     decimal_mark: Literal["point", "comma"] | None
@@ -86,6 +87,7 @@ def training_set(
     full_names: bool = False,
     status: bool = True,
     decimals: Decimals = "float",
+    lists: Literal["json", "native"] = "json",
     prefix: str = "",
     memory: str | None = None,
     threads: int | None = None,
@@ -123,6 +125,8 @@ def training_set(
         full_names: As in `Client.get`.
         status: False leaves out the statuses and the flags.
         decimals: "float" returns the nearest double, "exact" a `Decimal`.
+        lists: How the program passes on the lists of one expression, such as `top_k`. The result has real lists
+            either way, but "native" saves parsing them.
         prefix: Text before the names of the added columns.
         memory: The program's limit, for example "8GiB". Default: half of the machine's memory.
         threads: How many the program uses. Default: one for each core.
@@ -140,8 +144,8 @@ def training_set(
     from ._offline.output import AddedColumns
     from ._offline.spine import FileSpine, FrameSpine, Spine, SpineOptions
 
-    options = program_flags(known, incomplete, allow_gap=allow_gap, memory=memory, threads=threads, progress="json")
-    options += flags(decimal_mark=decimal_mark, date_order=date_order, zone=zone)
+    options = program_flags(known, incomplete, lists, allow_gap=allow_gap, memory=memory, threads=threads)
+    options += flags(decimal_mark=decimal_mark, date_order=date_order, zone=zone, progress="json")
     added = AddedColumns(prefix, is_exact(decimals), status)
     table = None if isinstance(spine, str | os.PathLike) else InputTable(spine, "spine", zone)
     loaded = _served_version(definitions, table) or load(definitions)

@@ -48,6 +48,12 @@ def test_mapped_fields_and_an_impossible_hop(servers, capsys):
     assert "`amount`" in capsys.readouterr().err
 
 
+def test_view_without_an_entity_gets_one_without_join_keys(servers, capsys):
+    view = stream_view("sold", [Aggregation("units", "sum", HOUR)], entities=())
+    assert main(["import", str(repository(servers, [view]).repo_path)]) == 0
+    assert yaml.safe_load(capsys.readouterr().out)["entities"] == {"everyone": {"join_keys": []}}
+
+
 def test_a_folder_that_is_no_repository(tmp_path, capsys):
     assert main(["import", str(tmp_path)]) == 1
     assert "has no feature_store.yaml" in capsys.readouterr().err

@@ -7,7 +7,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from .._encoding import convert_column, nullable_key_text
+from .._encoding import as_list, convert_column, nullable_key_text, plain
 from .._tables import InputTable
 from .._times import find_zone, to_micros
 from ..errors import InvalidRequest
@@ -66,9 +66,31 @@ def _micros_or_none(value: Any, name: str, zone: str | None) -> int | None:
     return None
 
 
+def vector_array(table: InputTable, name: str) -> Any:
+    """None unless the column has lists of floats, which then need no Python object for each number."""
+    array = _uniform(table, name)
+    if array is None or not pa.types.is_floating(_item_type(array)):
+        return None
+    return array.cast(pa.large_list(pa.float64()))
+
+
 def field_array(table: InputTable, name: str) -> Any:
     array = unchanged_array(table, name)
+    if pa.types.is_timestamp(_item_type(array)):
+        return _time_lists(table, name)
     return time_array(table, name, nullable=True) if pa.types.is_timestamp(array.type) else array
+
+
+def _item_type(array: Any) -> Any:
+    return getattr(array.type, "value_type", pa.null())
+
+
+def _time_lists(table: InputTable, name: str) -> Any:
+    def convert(cell: Any) -> list[int | None] | None:
+        times = as_list(cell)
+        return times and [None if it is None else to_micros(it, name, table.zone) for it in map(plain, times)]
+
+    return pa.array(convert_column(name, table.values(name), convert, table.first_row), pa.large_list(TIMESTAMP))
 
 
 def unchanged_array(table: InputTable, name: str) -> Any:

@@ -21,7 +21,7 @@ _TEXT = ResultType("text")
 
 
 @dataclass
-class _ScalarColumn:
+class _ArrowColumn:
     """A `Column` that stays in Arrow. A Python object for each value would take longer than the program."""
 
     name: str
@@ -37,6 +37,12 @@ class _ScalarColumn:
         pandas = optional_import("pandas")
         types = {pa.int64(): pandas.Int64Dtype(), pa.bool_(): pandas.BooleanDtype(), pa.string(): pandas.StringDtype()}
         return self.array.to_pandas(types_mapper=types.get)
+
+
+class _ListColumn(_ArrowColumn):
+    def to_pandas(self) -> Any:
+        # Arrow would make arrays of numpy, in which one null item turns whole numbers into floats.
+        return optional_import("pandas").Series(self.to_list(), dtype="object")
 
 
 @dataclass(frozen=True)
@@ -62,7 +68,7 @@ class AddedColumns:
         self.check_names(table, spine.selection)
         return _attach(table, self.columns(spine.selection, output))
 
-    def columns(self, selection: Selection, output: Any) -> list[Column | _ScalarColumn]:
+    def columns(self, selection: Selection, output: Any) -> list[Column | _ArrowColumn]:
         is_written = output.num_columns > 0
         columns = []
         for name, (view, result) in selection.columns.items():
@@ -80,7 +86,7 @@ class AddedColumns:
         return columns
 
 
-def _attach(table: InputTable, columns: list[Column | _ScalarColumn]) -> Any:
+def _attach(table: InputTable, columns: list[Column | _ArrowColumn]) -> Any:
     data = table.data
     if table.library == "dicts":
         lists = {column.name: column.to_list() for column in columns}
@@ -97,15 +103,19 @@ def _attach(table: InputTable, columns: list[Column | _ScalarColumn]) -> Any:
     return optional_import("duckdb").from_arrow(data) if table.library == "duckdb" else data
 
 
-def _column(name: str, array: Any, result: ResultType, exact: bool) -> Column | _ScalarColumn:
+def _column(name: str, array: Any, result: ResultType, exact: bool) -> Column | _ArrowColumn:
+    """As in `number`, decimals become floats through their digits, because a cast can miss the nearest double."""
     if result.dimension:
-        return _ScalarColumn(name, array.cast(pa.list_(pa.float32())))
+        return _ArrowColumn(name, array.cast(pa.list_(pa.float32())))
+    if pa.types.is_nested(array.type):
+        if result.item == "decimal" and not exact:
+            array = array.cast(pa.list_(pa.string()))
+        return _ListColumn(name, array.cast(Column(name, result, exact, []).to_arrow().type))
     if result.shape != "scalar":
         return Column(name, result, exact, [text and from_json(text, result, exact) for text in array.to_pylist()])
     if result.item == "decimal" and not exact:
-        # As in `number`, parsing the digits returns the nearest double, which a direct cast can miss.
-        return _ScalarColumn(name, array.cast(pa.string()).cast(pa.float64()))
-    return _ScalarColumn(name, array.cast(pa.string()) if result.item == "text" else array)
+        return _ArrowColumn(name, array.cast(pa.string()).cast(pa.float64()))
+    return _ArrowColumn(name, array.cast(pa.string()) if result.item == "text" else array)
 
 
 def _flags(stored: list[str | None], selection: Selection, prefix: str) -> list[str | None]:

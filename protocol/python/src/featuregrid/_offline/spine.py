@@ -11,10 +11,11 @@ import pyarrow.parquet as pq
 
 from .._catalog import Catalog, Features, Selection, full_name
 from .._diagnostics import log, nearest, warn
-from .._encoding import convert_column, request_texts
+from .._encoding import convert_column
+from .._request_values import convert_request, program_text, request_columns
 from .._tables import InputTable
 from ..errors import InvalidRequest
-from .arrays import key_array, time_array
+from .arrays import key_array, time_array, vector_array
 
 
 @dataclass(frozen=True)
@@ -137,8 +138,8 @@ def _convert(table: InputTable, selection: Selection, as_of_column: str) -> Any:
     except InvalidRequest as error:
         raise InvalidRequest(f"{error}; `as_of_column` names the column of the times") from None
     columns["as_of"] = time_array(table, as_of_column)
-    for name in table.optional_columns(selection.request, known=list(columns)):
-        columns.setdefault(name, pa.array(request_texts(name, table.values(name)), pa.string()))
+    for name, column in request_columns(table, selection, known=list(columns)).items():
+        columns[name] = _request_array(table, name, column, selection)
     if table.optional_columns(["known_at"], known=list(columns)):
         columns["known_at"] = time_array(table, "known_at", nullable=True)
     if "token" in table.names:
@@ -148,6 +149,13 @@ def _convert(table: InputTable, selection: Selection, as_of_column: str) -> Any:
             convert_column("control_index", table.values("control_index"), _index), pa.int64()
         )
     return pa.table(columns)
+
+
+def _request_array(table: InputTable, name: str, column: str, selection: Selection) -> Any:
+    if selection.request[name].dimension and (vectors := vector_array(table, column)) is not None:
+        return vectors
+    values = convert_request(name, column, table.values(column), selection.request)
+    return pa.array(list(map(program_text, values)), pa.string())
 
 
 def _index(value: object) -> int | None:

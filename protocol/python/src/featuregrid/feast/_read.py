@@ -3,7 +3,10 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
+import numpy as np
 from feast import FeatureView
+from feast.feature_view import DUMMY_ENTITY_ID, DUMMY_ENTITY_VAL
+from feast.infra.registry.base_registry import BaseRegistry
 from feast.protos.feast.serving.ServingService_pb2 import FieldStatus, GetOnlineFeaturesResponse
 from feast.protos.feast.types.Value_pb2 import RepeatedValue, Value
 from feast.type_map import feast_value_type_to_python_type
@@ -16,6 +19,7 @@ from ._views import RequestedView, group_by_keys, key_columns, output_name, refe
 
 EntityRows: TypeAlias = list[dict[str, Any]] | Mapping[str, Sequence[Any] | Sequence[Value] | RepeatedValue]
 
+_LIST_TYPES = {list, tuple, np.ndarray}
 _NO_EVENT = -(2**63)
 # Feast has no other statuses, so the rest become PRESENT or NULL_VALUE, as in the HTTP API.
 _STATUSES = {Status.NOT_FOUND: FieldStatus.NOT_FOUND, Status.OUTSIDE_MAX_AGE: FieldStatus.OUTSIDE_MAX_AGE}
@@ -59,7 +63,7 @@ class OnlineRead:
 
 def check_key_types(own: list[RequestedView], others: list[RequestedView]) -> None:
     """Feast converts a key column to one type for all views. With the wrong one, `other` would find no entity."""
-    types = {key_columns(view)[key.name]: key.dtype for view, _ in own for key in view.entity_columns}
+    types = {key_columns(view).get(key.name): key.dtype for view, _ in own for key in view.entity_columns}
     for view, _ in others:
         for key in view.entity_columns:
             found = types.get(view.projection.join_key_map.get(key.name, key.name), key.dtype)
@@ -70,10 +74,28 @@ def check_key_types(own: list[RequestedView], others: list[RequestedView]) -> No
                 )
 
 
+def rows_for_feast(rows: EntityRows, registry: BaseRegistry, project: str) -> EntityRows:
+    """Without the lists that only the grid reads. Feast fails to infer a type if one is empty or has a null item."""
+    if isinstance(rows, list) and (not rows or any(row.keys() != rows[0].keys() for row in rows)):
+        # Feast reports this mistake.
+        return rows
+    columns = dict(_columns(rows))
+    lists = {name for name, values in columns.items() if not _LIST_TYPES.isdisjoint(map(type, values))}
+    if lists:
+        for view in registry.list_on_demand_feature_views(project, allow_cache=True):
+            lists -= view.get_request_data_schema().keys()
+    kept = {name: values for name, values in columns.items() if name not in lists}
+    return kept or {DUMMY_ENTITY_ID: [DUMMY_ENTITY_VAL] * max(map(len, columns.values()))}
+
+
 def _columns(rows: EntityRows) -> Iterator[tuple[str, Sequence[Any]]]:
+    """At least one, which tells the number of rows if no view has an entity."""
     if isinstance(rows, list):
+        rows = rows if rows[0] else [{DUMMY_ENTITY_ID: DUMMY_ENTITY_VAL}] * len(rows)
         return ((name, [row[name] for row in rows]) for name in rows[0])
-    return ((name, values.val if isinstance(values, RepeatedValue) else values) for name, values in rows.items())
+    if not rows:
+        return _columns([{}])
+    return ((name, list(values.val) if isinstance(values, RepeatedValue) else values) for name, values in rows.items())
 
 
 def _python_value(value: Any) -> Any:
@@ -100,7 +122,7 @@ def _add_values(
 ) -> None:
     add = vector.values.add
     field = declared.proto_field
-    for value in declared.convert(values):
+    for value in declared.to_proto(values):
         if value is None:
             add()
         elif declared.is_list:

@@ -7,6 +7,7 @@ from typing import Any
 from feast import Entity, KafkaSource, StreamFeatureView
 from feast.aggregation import Aggregation
 from feast.data_format import JsonFormat
+from feast.feature_view import DUMMY_ENTITY_NAME
 
 from ..errors import DefinitionsError
 from ._stream_schema import FRACTION, column_types, field_type
@@ -35,16 +36,17 @@ class TranslatedView:
         kafka = stream.kafka_options
         if not isinstance(kafka.message_format, JsonFormat):
             raise DefinitionsError("only sources with JsonFormat are translated; declare this one by hand")
-        if not view.entities or not set(view.entities) <= entities.keys():
-            raise DefinitionsError("it has no entity; add a constant field to the events, and use it as join key")
+        names = sorted(set(view.entities) - {DUMMY_ENTITY_NAME})
+        if unknown := [name for name in names if name not in entities]:
+            raise DefinitionsError(f"its entity `{unknown[0]}` is not in the registry; run `feast apply` first")
         self._decimals = decimals
         self._paths = {column: path for path, column in stream.field_mapping.items()}
         self._types = {self._path(field.name): str(field.dtype) for field in [*view.entity_columns, *view.features]}
         self._types |= column_types(kafka.message_format.schema_json)
 
         self.name = view.name
-        self.entity = "_".join(sorted(view.entities))
-        self.join_keys = [entities[name].join_key for name in sorted(view.entities)]
+        self.entity = "_".join(names) or "everyone"
+        self.join_keys = [entities[name].join_key for name in names]
         self.source_name = stream.name
         self.source: dict[str, Any] = {
             "kafka": {"topic": kafka.topic},

@@ -1,6 +1,8 @@
 """Feast's types for results. Both stores convert values here, so that served and historical ones are equal."""
 
 import json
+import math
+from datetime import datetime
 from typing import Any
 
 import pyarrow as pa
@@ -18,6 +20,8 @@ _ALLOWED_ITEMS = {
     "timestamp": ("unix_timestamp",),
 }
 _BITS = {"int32": 32, "int64": 64}
+# Feast reads this timestamp as None.
+_NOT_A_TIME = -(2**63)
 
 
 def feast_type(result: ResultType) -> FeastType:
@@ -30,7 +34,7 @@ def feast_type(result: ResultType) -> FeastType:
 
 
 class DeclaredType:
-    """The type of a Feast field, checked against the result and not its values, so that no read fails by its data."""
+    """The type of a Feast field, checked against the result. A value that it cannot hold is refused."""
 
     def __init__(self, view: str, field: Field, result: ResultType) -> None:
         self._feature = f"{view}:{field.name}"
@@ -44,18 +48,38 @@ class DeclaredType:
         if not (self._is_json or (has_shape and self._item in _ALLOWED_ITEMS.get(result.item, ("double", "float")))):
             raise InvalidRequest(f"Feast declares `{self._feature}` as {field.dtype}; declare {feast_type(result)}")
 
-    def convert(self, values: list[Any]) -> list[Any]:
+    def to_proto(self, values: list[Any]) -> list[Any]:
+        converted = self._convert(values)
+        if self.is_list and self._item == "unix_timestamp":
+            return [times and [_NOT_A_TIME if time is None else time for time in times] for times in converted]
+        return converted
+
+    def to_arrow(self, values: list[Any]) -> Any:
+        def shaped(item: Any) -> Any:
+            return pa.list_(item) if self.is_list else item
+
+        if self._item == "unix_timestamp":
+            seconds = pa.array(self._convert(values), shaped(pa.timestamp("s", "UTC")))
+            return seconds.cast(shaped(pa.timestamp("us", "UTC")))
+        return pa.array(self._convert(values), shaped(pa.type_for_alias(self._item)))
+
+    def _convert(self, values: list[Any]) -> list[Any]:
         if self._is_json:
             # Arrow returns a histogram as pairs.
             form = dict if self._shape == "counts" else list
-            return [None if value is None else json.dumps(form(value), sort_keys=True) for value in values]
-        return [value and self._items(value) for value in values] if self.is_list else self._items(values)
+            encoder = json.JSONEncoder(sort_keys=True, default=datetime.isoformat)
+            return [None if value is None else encoder.encode(form(value)) for value in values]
+        return [value and self._list(value) for value in values] if self.is_list else self._items(values)
 
-    def to_arrow(self, values: list[Any]) -> Any:
-        if self._item == "unix_timestamp":
-            return pa.array(self.convert(values), pa.timestamp("s", "UTC")).cast(pa.timestamp("us", "UTC"))
-        item = pa.type_for_alias(self._item)
-        return pa.array(self.convert(values), pa.list_(item) if self.is_list else item)
+    def _list(self, items: list[Any]) -> list[Any]:
+        if self._item in ("double", "float"):
+            return [math.nan if item is None else float(item) for item in items]
+        if self._item != "unix_timestamp" and None in items:
+            raise InvalidRequest(
+                f"`{self._feature}` has a null item, which an Array of Feast cannot hold; "
+                "replace nulls with `coalesce` in the definitions, or declare the feature as String to get JSON"
+            )
+        return self._items(items)
 
     def _items(self, values: list[Any]) -> list[Any]:
         if self._item in ("double", "float"):

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from feast import FeatureView, Field
+from feast.feature_view import DUMMY_ENTITY_ID
 
 from .._diagnostics import suggest
 from ..errors import InvalidRequest
@@ -25,7 +26,8 @@ def split(views: list[RequestedView], has_other: bool) -> tuple[list[RequestedVi
 
 
 def key_columns(view: FeatureView) -> dict[str, str]:
-    return {key: view.projection.join_key_map.get(key, key) for key in view.join_keys}
+    """Without the key that Feast gives to a view that has no entity."""
+    return {key: view.projection.join_key_map.get(key, key) for key in view.join_keys if key != DUMMY_ENTITY_ID}
 
 
 def requested_fields(view: FeatureView, names: Collection[str]) -> list[Field]:

@@ -8,6 +8,7 @@ from typing import Any, Literal, TypeAlias
 
 from feast import Entity, FeatureService, FeatureView, RepoConfig
 from feast.infra.online_stores.online_store import OnlineStore
+from feast.infra.registry.base_registry import BaseRegistry
 from feast.infra.supported_async_methods import SupportedAsyncMethods
 from feast.online_response import OnlineResponse
 from feast.protos.feast.serving.ServingService_pb2 import FieldStatus, GetOnlineFeaturesResponse
@@ -16,7 +17,7 @@ from feast.protos.feast.types.Value_pb2 import Value
 
 from ._connection import Connection
 from ._other import OtherOnlineStore
-from ._read import EntityRows, OnlineRead, check_key_types
+from ._read import EntityRows, OnlineRead, check_key_types, rows_for_feast
 from ._settings import OnlineSettings, online_settings
 from ._views import RequestedView, computed_by_grid, has_grid_source, key_columns, split
 
@@ -48,12 +49,15 @@ class FeatureGridOnlineStore(OnlineStore):
         config: RepoConfig,
         features: list[str] | FeatureService,
         entity_rows: EntityRows,
+        registry: BaseRegistry,
+        project: str,
         *args: Any,
         **kwargs: Any,
     ) -> OnlineResponse:
+        rows = rows_for_feast(entity_rows, registry, project)
         previous = _ENTITY_ROWS.set(entity_rows)
         try:
-            return super().get_online_features(config, features, entity_rows, *args, **kwargs)
+            return super().get_online_features(config, features, rows, registry, project, *args, **kwargs)
         finally:
             _ENTITY_ROWS.reset(previous)
 
@@ -62,12 +66,15 @@ class FeatureGridOnlineStore(OnlineStore):
         config: RepoConfig,
         features: list[str] | FeatureService,
         entity_rows: EntityRows,
+        registry: BaseRegistry,
+        project: str,
         *args: Any,
         **kwargs: Any,
     ) -> OnlineResponse:
+        rows = rows_for_feast(entity_rows, registry, project)
         previous = _ENTITY_ROWS.set(entity_rows)
         try:
-            return await super().get_online_features_async(config, features, entity_rows, *args, **kwargs)
+            return await super().get_online_features_async(config, features, rows, registry, project, *args, **kwargs)
         finally:
             _ENTITY_ROWS.reset(previous)
 

@@ -40,6 +40,7 @@ def training_set(
     full_names: bool = False,
     status: bool = True,
     decimals: Decimals = "float",
+    lists: Literal["json", "native"] = "json",
     prefix: str = "",
     memory: str = "512MiB",
     threads: int = 1,
@@ -84,6 +85,7 @@ def training_set(
     options = program_flags(
         known,
         incomplete,
+        lists,
         allow_gap=allow_gap,
         memory=memory,
         threads=threads,

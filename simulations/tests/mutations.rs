@@ -26,13 +26,18 @@ const CAUGHT: &[Mutation] = &[
     Mutation::OtherForgotten,
     Mutation::StaleMergeCache,
     Mutation::TrainingSeesLater,
+    Mutation::Q1NullLosesPlace,
+    Mutation::Q2FieldsSeparated,
+    Mutation::Q3TiesByTile,
+    Mutation::Q4SharedLimit,
+    Mutation::Q9KeylessIsNull,
 ];
 
 #[test]
 fn every_mutation_is_detected_by_a_reproducible_case() {
     for mutation in CAUGHT {
         choose(Some(*mutation));
-        let report = compare_until(1, 300_000, 1);
+        let report = compare_until(0, 300_000, 1);
         let Some(first) = report.differences.first() else { panic!("{} was not caught", mutation.name()) };
         println!("{} is caught by case {}", mutation.name(), first.case.number);
         assert!(run_case(first.case).differing > 0, "{}: {:?} does not differ alone", mutation.name(), first.case);

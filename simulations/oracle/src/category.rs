@@ -2,7 +2,7 @@
 //!
 //! Each distinct value is a category, identified by its hash. Only the [`limits::CATEGORIES_MAX`] categories with the
 //! smallest hashes are counted individually; the remaining rows count as `other`. Categories are ordered by descending
-//! frequency, then by ascending hash.
+//! frequency, then by ascending hash. `exact_up_to` replaces the limit.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ pub(crate) struct ReferenceCategories {
 }
 
 impl ReferenceCategories {
-    pub(crate) fn of(items: &[ReferenceItem]) -> Self {
+    pub(crate) fn of(items: &[ReferenceItem], exact_up_to: Option<u32>) -> Self {
+        let limit = exact_up_to.map_or(limits::CATEGORIES_MAX, |limit| limit as usize);
         let mut by_hash: BTreeMap<u64, (ReferenceItem, u64)> = BTreeMap::new();
         for item in items {
             let (shown, count) = by_hash.entry(item.hash()).or_insert_with(|| (item.clone(), 0));
@@ -30,10 +31,10 @@ impl ReferenceCategories {
             *shown = item.clone().min(shown.clone());
             *count += 1;
         }
-        let rest = by_hash.values().skip(limits::CATEGORIES_MAX).map(|(_, count)| count);
+        let rest = by_hash.values().skip(limit).map(|(_, count)| count);
         let other = rest.sum();
         let rows = items.len() as u64;
-        Self { counted: by_hash.into_values().take(limits::CATEGORIES_MAX).collect(), other, rows }
+        Self { counted: by_hash.into_values().take(limit).collect(), other, rows }
     }
 
     /// The individually counted categories, most frequent first.

@@ -362,6 +362,8 @@ impl<'a> ReferenceState<'a> {
         let query = feature::FeatureQuery {
             operator: feature.operator,
             items: measure.items(),
+            field: feature.field.clone(),
+            exact_up_to: measure.exact_up_to,
             window: feature.window,
             end: own.end,
             baseline: baseline.map_or((own.end, Vec::new()), |baseline| (baseline.end, inputs(baseline))),

@@ -1,6 +1,7 @@
 //! Derived features: expressions over the other features of the view and the request values.
 //!
 //! An input that overflowed counts as null. A resulting null has the overflow status and is not replaced by a default.
+//! A formula over lists has that status even with a value. A full histogram overflows only for counts that it lacks.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::FeaturePlan;
@@ -9,7 +10,7 @@ use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{self, FeatureReading, ValueStatus};
 
-use crate::expression::{ReferenceValue, evaluate};
+use crate::expression::{ReferenceScope, ReferenceValue};
 use crate::feature;
 
 /// Evaluates a derived feature; `readings` are the preceding results.
@@ -27,16 +28,19 @@ pub(crate) fn answer(
     let has = |status| inputs.iter().any(|input| input.status == status);
     let shared = [ValueStatus::NotFound, ValueStatus::OutOfRange].into_iter().find(|status| has(*status));
     let input = |input: usize, _| match input.checked_sub(results) {
-        None => result(readings.get(input)),
+        None => readings.get(input).map_or(ReferenceValue::Null, |reading| (&reading.value).into()),
         Some(at) => of_request(sent.get(at)),
     };
-    let value = match shared {
-        Some(_) => value::Value::Null,
-        None => number(evaluate(&derived.formula, &input, Timestamp::MIN), derived.formula.of),
-    };
+    let scope = ReferenceScope::new(&input, Timestamp::MIN);
+    let value = scope.evaluate(&derived.formula).bounded().into_result(derived.formula.of);
+    let overflows =
+        inputs.iter().filter(|input| input.status == ValueStatus::Overflow).any(|input| match input.value {
+            value::Value::Counts(_) => scope.needs_lost_count(&derived.formula),
+            _ => value == value::Value::Null || uses_lists(view, derived),
+        });
     let (value, status) = match (shared, value, &derived.default) {
-        (Some(shared), value, _) => (value, shared),
-        (None, value::Value::Null, _) if has(ValueStatus::Overflow) => (value::Value::Null, ValueStatus::Overflow),
+        (Some(shared), ..) => (value::Value::Null, shared),
+        (None, value, _) if overflows => (value, ValueStatus::Overflow),
         (None, value::Value::Null, None) => (value::Value::Null, ValueStatus::NullValue),
         (None, value::Value::Null, Some(default)) => {
             let operator = if derived.formula.of == ValueType::Float { Operator::Mean } else { Operator::Sum };
@@ -62,19 +66,12 @@ pub(crate) fn depends_on(view: &ViewPlan, result: usize, is_meant: &dyn Fn(&Feat
     inputs.into_iter().any(|(input, _)| input < results && depends_on(view, input, is_meant))
 }
 
-fn result(reading: Option<&FeatureReading>) -> ReferenceValue {
-    match reading.map(|reading| &reading.value) {
-        None | Some(value::Value::Null) => ReferenceValue::Null,
-        Some(value::Value::Bool(truth)) => ReferenceValue::Bool(*truth),
-        Some(value::Value::Int(int)) => ReferenceValue::Number(*int),
-        Some(value::Value::Decimal { unscaled, .. }) => ReferenceValue::Number(*unscaled),
-        Some(value::Value::Float(float)) => ReferenceValue::Float(*float),
-        Some(value::Value::Text(text)) => ReferenceValue::Text(text.to_string()),
-        Some(value::Value::Timestamp(at)) => ReferenceValue::Timestamp(*at),
-        Some(value::Value::List(_) | value::Value::Counts(_) | value::Value::Vector(_)) => {
-            unreachable!("an expression takes one value")
-        }
-    }
+/// Whether its formula, or one that it depends on, has a function of lists.
+fn uses_lists(view: &ViewPlan, derived: &DerivedFeature) -> bool {
+    let mut has_function = false;
+    derived.formula.visit(&mut |part| has_function |= part.list_function().is_some());
+    let formula_of = |(input, _): (usize, _)| view.derived.get(input.checked_sub(view.features.len())?);
+    has_function || derived.formula.inputs().into_iter().filter_map(formula_of).any(|used| uses_lists(view, used))
 }
 
 fn of_request(sent: Option<&TypedRequestValue>) -> ReferenceValue {
@@ -84,16 +81,6 @@ fn of_request(sent: Option<&TypedRequestValue>) -> ReferenceValue {
         Some(TypedRequestValue::Number(unscaled)) => ReferenceValue::Number(i128::from(*unscaled)),
         Some(TypedRequestValue::Text(text)) => ReferenceValue::Text(text.to_string()),
         Some(TypedRequestValue::Timestamp(at)) => ReferenceValue::Timestamp(*at),
-    }
-}
-
-fn number(value: ReferenceValue, of: ValueType) -> value::Value {
-    match (value, of) {
-        (ReferenceValue::Number(unscaled), ValueType::Decimal(scale)) if scale > 0 => {
-            value::Value::Decimal { unscaled, scale }
-        }
-        (ReferenceValue::Number(int), _) => value::Value::Int(int),
-        (ReferenceValue::Float(float), _) => value::Value::Float(float),
-        _ => value::Value::Null,
+        Some(TypedRequestValue::List(list)) => list.as_ref().into(),
     }
 }

@@ -3,7 +3,7 @@
 //! The count is exact up to [`limits::DISTINCT_EXACT_MAX`]. Beyond that it is a `HyperLogLog` estimate with 1024
 //! registers: the 10 highest bits of a number's hash ([`mix`]) select the register, which keeps the largest 1-based
 //! position of the first set bit among the other 54 bits (55 if none is set). The estimate is the "improved raw
-//! estimator" of Ertl (arXiv 1702.01284, algorithm 6), rounded to the nearest integer.
+//! estimator" of Ertl (arXiv 1702.01284, algorithm 6), rounded to the nearest integer. `exact_up_to` sets the limit.
 
 use std::collections::BTreeSet;
 
@@ -17,9 +17,9 @@ const BITS: usize = 54;
 /// 1 / (2 ln 2)
 const ALPHA: f64 = 0.721_347_520_444_481_7;
 
-pub(crate) fn count(numbers: impl IntoIterator<Item = i64>) -> i128 {
+pub(crate) fn count(numbers: impl IntoIterator<Item = i64>, exact_up_to: Option<u32>) -> i128 {
     let different: BTreeSet<i64> = numbers.into_iter().collect();
-    if different.len() <= limits::DISTINCT_EXACT_MAX {
+    if different.len() <= exact_up_to.map_or(limits::DISTINCT_EXACT_MAX, |limit| limit as usize) {
         return different.len() as i128;
     }
     let mut registers = [0; REGISTERS];
@@ -82,6 +82,15 @@ fn tau(mut x: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn count(numbers: impl IntoIterator<Item = i64>) -> i128 {
+        super::count(numbers, None)
+    }
+
+    #[test]
+    fn declared_limit_replaces_the_default() {
+        assert_eq!([999, 1000].map(|limit| super::count(0..1000, Some(limit))), [1021, 1000]);
+    }
 
     #[test]
     fn alpha_equals_published_value() {

@@ -12,6 +12,7 @@ mod last;
 mod lists;
 mod percentiles;
 mod plans;
+mod sequences;
 mod windows;
 
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};

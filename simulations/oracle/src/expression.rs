@@ -1,13 +1,18 @@
 //! A tree-walking expression evaluator with big integers (`number`) and owned strings.
 //!
-//! Nothing is compiled, cached or short-circuited.
+//! Nothing is compiled, cached or short-circuited. `list`, `text` and `geometry` have the functions of their subjects,
+//! and `overflow` tells whether a result needs a count that a histogram has lost.
 
+mod geometry;
+mod list;
 mod number;
+mod overflow;
+mod text;
 
 use std::cmp::Ordering;
 
 use featuregrid_protocol::expression::{
-    self, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType,
+    self, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ListFunction, ValueType,
 };
 use featuregrid_protocol::time::{Timestamp, zone};
 use featuregrid_protocol::value;
@@ -20,7 +25,7 @@ use crate::timestamp;
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReferenceValue {
     Null,
-    /// The computation did not yield a finite number.
+    /// The computation did not yield a finite number, or a valid text or list.
     Bad,
     Bool(bool),
     /// Of an exact type, unscaled.
@@ -29,6 +34,60 @@ pub enum ReferenceValue {
     Float(f64),
     Text(String),
     Timestamp(Timestamp),
+    /// The items of a list or a vector, or the fields of a record.
+    List(Vec<Self>),
+    Histogram {
+        counts: Vec<(Self, u64)>,
+        is_complete: bool,
+    },
+}
+
+impl ReferenceValue {
+    /// The result of a feature with this type, or with items of it. Bad values are null.
+    #[must_use]
+    pub fn into_result(self, of: ValueType) -> value::Value {
+        match (self, of) {
+            (Self::Null | Self::Bad, _) => value::Value::Null,
+            (Self::Bool(truth), _) => value::Value::Bool(truth),
+            (Self::Number(unscaled), ValueType::Decimal(scale @ 1..)) => value::Value::Decimal { unscaled, scale },
+            (Self::Number(int), _) => value::Value::Int(int),
+            (Self::Float(float), _) => value::Value::Float(float),
+            (Self::Text(text), _) => value::Value::Text(text.into()),
+            (Self::Timestamp(at), _) => value::Value::Timestamp(at),
+            (Self::List(items), _) => value::Value::List(items.into_iter().map(|item| item.into_result(of)).collect()),
+            (Self::Histogram { .. }, _) => unreachable!("no expression yields a histogram"),
+        }
+    }
+
+    /// Makes a text bad if it is too long to be kept.
+    pub(crate) fn bounded(self) -> Self {
+        if matches!(&self, Self::Text(text) if !text::fits(text)) { Self::Bad } else { self }
+    }
+
+    fn is_absent(&self) -> bool {
+        matches!(self, Self::Null | Self::Bad)
+    }
+}
+
+impl From<&value::Value> for ReferenceValue {
+    fn from(result: &value::Value) -> Self {
+        match result {
+            value::Value::Null => Self::Null,
+            value::Value::Bool(truth) => Self::Bool(*truth),
+            value::Value::Int(unscaled) | value::Value::Decimal { unscaled, .. } => Self::Number(*unscaled),
+            value::Value::Float(float) => Self::Float(*float),
+            value::Value::Text(text) => Self::Text(text.to_string()),
+            value::Value::Timestamp(at) => Self::Timestamp(*at),
+            value::Value::List(items) => Self::List(items.iter().map(Self::from).collect()),
+            value::Value::Vector(numbers) => Self::List(
+                numbers.iter().map(|it| number::finite((*it).into()).map_or(Self::Bad, Self::Float)).collect(),
+            ),
+            value::Value::Counts(counts) => Self::Histogram {
+                counts: counts.values.iter().map(|(value, count)| (value.into(), *count)).collect(),
+                is_complete: counts.other == 0,
+            },
+        }
+    }
 }
 
 /// The value of an expression over `inputs`, of an event at `event_time`.
@@ -37,16 +96,45 @@ pub fn evaluate(
     inputs: &dyn Fn(usize, ValueType) -> ReferenceValue,
     event_time: Timestamp,
 ) -> ReferenceValue {
-    let of = expression.of;
-    match &expression.kind {
-        ExpressionKind::Input(at) => inputs(*at, of),
-        ExpressionKind::EventTime => ReferenceValue::Timestamp(event_time),
-        ExpressionKind::Literal(literal) => literal_value(literal),
-        ExpressionKind::Call(function, arguments) => {
-            let types: Vec<ValueType> = arguments.iter().map(|argument| argument.of).collect();
-            let values = arguments.iter().map(|argument| evaluate(argument, inputs, event_time)).collect();
-            apply(function, values, &types, of)
+    ReferenceScope::new(inputs, event_time).evaluate(expression)
+}
+
+/// What the names of an expression stand for.
+pub(crate) struct ReferenceScope<'a> {
+    inputs: &'a dyn Fn(usize, ValueType) -> ReferenceValue,
+    event_time: Timestamp,
+    /// The items of the enclosing loops, innermost first.
+    variables: Vec<ReferenceValue>,
+}
+
+impl<'a> ReferenceScope<'a> {
+    pub(crate) fn new(inputs: &'a dyn Fn(usize, ValueType) -> ReferenceValue, event_time: Timestamp) -> Self {
+        Self { inputs, event_time, variables: Vec::new() }
+    }
+
+    pub(crate) fn evaluate(&self, expression: &Expression) -> ReferenceValue {
+        let (function, arguments) = match &expression.kind {
+            ExpressionKind::Input(at) => return (self.inputs)(*at, expression.of),
+            ExpressionKind::EventTime => return ReferenceValue::Timestamp(self.event_time),
+            ExpressionKind::Literal(literal) => return literal_value(literal),
+            ExpressionKind::Call(function, arguments) => (function, arguments),
+        };
+        let types: Vec<ValueType> = arguments.iter().map(|argument| argument.of).collect();
+        let values = || arguments.iter().map(|argument| self.evaluate(argument)).collect();
+        match function {
+            ExpressionFunction::List(ListFunction::Variable(depth)) => self.variables[usize::from(*depth)].clone(),
+            ExpressionFunction::List(function) if list::is_loop(*function) => {
+                let body = |item: &ReferenceValue| self.with_item(item).evaluate(&arguments[1]);
+                list::run_loop(*function, self.evaluate(&arguments[0]), body)
+            }
+            ExpressionFunction::List(function) => list::apply(*function, values(), types[0]),
+            _ => apply(function, values(), &types, expression.of),
         }
+    }
+
+    /// The scope of the body of a loop.
+    fn with_item(&self, item: &ReferenceValue) -> Self {
+        Self { variables: [item].into_iter().chain(&self.variables).cloned().collect(), ..*self }
     }
 }
 
@@ -67,7 +155,6 @@ fn apply(
     of: ValueType,
 ) -> ReferenceValue {
     let is = |value: &ReferenceValue, wanted: bool| *value == ReferenceValue::Bool(wanted);
-    let is_absent = |value: &ReferenceValue| matches!(value, ReferenceValue::Null | ReferenceValue::Bad);
     // Functions that handle absent values themselves.
     match function {
         ExpressionFunction::And if values.iter().any(|value| is(value, false)) => return ReferenceValue::Bool(false),
@@ -76,23 +163,33 @@ fn apply(
         ExpressionFunction::Or if values.iter().all(|value| is(value, false)) => return ReferenceValue::Bool(false),
         ExpressionFunction::And | ExpressionFunction::Or => return ReferenceValue::Null,
         ExpressionFunction::If => return values.swap_remove(if is(&values[0], true) { 1 } else { 2 }),
-        ExpressionFunction::IsNull => return ReferenceValue::Bool(is_absent(&values[0])),
+        ExpressionFunction::IsNull => return ReferenceValue::Bool(values[0].is_absent()),
+        ExpressionFunction::Record => return ReferenceValue::List(values),
         ExpressionFunction::Coalesce => {
             let is_bad = values.contains(&ReferenceValue::Bad);
             let nothing = if is_bad { ReferenceValue::Bad } else { ReferenceValue::Null };
-            return values.into_iter().find(|value| !is_absent(value)).unwrap_or(nothing);
+            return values.into_iter().find(|value| !value.is_absent()).unwrap_or(nothing);
         }
         _ => {}
     }
-    // The other functions propagate null, then bad. A non-numeric result is null instead of bad.
-    let is_number = of.is_number();
-    if values.contains(&ReferenceValue::Null) || (!is_number && values.contains(&ReferenceValue::Bad)) {
+    // The other functions propagate null, then bad. A test of a bad value is null, and so is the text of a bad number.
+    let hides_bad = match function {
+        ExpressionFunction::Not => false,
+        ExpressionFunction::Convert => of == ValueType::Text && types[0].is_number(),
+        _ => of == ValueType::Bool,
+    };
+    if values.contains(&ReferenceValue::Null) {
         return ReferenceValue::Null;
     }
     if values.contains(&ReferenceValue::Bad) {
-        return ReferenceValue::Bad;
+        return if hides_bad { ReferenceValue::Null } else { ReferenceValue::Bad };
     }
-    computed(function, &values, types, of).unwrap_or(if is_number { ReferenceValue::Bad } else { ReferenceValue::Null })
+    let fails_as_null = *function == ExpressionFunction::Capture || of == ValueType::Timestamp;
+    computed(function, &values, types, of).unwrap_or(if fails_as_null {
+        ReferenceValue::Null
+    } else {
+        ReferenceValue::Bad
+    })
 }
 
 /// Applies a function to arguments that are all present; `None` if the result is undefined.
@@ -138,6 +235,9 @@ fn computed(
             let group = expression::pattern(pattern).ok()?.captures(text.as_bytes())?.get(1)?;
             let is_whole = text.is_char_boundary(group.start()) && text.is_char_boundary(group.end());
             is_whole.then(|| ReferenceValue::Text(text[group.range()].into()))
+        }
+        (ExpressionFunction::Substring | ExpressionFunction::Replace | ExpressionFunction::ReplaceMatches, _) => {
+            text::edit(function, values).map(ReferenceValue::Text)
         }
         (ExpressionFunction::Hash(below), [ReferenceValue::Text(text)]) => {
             Some(ReferenceValue::Number(i128::from(xxh3_64(text.as_bytes())) % i128::from(*below)))
@@ -233,7 +333,7 @@ fn floats(function: &ExpressionFunction, values: &[ReferenceValue]) -> Option<f6
         (ExpressionFunction::Exp, [value]) => libm::exp(*value),
         (ExpressionFunction::SquareRoot, [value]) => value.sqrt(),
         (ExpressionFunction::Power, [value, exponent]) => libm::pow(*value, *exponent),
-        _ => return None,
+        (_, numbers) => geometry::apply(function, numbers)?,
     })
 }
 

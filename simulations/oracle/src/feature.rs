@@ -16,6 +16,7 @@
 //! | `min`, `max` | smallest, largest number | null |
 //! | `first`, `last` | value of the earliest, latest row | null |
 //! | `first_n`, `last_n`, `last_n_distinct` | values of several rows ([`list`]) | empty list |
+//! | `min_by`, `max_by` | value of the row with the smallest, largest rank; with `n`, of several | null; empty list |
 //! | `any`, `all` | whether one is true; whether none is false | null |
 //! | `percentile`, `median` | [`percentile`]; the 50th percentile | null |
 //! | `distinct_count` | [`distinct`]; booleans and texts are first mapped to numbers | 0 |
@@ -34,7 +35,7 @@
 //! operators are null. A default replaces only NULL_VALUE.
 
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{ConstantValue, MeasureType, Operator, VarianceKind, Window};
+use featuregrid_protocol::plan::{ConstantValue, MeasureType, Operator, SequenceField, VarianceKind, Window};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueCounts, ValueStatus};
 use num_bigint::{BigInt, BigUint};
@@ -71,6 +72,9 @@ pub(crate) struct FeatureQuery {
     pub(crate) operator: Operator,
     /// The measure's value type.
     pub(crate) items: MeasureType,
+    /// What the feature takes from each record of a sequence.
+    pub(crate) field: Option<SequenceField>,
+    pub(crate) exact_up_to: Option<u32>,
     pub(crate) window: Window,
     /// End of the window.
     pub(crate) end: Timestamp,
@@ -109,6 +113,9 @@ fn apply_operator(query: &FeatureQuery, rows: &[OrderedInput]) -> (Value, ValueS
             |(.., input): &OrderedInput| if let ReferenceInput::Wide(number) = input { Some(*number) } else { None };
         return wide::apply(query.operator, &rows.iter().filter_map(number).collect::<Vec<_>>(), scale);
     }
+    if query.operator.takes_records() {
+        return with_status(of_selected(query, rows));
+    }
     let item = |(.., input): &'_ OrderedInput| match input {
         ReferenceInput::Value(item) | ReferenceInput::Ranked(_, item) => Some(item.clone()),
         ReferenceInput::Counted | ReferenceInput::Wide(_) | ReferenceInput::Bad => None,
@@ -120,7 +127,7 @@ fn apply_operator(query: &FeatureQuery, rows: &[OrderedInput]) -> (Value, ValueS
         | Operator::TopK(_)
         | Operator::TopKShare(_)
         | Operator::Histogram
-        | Operator::Entropy => of_categories(query, &ReferenceCategories::of(&items)),
+        | Operator::Entropy => of_categories(query, &ReferenceCategories::of(&items, query.exact_up_to)),
         _ => with_status(of_rows(query, rows, &items)),
     }
 }
@@ -129,6 +136,17 @@ fn with_status(value: Option<Value>) -> (Value, ValueStatus) {
     match value {
         Some(value) => (value, ValueStatus::Present),
         None => (Value::Null, ValueStatus::NullValue),
+    }
+}
+
+fn of_selected(query: &FeatureQuery, rows: &[OrderedInput]) -> Option<Value> {
+    let mut values = list::candidates(query.operator, rows).into_iter().map(|(ts, item)| match &query.field {
+        Some(field) => item.field(field, ts),
+        None => item.value(query.items),
+    });
+    match query.operator.list_length() {
+        Some(n) => Some(Value::List(values.take(n.into()).collect())),
+        None => values.next().filter(|value| *value != Value::Null),
     }
 }
 
@@ -164,7 +182,6 @@ fn of_rows(query: &FeatureQuery, rows: &[OrderedInput], items: &[ReferenceItem])
     let times: Vec<i128> = rows.iter().map(|(ts, ..)| i128::from(ts.0)).collect();
 
     let shown = |item: &ReferenceItem| item.value(query.items);
-    let listed = |items: Vec<ReferenceItem>| Some(Value::List(items.iter().map(shown).collect()));
     let exact = |unscaled: i128| number(unscaled, query.items);
     let scale = if let MeasureType::Numbers(domain) = query.items { domain.scale() } else { 0 };
     let less = |spread| if spread == VarianceKind::Sample { 1 } else { 0 };
@@ -176,18 +193,13 @@ fn of_rows(query: &FeatureQuery, rows: &[OrderedInput], items: &[ReferenceItem])
         Operator::Max => numbers.iter().max().map(|number| exact((*number).into())),
         Operator::First => items.first().map(shown),
         Operator::Last => items.last().map(shown),
-        Operator::MinBy => list::ranked(rows).first().map(|item| shown(item)),
-        Operator::MaxBy => list::ranked(rows).last().map(|item| shown(item)),
-        Operator::FirstN(n) => listed(list::first(items, n)),
-        Operator::LastN(n) => listed(list::last(items, n)),
-        Operator::LastNDistinct(n) => listed(list::last_distinct(items, n)),
         Operator::Variance(spread) => variance(&numbers, less(spread), scale).map(Value::Float),
         Operator::Stddev(spread) => {
             variance(&numbers, less(spread), scale).map(|variance| Value::Float(variance.sqrt()))
         }
         Operator::Percentile(percent) => percentile::of(&numbers, percent).map(|number| exact(number.into())),
         Operator::Median => percentile::of(&numbers, Operator::HALF).map(|number| exact(number.into())),
-        Operator::DistinctCount => Some(Value::Int(distinct::count(numbers))),
+        Operator::DistinctCount => Some(Value::Int(distinct::count(numbers, query.exact_up_to))),
         Operator::Any => (!items.is_empty()).then(|| Value::Bool(items.contains(&ReferenceItem::Bool(true)))),
         Operator::All => (!items.is_empty()).then(|| Value::Bool(!items.contains(&ReferenceItem::Bool(false)))),
         Operator::TimeSinceFirst | Operator::TimeSinceLast => {
@@ -240,7 +252,7 @@ fn of_rows(query: &FeatureQuery, rows: &[OrderedInput], items: &[ReferenceItem])
             let count = anomaly::count(&percentile::bucketed(&numbers), &weighted_baseline(query), baseline.sigmas)?;
             mean(count as i128, numbers.len() as u64, 0).map(Value::Float)
         }
-        other => unreachable!("{other:?} counts categories"),
+        other => unreachable!("{other:?} counts categories or selects rows"),
     }
 }
 

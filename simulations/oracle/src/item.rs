@@ -1,7 +1,8 @@
-//! The value that a row contributes to a measure (number, boolean or text), and its hash.
+//! The value that a row contributes to a measure (number, boolean, text or record), and its hash.
 
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::MeasureType;
+use featuregrid_protocol::plan::{MeasureType, SequenceField};
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -12,6 +13,10 @@ pub(crate) enum ReferenceItem {
     Bool(bool),
     /// Within the length limit for texts.
     Text(String),
+    /// Only as a field of a record.
+    Timestamp(Timestamp),
+    /// The fields of a sequence, without the event time.
+    Record(Vec<Option<Self>>),
 }
 
 impl ReferenceItem {
@@ -21,14 +26,15 @@ impl ReferenceItem {
             Self::Number(number) => *number,
             Self::Bool(truth) => i64::from(*truth),
             Self::Text(text) => xxh3_64(text.as_bytes()) as i64,
+            Self::Timestamp(_) | Self::Record(_) => unreachable!("records are only listed"),
         }
     }
 
     /// The hash that identifies and orders categories.
     pub(crate) fn hash(&self) -> u64 {
         match self {
-            Self::Number(_) | Self::Bool(_) => mix(self.number()),
             Self::Text(_) => self.number() as u64,
+            _ => mix(self.number()),
         }
     }
 
@@ -38,7 +44,17 @@ impl ReferenceItem {
             Self::Number(number) => self::number(i128::from(*number), items),
             Self::Bool(truth) => Value::Bool(*truth),
             Self::Text(text) => Value::Text(text.as_str().into()),
+            Self::Timestamp(at) => Value::Timestamp(*at),
+            Self::Record(_) => unreachable!("a result has one field of a record"),
         }
+    }
+
+    /// One field of the record of an event.
+    pub(crate) fn field(&self, field: &SequenceField, event_time: Timestamp) -> Value {
+        let Self::Record(fields) = self else { unreachable!("only records have fields") };
+        let Some(place) = field.place else { return Value::Timestamp(event_time) };
+        let items = field.of.domain().map_or(MeasureType::Texts, MeasureType::Numbers);
+        fields[usize::from(place)].as_ref().map_or(Value::Null, |item| item.value(items))
     }
 }
 
@@ -48,7 +64,9 @@ pub(crate) fn number(unscaled: i128, items: MeasureType) -> Value {
         MeasureType::Numbers(NumericDomain::Decimal(scale)) | MeasureType::WideDecimals(scale) => {
             Value::Decimal { unscaled, scale }
         }
-        MeasureType::Numbers(NumericDomain::Int) | MeasureType::Bools | MeasureType::Texts => Value::Int(unscaled),
+        MeasureType::Numbers(NumericDomain::Int) | MeasureType::Bools | MeasureType::Texts | MeasureType::Records => {
+            Value::Int(unscaled)
+        }
     }
 }
 

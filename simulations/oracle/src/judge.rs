@@ -101,14 +101,27 @@ impl ReferenceInput {
                 Some(Self::Value(ReferenceItem::Text(text)))
             }
             ReferenceValue::Text(_) | ReferenceValue::Bad => Some(Self::Bad),
-            ReferenceValue::Float(_) | ReferenceValue::Timestamp(_) => {
-                unreachable!("no measure takes a float or a timestamp")
+            ReferenceValue::Timestamp(at) => Some(Self::Value(ReferenceItem::Timestamp(at))),
+            ReferenceValue::List(fields) => Some(Self::record(fields)),
+            ReferenceValue::Float(_) | ReferenceValue::Histogram { .. } => {
+                unreachable!("no measure takes a float or a histogram")
             }
         }
     }
-}
 
-impl ReferenceInput {
+    /// A null field keeps its place, and a bad one spoils the record.
+    fn record(fields: Vec<ReferenceValue>) -> Self {
+        let mut items = Vec::new();
+        for field in fields {
+            items.push(match Self::of(field) {
+                None => None,
+                Some(Self::Value(item)) => Some(item),
+                Some(_) => return Self::Bad,
+            });
+        }
+        Self::Value(ReferenceItem::Record(items))
+    }
+
     fn wide(value: ReferenceValue) -> Option<Self> {
         match value {
             ReferenceValue::Number(number) => Some(wide::within_digits(&number.into()).map_or(Self::Bad, Self::Wide)),
@@ -256,9 +269,12 @@ fn row(
                 ReferenceInput::ranked(fields.evaluate_ignoring(rank, ts)?, fields.evaluate_ignoring(value, ts)?)
             }
         };
+        let has_wrong_type = |expression| fields.evaluate(expression, ts).is_err();
         let mut expressions = measure.value.iter().map(|(value, _)| value).chain(&measure.rank);
-        let input =
-            input.or_else(|| expressions.any(|it| fields.evaluate(it, ts).is_err()).then_some(ReferenceInput::Bad));
+        let input = match &measure.value {
+            Some((record, MeasureType::Records)) if has_wrong_type(record) => Some(ReferenceInput::Bad),
+            _ => input.or_else(|| expressions.any(has_wrong_type).then_some(ReferenceInput::Bad)),
+        };
         measures.extend(input.map(|input| (measure.id, input)));
     }
     Ok(Some(ReferenceKeyedRow {

@@ -1,5 +1,8 @@
 //! The invariants of the scenario, apart from the order of a table log.
 
+use std::borrow::Cow;
+
+use featuregrid_actors::expression::EvaluationTally;
 use featuregrid_actors::joins::{JoinedEvaluator, JoinedRow};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::Offset;
@@ -99,8 +102,9 @@ impl TableWorld {
     fn check_join(&mut self, replica: usize, user: &str) -> CheckResult {
         let now = AsOf::Now { clock: self.now };
         let readings = [SimTable::Profiles, SimTable::Spend].map(|view| self.read(replica, view, user, now));
-        let reading = |read: usize, _| readings.get(read).cloned();
-        let row = JoinedRow { as_of: self.now, sent: TypedRequestRow::default(), reading: &reading };
+        let reading = |read: usize, _| readings.get(read).map(|reading| reading.clone().map(Cow::Owned));
+        let tally = EvaluationTally::default();
+        let row = JoinedRow { as_of: self.now, sent: TypedRequestRow::default(), reading: &reading, tally: &tally };
         let found = JoinedEvaluator::new(&self.plan, &self.plan.joined_views[0]).results(row);
         let paid = self.logs[SimTable::Spend as usize].versions(user, self.reached(replica, SimTable::Spend)).count();
         let reached = self.reached(replica, SimTable::Profiles);

@@ -242,6 +242,12 @@ impl CaseRun {
                 let sent = plans::draw_request_values(plan, random);
                 let columns = TypedRequestColumns::of_one(sent.clone());
                 let want = cut.read_with(&plan.name, key, as_of, &sent)?;
+                if random.chance(100) {
+                    tally.count_event("reads that repeat another", 1);
+                    let others = TypedRequestColumns::of_one(plans::draw_request_values(plan, random));
+                    self.product.read(view, key, as_of, others.row(0));
+                    self.product.repeat_read();
+                }
                 let got = self.product.read(view, key, as_of, columns.row(0));
                 counted.add(chosen, plan, &want);
                 self.trace.read(key, format_args!("{view} {as_of:?} {sent:?}"), &got);

@@ -1,74 +1,32 @@
 //! Generates random sequences of plans, as successive definitions changes would produce them.
+//!
+//! This file draws sources, views, ladders and windows. `measures` draws what they aggregate, `request_values` what
+//! reads send, and `formulas` the derived features.
+
+mod formulas;
+mod measures;
+mod request_values;
 
 use std::sync::Arc;
 
-use featuregrid_protocol::expression::{Expression, ValueType, read};
-use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_protocol::plan::{
-    AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ConstantValue, DerivedFeature, ExponentialDecay,
-    FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
-    MeasureType, Operator, OperatorArgument, Plan, ReadingVersion, RequestValue, ResultType, SessionWindow, SourcePlan,
-    UndatedPolicy, ViewPlan, Window, WindowShift,
+    AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ConstantValue, ExponentialDecay, FeaturePlan, FieldKind,
+    FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure, Operator, Plan, ReadingVersion,
+    ResultType, SessionWindow, SourcePlan, UndatedPolicy, ViewPlan, Window, WindowShift,
 };
-use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
 
+use self::measures::{filter, fits, of_fields, operators};
+pub use self::request_values::draw_request_values;
 use super::log::CaseParameters;
 use crate::random::RandomStream;
 
 /// A hop that aligns with the calendar units of every time zone.
 const QUARTER: Span = Span::seconds(900);
-/// The fields that filters and values use. Numbers are unrestricted, so that every domain is exceeded.
-const FIELDS: [(&str, ValueType); 5] = [
-    ("user", ValueType::Text),
-    ("amount", ValueType::Decimal(2)),
-    ("kind", ValueType::Text),
-    ("vip", ValueType::Bool),
-    ("shop", ValueType::Text),
-];
-const FILTERS: [&str; 6] = [
-    "kind == 'purchase'",
-    "amount >= 2 && kind < 'q' || vip",
-    "kind in ['purchase', 'view'] && !(amount > 1000)",
-    "is_null(amount) || hour_of_day(event_time(), 'America/New_York') < 12",
-    "kind.matches('^p') ? vip : amount != 0",
-    "coalesce(kind, 'none') + text(vip) != 'viewtrue'",
-];
-const NUMBERS: [&str; 10] = [
-    "amount",
-    "amount",
-    "amount",
-    "int(amount)",
-    "decimal(amount, 18)",
-    "amount * amount",
-    "vip ? amount : 1 / 3 > 0 ? 2.5 : amount",
-    "decimal(amount / size(kind), 4)",
-    "size(shop)",
-    // Distinct texts are counted through this expression.
-    "hash(shop, 9223372036854775807)",
-];
-const TRUTHS: [&str; 4] = ["vip", "vip", "amount >= 2", "is_null(shop) || shop < 'shop 2'"];
-const TEXTS: [&str; 6] = ["kind", "shop", "shop", "lower(shop) + coalesce(kind, '-')", "text(amount)", "text(vip)"];
-const PERCENTS: [&str; 9] = ["0.0001", "1", "10", "33.3333", "50", "75", "95", "99.9", "99.9999"];
-const SIGMAS: [&str; 7] = ["0.0001", "0.5", "1", "1.4142", "2", "2.5", "1000"];
-/// How many values a list holds.
-const LENGTHS: [&str; 6] = ["1", "2", "3", "5", "20", "64"];
-
-/// The request values that views may declare.
-const REQUEST_VALUES: [(&str, FieldKind); 5] = [
-    ("amount", FieldKind::Number(NumericDomain::Decimal(2))),
-    ("items", FieldKind::Number(NumericDomain::Int)),
-    ("country", FieldKind::Text),
-    ("vip", FieldKind::Bool),
-    ("at", FieldKind::Timestamp),
-];
-
-/// An expression over the fields of a source.
-fn of_fields(text: &str) -> Expression {
-    read(text, &FIELDS, true).unwrap_or_else(|error| unreachable!("the lists above are checked: {text}: {error}"))
-}
 
 /// Three plans, each the successor of the one before, for a log of this extent.
 #[must_use]
@@ -78,7 +36,8 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
     let user = ("user", JoinKey::Field(0));
     let kind = ("kind", JoinKey::Field(2));
     let computed = ("name", JoinKey::Computed(of_fields("lower(user) + coalesce(kind, '')")));
-    for (at, keys) in [vec![user.clone()], vec![kind, user], vec![computed]].into_iter().enumerate() {
+    let computed_or_none = if random.chance(300) { Vec::new() } else { vec![computed] };
+    for (at, keys) in [vec![user.clone()], vec![kind, user], computed_or_none].into_iter().enumerate() {
         views.push(ViewPlan {
             id: ViewId(at as u64 + 1),
             name: format!("view_{at}"),
@@ -86,7 +45,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
             source: SourceId(at.min(sources.len() - 1) as u16),
             keys: keys.into_iter().map(|(name, key)| (name.to_owned(), key)).collect(),
             filter: filter(random),
-            measures: vec![Measure { id: ColumnId(0), filter: None, value: None, rank: None }],
+            measures: vec![measures::ALL_ROWS],
             max_age: None,
             missing: MissingPolicy::NotFound,
             derived: Vec::new(),
@@ -128,8 +87,8 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
                 change_columns(view, plan.index, random);
             }
             draw_features(view, random);
-            declare(view, random);
-            derive(view, random);
+            request_values::declare(view, random);
+            formulas::derive(view, random);
             view.max_age = random.chance(500).then(|| Span::millis(random.between(1, 30_000)));
             view.missing =
                 if view.features.len().is_multiple_of(3) { MissingPolicy::Empty } else { MissingPolicy::NotFound };
@@ -180,34 +139,13 @@ fn lateness(least: Span, extent: &CaseParameters, random: &mut RandomStream) -> 
     }
 }
 
-/// One of the filters, or none.
-fn filter(random: &mut RandomStream) -> Option<Expression> {
-    random.pick(&FILTERS).filter(|_| random.chance(600)).map(|text| of_fields(text))
-}
-
-/// Adds measures, with ids derived from their expressions. Each is added to all existing ladders from `index` on.
+/// Adds a few measures. Each is added to all existing ladders from `index` on.
 fn add_measures(view: &mut ViewPlan, index: ControlIndex, random: &mut RandomStream) {
-    for _ in 0..random.below(3) {
-        let filter = filter(random);
-        let value = match random.below(8) {
-            0 | 1 => None,
-            2..=4 => random.pick(&NUMBERS),
-            5 => random.pick(&TRUTHS),
-            _ => random.pick(&TEXTS),
-        };
-        let value = value.map(|text| of_fields(text)).map(|value| (value.clone(), items(value.of)));
-        let rank = if value.is_some() && random.chance(250) {
-            random.pick(&NUMBERS).map(|text| of_fields(text))
-        } else {
-            None
-        };
-        let meaning = format!("{filter:?} {value:?} {rank:?}");
-        let id = ColumnId(xxhash_rust::xxh3::xxh3_64(meaning.as_bytes()));
-        if view.measures.iter().any(|measure| measure.id == id) {
+    for added in measures::draw(random) {
+        if view.measures.iter().any(|measure| measure.id == added.id) {
             continue;
         }
         let measure = view.measures.len();
-        let added = Measure { id, filter, value, rank };
         for ladder in &mut view.ladders {
             ladder.columns.push(ColumnPlan { measure, accumulators: keeps(&added, random), since: index });
             let decayed = decayed(ladder, &added, random);
@@ -217,51 +155,6 @@ fn add_measures(view: &mut ViewPlan, index: ControlIndex, random: &mut RandomStr
     }
 }
 
-/// The item type of a measure with values of this type.
-fn items(of: ValueType) -> MeasureType {
-    match of {
-        ValueType::Bool => MeasureType::Bools,
-        ValueType::Text => MeasureType::Texts,
-        ValueType::Int => MeasureType::Numbers(NumericDomain::Int),
-        ValueType::Decimal(_) | ValueType::Float | ValueType::Timestamp => {
-            let Some(scale) = of.scale() else { unreachable!("the lists above have no measure of a {of:?}") };
-            MeasureType::Numbers(NumericDomain::Decimal(scale))
-        }
-    }
-}
-
-/// Whether definitions may apply the operator to the measure.
-fn fits(operator: Operator, measure: &Measure) -> bool {
-    let items = measure.value.as_ref().map(|(_, items)| *items);
-    if operator.is_ranked() != measure.rank.is_some() {
-        return false;
-    }
-    match operator.argument() {
-        OperatorArgument::Rows => true,
-        OperatorArgument::Number => matches!(items, Some(MeasureType::Numbers(_))),
-        OperatorArgument::Bool => items == Some(MeasureType::Bools),
-        // Different texts are counted by their hashes, which are numbers.
-        OperatorArgument::Any => {
-            items.is_some() && !(operator == Operator::DistinctCount && items == Some(MeasureType::Texts))
-        }
-    }
-}
-
-/// Every applicable operator without decay, with a random parameter if it takes one.
-fn operators<'m>(measure: &'m Measure, random: &'m mut RandomStream) -> impl Iterator<Item = Operator> + 'm {
-    let fitting = Operator::ALL.into_iter().filter(|operator| fits(*operator, measure) && !operator.is_decayed());
-    fitting.map(|operator| {
-        let written = match operator.parameter() {
-            None => return operator,
-            Some(("p", _)) => random.pick(&PERCENTS),
-            Some(("sigmas", _)) => random.pick(&SIGMAS),
-            Some(_) => random.pick(&LENGTHS),
-        };
-        let operator = written.and_then(|written| operator.with_parameter(written));
-        operator.unwrap_or_else(|| unreachable!("the lists above are of parameters"))
-    })
-}
-
 /// Draws the aggregates of a column: all, or those that a few operators need.
 fn keeps(measure: &Measure, random: &mut RandomStream) -> AccumulatorSet {
     let most = if random.chance(500) { 1000 } else { 400 };
@@ -269,7 +162,7 @@ fn keeps(measure: &Measure, random: &mut RandomStream) -> AccumulatorSet {
         operators(measure, random).map(|operator| operator.accumulators(measure.items())).collect();
     let asked = needed.into_iter().filter(|_| random.chance(most)).fold(AccumulatorSet::NOTHING, AccumulatorSet::and);
     // A last-n window needs its rows even if no operator reads their values.
-    asked.and(AccumulatorSet::last_rows(if random.chance(300) { random.between(1, 6) as u8 } else { 0 }))
+    asked.and(AccumulatorSet::last_rows(if random.chance(300) { random.between(1, 6) as u16 } else { 0 }))
 }
 
 /// Draws decayed aggregates that the ladder supports for a measure.
@@ -278,8 +171,7 @@ fn decayed(ladder: &LadderPlan, measure: &Measure, random: &mut RandomStream) ->
     let decays = hops.map(|half_life| ExponentialDecay { half_life });
     let able: Vec<ExponentialDecay> =
         decays.filter(|of| ladder.covers(Window::Decay(*of), WindowShift::Nothing)).collect();
-    // Ranked measures have no decayed operators.
-    let decay = random.pick(&able).copied().filter(|_| measure.rank.is_none())?;
+    let decay = random.pick(&able).copied().filter(|_| fits(Operator::DecayedCount, measure))?;
     let is_kept = random.chance(700);
     let weighted = if fits(Operator::DecayedSum, measure) && random.chance(800) {
         AccumulatorSet::WEIGHTED
@@ -382,140 +274,6 @@ fn levels_up_to(longest: Span, random: &mut RandomStream) -> Vec<LadderLevel> {
     levels
 }
 
-/// Declares a random subset of the request values, in random order.
-fn declare(view: &mut ViewPlan, random: &mut RandomStream) {
-    view.request.clear();
-    let mut left: Vec<(&str, FieldKind)> = REQUEST_VALUES.to_vec();
-    while !left.is_empty() && random.chance(800) {
-        let (name, kind) = left.swap_remove(random.below(left.len() as u64) as usize);
-        view.request.push(RequestValue { name: name.to_owned(), kind });
-    }
-}
-
-/// Adds a few derived features over earlier results and request values.
-fn derive(view: &mut ViewPlan, random: &mut RandomStream) {
-    view.derived.clear();
-    let mut names = FormulaInputs::default();
-    view.features.iter().for_each(|feature| names.add(answers(view, feature)));
-    let count: u64 = random.below(5);
-    let sent: Vec<String> = view.request.iter().map(|value| format!("request.{}", value.name)).collect();
-    for at in 0..count {
-        // Later results get unnamed placeholders, because request values are numbered after all results.
-        let behind = names.all.len()..view.features.len() + count as usize;
-        let mut inputs: Vec<(&str, ValueType)> = names.all.iter().map(|(name, of)| (name.as_str(), *of)).collect();
-        inputs.extend(behind.map(|_| ("", ValueType::Int)));
-        inputs.extend(sent.iter().map(String::as_str).zip(view.request.iter().map(|value| value.kind.into())));
-        let mut drawn = if random.chance(700) { names.clone() } else { FormulaInputs::default() };
-        // Repeat the request values, so that formulas mix them with the far more numerous results.
-        for _ in 0..=drawn.numbers.len() / (2 * view.request.len()).max(1) {
-            drawn.numbers.extend(view.request.iter().map(|value| of_request(value, random)));
-        }
-        // A product with too many digits is refused, and another formula drawn.
-        let formula = std::iter::repeat_with(|| read(&drawn.number(3, random), &inputs, false)).find_map(Result::ok);
-        let Some(formula) = formula else { unreachable!("the source of formulas is endless") };
-        let of = ResultType::Scalar(formula.of);
-        let default = default(of, random).filter(|_| random.chance(300));
-        names.add(of);
-        view.derived.push(DerivedFeature { name: format!("derived_{at}"), formula, default });
-    }
-}
-
-/// A number made of one request value.
-fn of_request(value: &RequestValue, random: &mut RandomStream) -> String {
-    let name = format!("request.{}", value.name);
-    let chosen = random.below(2);
-    match (value.kind, chosen) {
-        (FieldKind::Number(_) | FieldKind::WideDecimal(_), 0) => name,
-        (FieldKind::Number(_) | FieldKind::WideDecimal(_), _) => format!("bucketize({name}, [-1, 0.5, 100])"),
-        (FieldKind::Text, 0) => format!("one_hot({name}, 'DE')"),
-        (FieldKind::Text, _) => format!("size(lower({name}))"),
-        (FieldKind::Float | FieldKind::Vector(_), _) => unreachable!("only tables have these types"),
-        (FieldKind::Bool, _) => format!("({name} ? 2 : 0.5)"),
-        (FieldKind::Timestamp, 0) => format!("hour_of_day({name}, 'Asia/Kathmandu')"),
-        (FieldKind::Timestamp, _) => format!("({name} - timestamp('2026-01-01T00:00:00Z'))"),
-    }
-}
-
-/// Draws the request values of one read, some of them null.
-pub fn draw_request_values(view: &ViewPlan, random: &mut RandomStream) -> Vec<TypedRequestValue> {
-    let value = |value: &RequestValue| match value.kind {
-        _ if random.chance(200) => TypedRequestValue::Null,
-        FieldKind::Number(_) | FieldKind::WideDecimal(_) => TypedRequestValue::Number(match random.below(3) {
-            0 => random.between(-3, 3),
-            1 => random.between(-100_000, 100_000),
-            _ => random.between(i64::MIN, i64::MAX),
-        }),
-        FieldKind::Text => TypedRequestValue::Text(["DE", "", "Ab é"][random.below(3) as usize].into()),
-        FieldKind::Float | FieldKind::Vector(_) => unreachable!("only tables have these types"),
-        FieldKind::Bool => TypedRequestValue::Bool(random.chance(500)),
-        FieldKind::Timestamp => TypedRequestValue::Timestamp(Timestamp(random.between(0, 2_000_000_000_000_000))),
-    };
-    view.request.iter().map(value).collect()
-}
-
-/// The result type of a feature.
-fn answers(view: &ViewPlan, feature: &FeaturePlan) -> ResultType {
-    let column = view.ladders[feature.ladder].columns[feature.column];
-    feature.operator.result_type(view.measures[column.measure].items())
-}
-
-/// The inputs available to formulas.
-#[derive(Clone, Default)]
-struct FormulaInputs {
-    /// All results in order. Formulas do not use lists or counts.
-    all: Vec<(String, ValueType)>,
-    numbers: Vec<String>,
-    truths: Vec<String>,
-    texts: Vec<String>,
-}
-
-impl FormulaInputs {
-    fn add(&mut self, answers: ResultType) {
-        let name = format!("r{}", self.all.len());
-        let of = match answers {
-            ResultType::Scalar(of) => {
-                match of {
-                    ValueType::Bool => &mut self.truths,
-                    ValueType::Text => &mut self.texts,
-                    _ => &mut self.numbers,
-                }
-                .push(name.clone());
-                of
-            }
-            other => other.item(),
-        };
-        self.all.push((name, of));
-    }
-
-    fn number(&self, depth: u64, random: &mut RandomStream) -> String {
-        let part = |random: &mut RandomStream| self.number(depth.saturating_sub(1), random);
-        match random.below(depth * 2 + 1) {
-            0 => match (random.below(6), random.pick(&self.texts), random.pick(&self.numbers)) {
-                (0, Some(text), _) => format!("size({text})"),
-                (1, Some(text), _) => format!("one_hot({text}, 'purchase')"),
-                (2.., _, Some(number)) => number.clone(),
-                _ => format!("{}.{}", random.between(-3, 3), random.below(10)),
-            },
-            1 => format!("coalesce({}, {})", part(random), part(random)),
-            2 => format!("({} ? {} : null)", self.truth(depth, random), part(random)),
-            _ => {
-                let sign = ["+", "-", "*", "/"][random.below(4) as usize];
-                format!("({} {sign} {})", part(random), part(random))
-            }
-        }
-    }
-
-    fn truth(&self, depth: u64, random: &mut RandomStream) -> String {
-        let part = |random: &mut RandomStream| self.number(depth.saturating_sub(1), random);
-        match (random.below(4), random.pick(&self.texts), random.pick(&self.truths)) {
-            (0, Some(text), _) => format!("({text} < 'p')"),
-            (1, Some(text), Some(truth)) => format!("({truth} || is_null({text}))"),
-            (1 | 2, _, Some(truth)) => truth.clone(),
-            _ => format!("({} > {})", part(random), part(random)),
-        }
-    }
-}
-
 /// Adds a random subset of the supported operators for each column and window, some with a default.
 fn draw_features(view: &mut ViewPlan, random: &mut RandomStream) {
     view.features.clear();
@@ -532,7 +290,16 @@ fn draw_features(view: &mut ViewPlan, random: &mut RandomStream) {
                 {
                     let default = default(operator.result_type(items), random).filter(|_| random.chance(300));
                     let name = format!("{operator:?}_{ladder}_{column}_{shift:?}");
-                    view.features.push(FeaturePlan { name, operator, ladder, column, window, shift, default });
+                    view.features.push(FeaturePlan {
+                        name,
+                        operator,
+                        ladder,
+                        column,
+                        window,
+                        shift,
+                        default,
+                        field: None,
+                    });
                 }
             }
         }
@@ -567,9 +334,10 @@ fn draw_features(view: &mut ViewPlan, random: &mut RandomStream) {
                         continue;
                     }
                     let default = default(operator.result_type(measure.items()), random);
-                    let default = default.filter(|_| random.chance(300));
+                    let field = measures::field(measure, random);
+                    let default = default.filter(|_| field.is_none() && random.chance(300));
                     let name = format!("{operator:?}_{ladder}_{column}_{window:?}_{shift:?}");
-                    view.features.push(FeaturePlan { name, operator, ladder, column, window, shift, default });
+                    view.features.push(FeaturePlan { name, operator, ladder, column, window, shift, default, field });
                 }
             }
         }
@@ -581,7 +349,8 @@ fn default(answers: ResultType, random: &mut RandomStream) -> Option<ConstantVal
     let ResultType::Scalar(of) = answers else { return None };
     let domain = match of {
         ValueType::Bool => return Some(ConstantValue::Bool(random.chance(500))),
-        ValueType::Text | ValueType::Timestamp => {
+        ValueType::Timestamp => return Some(ConstantValue::Timestamp(Timestamp(random.between(0, 1 << 50)))),
+        ValueType::Text => {
             return Some(ConstantValue::Text(["", "unknown", "\u{e9}"][random.below(3) as usize].into()));
         }
         ValueType::Int => NumericDomain::Int,
@@ -654,7 +423,8 @@ fn windows(plan: &LadderPlan, random: &mut RandomStream) -> Vec<(Window, WindowS
     }
     let reaching = plan.levels.iter().copied().filter(|level| level.span > Span(0)).map(Some);
     for within in reaching.chain([None]).collect::<Vec<_>>() {
-        let window = Window::LastN { n: random.between(1, 6) as u8, within };
+        let n = if random.chance(150) { 70 } else { random.between(1, 6) as u16 };
+        let window = Window::LastN { n, within };
         let shift = [WindowShift::Nothing, WindowShift::Nothing, WindowShift::Current][random.below(3) as usize];
         if plan.covers(window, shift) && random.chance(500) {
             windows.push((window, shift));

@@ -218,6 +218,11 @@ impl ProductPipeline {
         (rows.applied, rows.duplicate)
     }
 
+    /// Tells that the next read differs from the last one only in its request values.
+    pub(super) fn repeat_read(&mut self) {
+        self.shard.shard_mut().repeat_read();
+    }
+
     pub fn read(
         &mut self,
         view: usize,

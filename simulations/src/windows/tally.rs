@@ -1,15 +1,18 @@
 //! Coverage counters for generated inputs and reads, which show that the comparison is not vacuous.
 
+mod traits;
+
 use std::collections::BTreeMap;
 
 use featuregrid_oracle::ReferenceAnswer;
-use featuregrid_protocol::limits::{BUCKETS_MAX, DISTINCT_EXACT_MAX};
+use featuregrid_protocol::limits::BUCKETS_MAX;
 use featuregrid_protocol::plan::{Measure, MeasureType, Operator, Plan, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{EdgePrecision, Value, ValueStatus};
 use serde::Serialize;
 
+use self::traits::{formula_traits, list_traits};
 use super::log::CaseParameters;
 use super::training;
 
@@ -31,6 +34,10 @@ pub struct WindowsCoverage {
     pub statuses: CoverageHistogram,
     /// Values by flag.
     pub flags: CoverageHistogram,
+    /// Found values by their use of lists, declared limits and keyless views.
+    pub lists: CoverageHistogram,
+    /// Found derived values by their type and by what they use.
+    pub formulas: CoverageHistogram,
     /// Reads by the strategy that chose their evaluation time.
     pub instants: CoverageHistogram,
     /// Cases by time scale.
@@ -56,6 +63,8 @@ pub(super) struct ReadCoverage {
     by_shift: BTreeMap<&'static str, u64>,
     by_status: BTreeMap<&'static str, u64>,
     by_flag: BTreeMap<&'static str, u64>,
+    by_list: BTreeMap<&'static str, u64>,
+    by_formula: BTreeMap<&'static str, u64>,
     by_instant: BTreeMap<&'static str, u64>,
     /// Values that were found and in range; `absent` counts the rest.
     pub(super) compared: u64,
@@ -75,6 +84,7 @@ fn read_by(measure: &Measure) -> &'static str {
         Some((_, MeasureType::Bools)) => "truths",
         Some((_, MeasureType::Texts)) => "texts",
         Some((_, MeasureType::WideDecimals(_))) => "wide decimals",
+        Some((_, MeasureType::Records)) => "records",
     }
 }
 
@@ -134,7 +144,9 @@ impl ReadCoverage {
         let found = view.features.iter().zip(&answer.readings).filter(|(_, reading)| is_found(reading.status));
         for (feature, reading) in found.clone() {
             let column = view.ladders[feature.ladder].columns[feature.column];
-            let reads = read_by(&view.measures[column.measure]);
+            let measure = &view.measures[column.measure];
+            list_traits(view, measure, reading).for_each(|name| *self.by_list.entry(name).or_default() += 1);
+            let reads = read_by(measure);
             *self.by_operator.entry((feature.operator.name(), reads)).or_default() += 1;
             *self.by_window.entry(kind(feature.window)).or_default() += 1;
             *self.by_length.entry(feature.window.span().map_or("no length", length)).or_default() += 1;
@@ -145,7 +157,7 @@ impl ReadCoverage {
             };
             *self.by_shift.entry(shift).or_default() += 1;
             if let (Operator::DistinctCount, Value::Int(different)) = (feature.operator, &reading.value) {
-                self.flag("estimated count", u64::from(*different > DISTINCT_EXACT_MAX as i128));
+                self.flag("estimated count", u64::from(*different > i128::from(measure.exact_limits().distinct)));
                 // The count is an estimate, so allow a margin.
                 let certain = BUCKETS_MAX + BUCKETS_MAX / 4;
                 many.extend((*different > certain as i128).then_some((column.measure, feature.window)));
@@ -157,8 +169,12 @@ impl ReadCoverage {
             is_percentile && many.contains(&(measure, feature.window))
         });
         self.flag("percentile of buckets", bucketed.count() as u64);
-        let derived = answer.readings.iter().skip(view.features.len()).filter(|reading| is_found(reading.status));
-        *self.by_operator.entry(("derived", "results")).or_default() += derived.count() as u64;
+        let derived = view.derived.iter().zip(&answer.readings[view.features.len()..]);
+        for (derived, reading) in derived.filter(|(_, reading)| is_found(reading.status)) {
+            *self.by_operator.entry(("derived", "results")).or_default() += 1;
+            formula_traits(view, &derived.formula, reading)
+                .for_each(|name| *self.by_formula.entry(name).or_default() += 1);
+        }
     }
 
     fn flag(&mut self, name: &'static str, times: u64) {
@@ -188,6 +204,8 @@ impl WindowsCoverage {
             (&mut self.shifts, &counted.by_shift),
             (&mut self.statuses, &counted.by_status),
             (&mut self.flags, &counted.by_flag),
+            (&mut self.lists, &counted.by_list),
+            (&mut self.formulas, &counted.by_formula),
             (&mut self.instants, &counted.by_instant),
         ];
         for (histogram, counted) in all {
@@ -233,6 +251,8 @@ impl WindowsCoverage {
             &mut self.shifts,
             &mut self.statuses,
             &mut self.flags,
+            &mut self.lists,
+            &mut self.formulas,
             &mut self.instants,
             &mut self.scales,
             &mut self.sizes,
@@ -255,6 +275,8 @@ impl WindowsCoverage {
             ("shifts", &self.shifts),
             ("statuses", &self.statuses),
             ("flags", &self.flags),
+            ("lists", &self.lists),
+            ("formulas", &self.formulas),
             ("instants", &self.instants),
             ("scales", &self.scales),
             ("sizes", &self.sizes),

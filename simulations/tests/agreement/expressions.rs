@@ -1,16 +1,19 @@
 //! Compares the product's compiled expressions with the reference evaluator, on random expressions and rows.
 //!
 //! Expressions are generated as text, to cover parser and type checker too. Rejected ones (a product with too many
-//! digits) are counted and skipped.
+//! digits) are counted and skipped. `lists` draws lists, vectors and histograms, and the expressions over them.
+
+mod lists;
 
 use std::collections::BTreeMap;
 
 use featuregrid_actors::expression::{
-    CompiledExpression, CompiledFilter, ExpressionCell, ExpressionInputs, ExpressionRow,
+    CompiledExpression, CompiledFilter, CompiledList, ExpressionCell, ExpressionInputs, ExpressionRow,
 };
 use featuregrid_oracle::expression::{ReferenceValue, evaluate};
-use featuregrid_protocol::expression::{Expression, ExpressionKind, ValueType, read};
+use featuregrid_protocol::expression::{Expression, ExpressionKind, ResultType, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::Value;
 use featuregrid_simulations::random::RandomStream;
 
 const INPUTS: [(&str, ValueType); 12] = [
@@ -67,7 +70,7 @@ fn boolean(random: &mut RandomStream, depth: u64) -> String {
         return one(random, &["p", "p", "true", "false"]).to_owned();
     }
     let d = depth - 1;
-    match random.below(11) {
+    match random.below(13) {
         0 => format!("({} && {} && {})", boolean(random, d), boolean(random, d), boolean(random, d)),
         1 => format!("({} || {})", boolean(random, d), boolean(random, d)),
         2 => format!("!({})", boolean(random, d)),
@@ -90,6 +93,7 @@ fn boolean(random: &mut RandomStream, depth: u64) -> String {
             format!("{name}({}, {})", text(random, d), text(random, d))
         }
         9 => format!("is_null({})", any(random, d)),
+        10 | 11 => lists::condition(random, d),
         _ => match random.below(4) {
             0 => format!(
                 "matches({}, {})",
@@ -115,7 +119,7 @@ fn number(random: &mut RandomStream, depth: u64) -> String {
         };
     }
     let d = depth - 1;
-    match random.below(16) {
+    match random.below(20) {
         0 => format!("({} {} {})", number(random, d), one(random, &["+", "-"]), number(random, d)),
         1 => format!("({} * {})", number(random, d), number(random, d)),
         2 => format!("({} / {})", number(random, d), number(random, d)),
@@ -134,6 +138,8 @@ fn number(random: &mut RandomStream, depth: u64) -> String {
         }
         13 => format!("({} - {})", timestamp(random, d), timestamp(random, d)),
         14 => format!("hash({}, {})", any(random, d), random.between(1, 1000)),
+        15 => geometry(random, d),
+        16..19 => lists::numeric(random, d),
         _ => match random.below(4) {
             0 => format!("size({})", text(random, d)),
             1 => format!("one_hot({}, {})", text(random, d), text_literal(random)),
@@ -143,12 +149,38 @@ fn number(random: &mut RandomStream, depth: u64) -> String {
     }
 }
 
+fn geometry(random: &mut RandomStream, depth: u64) -> String {
+    let first = number(random, depth);
+    match one(random, &["sin", "cos", "tan", "asin", "acos", "radians", "atan2", "distance_km"]) {
+        "atan2" => format!("atan2({first}, {})", number(random, depth)),
+        "distance_km" => format!("distance_km({first}, f, {}, {})", random.between(-91, 91), number(random, depth)),
+        name => format!("{name}({first})"),
+    }
+}
+
+fn edited(random: &mut RandomStream, depth: u64) -> String {
+    let whole = text(random, depth);
+    match random.below(4) {
+        0 => format!("substring({whole}, {})", index(random)),
+        1 => format!("substring({whole}, {}, {})", index(random), index(random)),
+        2 => format!("replace({whole}, {}, {})", text(random, 0), text(random, depth)),
+        _ => {
+            let pattern = one(random, &["([a-z]+)", " (.)", "(7)?"]);
+            format!("replace_matches({whole}, '{pattern}', '{}')", one(random, &["", "${1}${1}", "$$"]))
+        }
+    }
+}
+
+fn index(random: &mut RandomStream) -> &'static str {
+    one(random, &["0", "1", "2", "int(n)", "(int(m) % 5)"])
+}
+
 fn text(random: &mut RandomStream, depth: u64) -> String {
     if depth == 0 {
         return if random.chance(300) { text_literal(random) } else { one(random, &["s", "t"]).to_owned() };
     }
     let d = depth - 1;
-    match random.below(5) {
+    match random.below(7) {
         0 => format!("({} + {})", text(random, d), text(random, d)),
         1 if random.chance(250) => {
             format!("capture({}, {:?})", text(random, d), one(random, &["([a-z]+)", " (.)", "(7)?$"]))
@@ -156,16 +188,19 @@ fn text(random: &mut RandomStream, depth: u64) -> String {
         1 => format!("{}({})", one(random, &["lower", "upper", "trim"]), text(random, d)),
         2 => format!("text({})", any(random, d)),
         3 => format!("({} ? {} : {})", boolean(random, d), text(random, d), text(random, d)),
+        4 => edited(random, d),
+        5 => lists::item(random, d, ValueType::Text),
         _ => format!("coalesce({}, {})", text(random, d), text(random, d)),
     }
 }
 
 fn timestamp(random: &mut RandomStream, depth: u64) -> String {
-    match random.below(if depth == 0 { 3 } else { 6 }) {
+    match random.below(if depth == 0 { 3 } else { 7 }) {
         0 => "event_time()".to_owned(),
         1 | 2 => one(random, &["x", "y"]).to_owned(),
         3 => format!("timestamp({})", text(random, depth - 1)),
         4 => format!("coalesce({}, {})", timestamp(random, depth - 1), timestamp(random, depth - 1)),
+        5 => lists::item(random, depth - 1, ValueType::Timestamp),
         _ => format!("({} ? {} : null)", boolean(random, depth - 1), timestamp(random, depth - 1)),
     }
 }
@@ -177,6 +212,10 @@ fn value(random: &mut RandomStream, of: ValueType) -> ReferenceValue {
     }
     match of {
         ValueType::Bool => ReferenceValue::Bool(random.chance(500)),
+        // At the limits of `split` and of computed texts.
+        ValueType::Text if random.chance(10) => {
+            ReferenceValue::Text("a".repeat([255, 256, 4096, 4097][random.below(4) as usize]))
+        }
         ValueType::Text => ReferenceValue::Text(one(random, &TEXTS).to_owned()),
         ValueType::Timestamp => match random.below(3) {
             // Near the start of summer time in Europe.
@@ -191,7 +230,7 @@ fn value(random: &mut RandomStream, of: ValueType) -> ReferenceValue {
             1 => random.between(-1_000_000, 1_000_000) as f64 / 1024.0,
             2 => [1e300, -1e300, 1e-300, 2f64.powi(126), 9_007_199_254_740_993.0][random.below(5) as usize],
             3 => 0.0,
-            _ => f64::from_bits(random.below(u64::MAX)),
+            _ => Some(f64::from_bits(random.below(u64::MAX)) + 0.0).filter(|float| float.is_finite()).unwrap_or(1.0),
         }),
         ValueType::Int | ValueType::Decimal(_) if random.chance(60) => ReferenceValue::Bad,
         ValueType::Int | ValueType::Decimal(_) => ReferenceValue::Number(match random.below(5) {
@@ -214,6 +253,7 @@ fn cell(value: &ReferenceValue) -> ExpressionCell<'_> {
         ReferenceValue::Float(value) => ExpressionCell::Float(*value),
         ReferenceValue::Text(value) => ExpressionCell::Text(value),
         ReferenceValue::Timestamp(value) => ExpressionCell::Timestamp(*value),
+        ReferenceValue::List(_) | ReferenceValue::Histogram { .. } => unreachable!("a collection is borrowed"),
     }
 }
 
@@ -226,6 +266,7 @@ fn owned(cell: ExpressionCell<'_>) -> ReferenceValue {
         ExpressionCell::Float(value) => ReferenceValue::Float(value),
         ExpressionCell::Text(value) => ReferenceValue::Text(value.to_owned()),
         ExpressionCell::Timestamp(value) => ReferenceValue::Timestamp(value),
+        ExpressionCell::Collection(value) => value.into(),
     }
 }
 
@@ -233,7 +274,7 @@ fn owned(cell: ExpressionCell<'_>) -> ReferenceValue {
 fn operations(expression: &Expression, drawn: &mut BTreeMap<String, u64>) {
     expression.visit(&mut |part| {
         if let ExpressionKind::Call(function, _) = &part.kind {
-            let name = format!("{function:?}");
+            let name = format!("{function:?}").replace("List(", "List ").replace(')', "");
             *drawn.entry(name.split('(').next().unwrap_or_default().to_owned()).or_default() += 1;
         }
     });
@@ -248,6 +289,33 @@ fn answer(value: &ReferenceValue) -> &'static str {
         ReferenceValue::Float(_) => "float",
         ReferenceValue::Text(_) => "text",
         ReferenceValue::Timestamp(_) => "timestamp",
+        ReferenceValue::List(_) | ReferenceValue::Histogram { .. } => "collection",
+    }
+}
+
+/// The inputs of one evaluation: those of [`INPUTS`], and then the collections.
+#[derive(Debug)]
+struct DrawnRow {
+    singles: [ReferenceValue; INPUTS.len()],
+    collections: [Value; lists::INPUTS.len()],
+    event_time: Timestamp,
+}
+
+impl DrawnRow {
+    fn draw(random: &mut RandomStream) -> Self {
+        Self {
+            singles: INPUTS.map(|(_, of)| value(random, of)),
+            collections: lists::INPUTS.map(|(_, of)| lists::collection(random, of)),
+            event_time: Timestamp(random.between(0, 2_000_000_000_000_000)),
+        }
+    }
+
+    fn cell(&self, input: usize) -> ExpressionCell<'_> {
+        match input.checked_sub(INPUTS.len()).map(|at| &self.collections[at]) {
+            None => cell(&self.singles[input]),
+            Some(Value::Null) => ExpressionCell::Null,
+            Some(collection) => ExpressionCell::Collection(collection),
+        }
     }
 }
 
@@ -257,48 +325,50 @@ fn compiled_expressions_match_reference() {
     let mut drawn = BTreeMap::new();
     let mut answers = BTreeMap::new();
     let mut refused = 0u64;
+    let names: Vec<(&str, ResultType)> =
+        INPUTS.into_iter().map(|(name, of)| (name, of.into())).chain(lists::INPUTS).collect();
+    let rows: Vec<DrawnRow> = (0..EXPRESSIONS).map(|_| DrawnRow::draw(&mut random)).collect();
     for at in 0..EXPRESSIONS {
         let depth = at % 5;
-        let text = any(&mut random, depth);
-        let Ok(expression) = read(&text, &INPUTS, true) else {
+        let text = if random.chance(50) { lists::any(&mut random, depth).0 } else { any(&mut random, depth) };
+        let Ok(expression) = read(&text, &names, true) else {
             refused += 1;
             continue;
         };
         operations(&expression, &mut drawn);
         let mut inputs = ExpressionInputs::default();
-        let program = CompiledExpression::new(&expression, &mut inputs);
-        let filter = (expression.of == ValueType::Bool).then(|| CompiledFilter::new(&expression, &mut inputs));
-        for _ in 0..ROWS {
-            let values: Vec<ReferenceValue> = INPUTS.iter().map(|(_, of)| value(&mut random, *of)).collect();
-            let values: Vec<ReferenceValue> = values
-                .into_iter()
-                .map(|value| match value {
-                    ReferenceValue::Float(float) if !float.is_finite() => ReferenceValue::Null,
-                    ReferenceValue::Float(float) => ReferenceValue::Float(float + 0.0),
-                    other => other,
-                })
-                .collect();
-            let event_time = Timestamp(random.between(0, 2_000_000_000_000_000));
-            let want = evaluate(&expression, &|input, _| values[input].clone(), event_time);
-            let cells: Vec<ExpressionCell<'_>> =
-                inputs.cells().iter().map(|(input, _)| cell(&values[*input])).collect();
-            let got = program.run(&ExpressionRow { cells: &cells, event_time }, owned);
-            let same = match (&got, &want) {
-                (ReferenceValue::Float(got), ReferenceValue::Float(want)) => got.to_bits() == want.to_bits(),
-                _ => got == want,
-            };
-            assert!(same, "expression {at}: {text}\n got {got:?}\nwant {want:?}\nover {values:?} at {event_time}");
+        let list = expression.length_max().map(|_| CompiledList::new(&expression, &mut inputs));
+        let single = list.is_none().then(|| CompiledExpression::new(&expression, &mut inputs));
+        let is_condition = single.is_some() && expression.of == ValueType::Bool;
+        let filter = is_condition.then(|| CompiledFilter::new(&expression, &mut inputs));
+        for values in (0..ROWS).filter_map(|_| random.pick(&rows)) {
+            let want = evaluate(&expression, &|input, _| owned(values.cell(input)), values.event_time);
+            let cells: Vec<ExpressionCell<'_>> = inputs.cells().iter().map(|(input, _)| values.cell(*input)).collect();
+            let row = ExpressionRow { cells: &cells, event_time: values.event_time, tally: None };
+            if let Some(got) = single.as_ref().map(|single| single.run(&row, owned)) {
+                let same = match (&got, &want) {
+                    (ReferenceValue::Float(got), ReferenceValue::Float(want)) => got.to_bits() == want.to_bits(),
+                    _ => got == want,
+                };
+                assert!(same, "expression {at}: {text}\n got {got:?}\nwant {want:?}\nover {values:?}");
+            }
+            if let Some(list) = &list {
+                assert_eq!(
+                    list.run(&row),
+                    want.clone().into_result(expression.of),
+                    "list {at}: {text}\nover {values:?}"
+                );
+            }
             if let Some(filter) = &filter {
-                let holds = filter.holds(&ExpressionRow { cells: &cells, event_time });
                 let is_true = want == ReferenceValue::Bool(true);
-                assert_eq!(holds, is_true, "filter {at}: {text}\nover {values:?} at {event_time}");
+                assert_eq!(filter.holds(&row), is_true, "filter {at}: {text}\nover {values:?}");
             }
             *answers.entry(answer(&want)).or_insert(0u64) += 1;
         }
     }
     println!("refused {refused}\noperations {drawn:#?}\nanswers {answers:#?}");
     assert!(refused < EXPRESSIONS / 3, "{refused} of {EXPRESSIONS} were refused");
-    assert_eq!(drawn.len(), 39, "every operation was drawn: {drawn:?}");
+    assert_eq!(drawn.len(), 69, "every operation but those of records was drawn: {drawn:?}");
     assert!(drawn.values().all(|times| *times > 20), "{drawn:?}");
-    assert!(answers.len() == 7 && answers.values().all(|times| *times > 300), "{answers:?}");
+    assert!(answers.len() == 8 && answers.values().all(|times| *times > 300), "{answers:?}");
 }

@@ -1,6 +1,6 @@
 //! Compares the product's record path (decoder, frames, shard) with the reference implementation, on unusual payloads
 //! and under changing definitions, and checks the coverage of that comparison. `boundaries` covers calendar windows and
-//! `expressions` the expression language. `explode` and `wide_decimals` draw logs of their own with `drawn_logs`.
+//! `expressions` the expression language. The other modules draw logs of their own with `drawn_logs`.
 
 #![expect(clippy::expect_used, reason = "what cannot happen in this test fails it")]
 
@@ -9,6 +9,7 @@ mod drawn_logs;
 mod explode;
 mod expressions;
 mod field_rules;
+mod sequences;
 mod wide_decimals;
 
 use featuregrid_simulations::windows::case::WindowsCase;
@@ -28,8 +29,8 @@ fn product_matches_reference() {
         println!("{name} {histogram:#?}");
     }
     // 6 operators over all four input types, 16 over numbers, 2 over booleans and 14 over any value type; less one,
-    // because distinct texts are counted as numbers; plus derived features.
-    assert_eq!(drawn.operators.len(), 6 * 4 + 16 + 2 + 14 * 3 - 1 + 1, "{:?}", drawn.operators);
+    // because distinct texts are counted as numbers; plus 5 over records, and derived features.
+    assert_eq!(drawn.operators.len(), 6 * 4 + 16 + 2 + 14 * 3 - 1 + 5 + 1, "{:?}", drawn.operators);
     assert!(drawn.operators.values().all(|times| *times > 400), "{:?}", drawn.operators);
     let often = [
         (&drawn.windows, 7, 1_000),
@@ -37,13 +38,15 @@ fn product_matches_reference() {
         (&drawn.shifts, 3, 1_000),
         (&drawn.statuses, 7, 100),
         (&drawn.flags, 5, 2),
+        (&drawn.lists, 7, 20),
+        (&drawn.formulas, 8, 5),
         (&drawn.instants, 8, 50),
         (&drawn.scales, 4, 20),
         (&drawn.sizes, 3, 10),
         (&drawn.lateness, 6, 10),
         (&drawn.lags, 5, 2),
         (&drawn.fates, 5, 500),
-        (&drawn.events, 9, 5),
+        (&drawn.events, 10, 5),
     ];
     for (at, (histogram, names, least)) in often.into_iter().enumerate() {
         assert!(histogram.len() >= names, "{at}: {histogram:?}");

@@ -87,7 +87,7 @@ fn of_request() -> Plan {
         })
         .collect();
     let kinds = [FieldKind::Number(NumericDomain::Decimal(2)), FieldKind::Text, FieldKind::Timestamp];
-    view.request = kinds.map(|kind| RequestValue { name: "value".into(), kind }).into();
+    view.request = kinds.map(|kind| RequestValue { name: "value".into(), kind, records: None }).into();
     view.max_age = Some(Span::seconds(60));
     plan
 }

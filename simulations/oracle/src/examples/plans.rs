@@ -84,7 +84,7 @@ fn feature(operator: Operator, ladder: usize, column: usize, window: WindowSecon
     let span = Span::seconds(window);
     let window = if window == 0 { Window::Lifetime } else { Window::Rolling { span, hop: default_hop(span) } };
     let name = format!("{operator:?}_{column}_{window:?}");
-    FeaturePlan { name, operator, ladder, column, window, shift: WindowShift::Nothing, default: None }
+    FeaturePlan { name, operator, ladder, column, window, shift: WindowShift::Nothing, default: None, field: None }
 }
 
 fn ladder(since: ControlIndex, list: Features<'_>, columns: usize) -> LadderPlan {
@@ -99,7 +99,7 @@ fn ladder(since: ControlIndex, list: Features<'_>, columns: usize) -> LadderPlan
 }
 
 pub(super) fn rows() -> Measure {
-    Measure { id: ColumnId(0), filter: None, value: None, rank: None }
+    Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None }
 }
 
 pub(super) fn amount() -> Measure {
@@ -109,6 +109,7 @@ pub(super) fn amount() -> Measure {
         filter: None,
         value: Some((amount, MeasureType::Numbers(NumericDomain::Decimal(2)))),
         rank: None,
+        exact_up_to: None,
     }
 }
 
@@ -118,6 +119,7 @@ pub(super) fn kind() -> Measure {
         filter: None,
         value: Some((Expression::input(2, ValueType::Text), MeasureType::Texts)),
         rank: None,
+        exact_up_to: None,
     }
 }
 
@@ -127,6 +129,7 @@ pub(super) fn vip() -> Measure {
         filter: None,
         value: Some((Expression::input(3, ValueType::Bool), MeasureType::Bools)),
         rank: None,
+        exact_up_to: None,
     }
 }
 

@@ -1,0 +1,53 @@
+//! Parts and replacements of texts, character by character. `None` is an invalid result.
+
+use featuregrid_protocol::expression::{ExpressionFunction, pattern};
+use featuregrid_protocol::limits::{COMPUTED_TEXT_BYTES_MAX, LIST_ITEMS_DEFAULT};
+
+use super::ReferenceValue::{self, Number, Text};
+
+pub(super) fn fits(text: &str) -> bool {
+    text.len() <= COMPUTED_TEXT_BYTES_MAX
+}
+
+pub(super) fn edit(function: &ExpressionFunction, values: &[ReferenceValue]) -> Option<String> {
+    let edited = match (function, values) {
+        (ExpressionFunction::Substring, [Text(text), Number(start)]) => substring(text, *start, i128::MAX)?,
+        (ExpressionFunction::Substring, [Text(text), Number(start), Number(end)]) => substring(text, *start, *end)?,
+        (_, [Text(text), ..]) if !fits(text) => return None,
+        (ExpressionFunction::Replace, [Text(text), Text(old), Text(new)]) if old.is_empty() => {
+            text.chars().fold(new.clone(), |before, character| before + &String::from(character) + new)
+        }
+        (ExpressionFunction::Replace, [Text(text), Text(old), Text(new)]) => parts(text, old).join(new),
+        (ExpressionFunction::ReplaceMatches, [Text(text), Text(old), Text(new)]) => {
+            String::from_utf8(pattern(old).ok()?.replace_all(text.as_bytes(), new.as_bytes()).into_owned()).ok()?
+        }
+        _ => return None,
+    };
+    fits(&edited).then_some(edited)
+}
+
+pub(super) fn split(text: &str, separator: &str) -> Option<Vec<String>> {
+    Some(parts(text, separator)).filter(|parts| fits(text) && parts.len() <= usize::from(LIST_ITEMS_DEFAULT))
+}
+
+fn substring(text: &str, start: i128, end: i128) -> Option<String> {
+    let inside = (0..).zip(text.chars()).filter(|(at, _)| (start..end).contains(at));
+    (0 <= start && start <= end).then(|| inside.map(|(_, character)| character).collect())
+}
+
+fn parts(text: &str, separator: &str) -> Vec<String> {
+    if separator.is_empty() {
+        return text.chars().map(String::from).collect();
+    }
+    let mut parts = Vec::new();
+    let mut current = String::new();
+    for character in text.chars() {
+        current.push(character);
+        if let Some(part) = current.strip_suffix(separator) {
+            parts.push(part.to_owned());
+            current.clear();
+        }
+    }
+    parts.push(current);
+    parts
+}

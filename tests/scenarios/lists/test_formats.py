@@ -132,7 +132,7 @@ def test_kafka_sinks_keep_null_items(servers, kafka):
     for name in topics:
         until("all events are passed", lambda: sum(sink(node, name)["offsets"].values()) == len(PURCHASES))
         [report] = node.json("sinks", "verify", name, "--brokers", kafka.address)
-        assert (report["records"], report["differing"]) == (1, 0), report
+        assert (report["compared"], report["differing"]) == (1, 0), report
 
 
 def test_parquet_sink_writes_released_lists_as_json_unless_asked(servers):

@@ -75,3 +75,17 @@ def test_long_records_and_requests_pass_between_nodes(servers, kafka, s3):
         until("all lists are read", lambda: lengths(*features) == [events // keys] * keys * len(features) * len(fields))
         [column] = read(features=["v:tag"], entities=users(4096), request=request).features
         assert column.texts.values == tags[63::64]
+
+
+def test_one_entity_with_more_than_a_message_is_read_at_each_node(servers, kafka, s3):
+    """Trace Q6. The sequences share their state, and their results have 6 MiB."""
+    features = {f"s{number}": {"last_n": ["item"], "n": 1024, "window": "lifetime"} for number in range(48)}
+    file = servers.write("long.yaml", definitions(features, fields=FIELDS | {"item": {"path": "item", "type": "text"}}))
+    Topic(kafka, name="s").produce([json.dumps({"user": "u0", "item": "x" * 128})] * 1024)
+    cluster = Cluster(servers, "--definitions", file, "--brokers", kafka.address, "--store", s3.url, "--ranges", 4)
+    balanced(cluster)
+    for node in cluster:
+        node.digest()
+    for node in cluster:
+        columns = reader(node.address)(views=["v"], entities=users(1)).features
+        assert [len(it.mixed.values[0].list.values) for it in columns] == [1024] * len(features)

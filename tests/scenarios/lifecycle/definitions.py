@@ -71,7 +71,7 @@ class SequenceSum(Feature):
         return sum(it for it in amounts if it % 2)
 
     def document(self):
-        return super().document() | {self.operator: ["amount", "event_time"], "n": 1024}
+        return super().document() | {self.operator: ["amount", "event_time"], "n": 256}
 
     def derived(self, name):
         return {name + self.suffix: f"sum({name}.filter(r, r.amount % 2 == 1).map(r, r.amount))"}

@@ -13,9 +13,9 @@ import yaml
 
 from list_shop import AS_OF, code_in, features_of, merged, table_in, train
 from manual_pages import DOCS, section
-from servers import featuregrid
+from servers import ROOT, featuregrid
 
-PAGE = DOCS / "use/recipes.md"
+PAGE = ROOT / "docs/use/recipes.md"
 PAYMENTS = DOCS / "examples/recipes.csv"
 BASE = code_in(PAGE.read_text())
 *RECIPES, PANDAS = re.findall("^## (.*)", PAGE.read_text(), re.MULTILINE)

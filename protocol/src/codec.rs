@@ -16,7 +16,7 @@ use crate::format_level::FormatLevel;
 use crate::history::{FirstBacklog, HistoryBookmark, HistoryCoverage, HistoryStarts};
 use crate::import::ImportIndex;
 use crate::lease::{Lease, LeaseRenewal, NodeName};
-use crate::limits::OBJECT_BYTES_MAX;
+use crate::limits::{OBJECT_BYTES_MAX, READ_MESSAGE_BYTES_MAX};
 use crate::log_ends::LogEnds;
 use crate::manifest::Manifest;
 use crate::mutations::{Mutation, enabled};
@@ -37,6 +37,8 @@ pub trait StoredRecord: Serialize + DeserializeOwned {
     const VERSION: u16;
     /// For error messages.
     const NAME: &'static str;
+    /// Whether its limit is [`READ_MESSAGE_BYTES_MAX`], and not [`OBJECT_BYTES_MAX`].
+    const IS_LARGE: bool = false;
 
     /// The version in the header of a record without fingerprints. A type that gained variants returns the lowest one that has this variant, so that
     /// older releases still read what they know.
@@ -196,10 +198,11 @@ pub enum CodecError {
 /// Encodes a record with its header.
 ///
 /// # Errors
-/// [`CodecError::Body`] if it is larger than [`OBJECT_BYTES_MAX`].
+/// [`CodecError::Body`] if it is larger than its limit.
 pub fn encode<T: StoredRecord>(record: &T) -> Result<Vec<u8>, CodecError> {
     let (version, body) = match record.fingerprints() {
         Some(fingerprints) => (T::VERSION, encode_body(&(record, fingerprints), T::NAME)?),
+        None if T::IS_LARGE => (record.version(), encode_within(record, READ_MESSAGE_BYTES_MAX, T::NAME)?),
         None => (record.version(), encode_body(record, T::NAME)?),
     };
     let mut bytes = Vec::with_capacity(HEADER + body.len());
@@ -234,7 +237,11 @@ pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
     if crc32c::crc32c(body) != u32::from_le_bytes(*checksum) {
         return Err(CodecError::Damaged(T::NAME));
     }
-    let (mut record, rest): (T, _) = decode_prefix(body, T::NAME)?;
+    let (mut record, rest): (T, _) = match T::IS_LARGE {
+        // The limit counts each number at its full width.
+        true => decode_prefix::<_, { 16 * READ_MESSAGE_BYTES_MAX }>(body, T::NAME)?,
+        false => decode_prefix::<_, OBJECT_BYTES_MAX>(body, T::NAME)?,
+    };
     if !rest.is_empty() {
         let fingerprints: FingerprintList = decode_body(rest, T::NAME)?;
         let is_newer = version > record.version();
@@ -252,8 +259,11 @@ pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
 /// # Errors
 /// [`CodecError::Body`] if it is larger than [`OBJECT_BYTES_MAX`].
 pub fn encode_body(value: &impl Serialize, name: &'static str) -> Result<Vec<u8>, CodecError> {
-    let body = bincode::serde::encode_to_vec(value, config::standard().with_limit::<OBJECT_BYTES_MAX>());
-    body.ok().filter(|body| body.len() <= OBJECT_BYTES_MAX).ok_or(CodecError::Body(name))
+    encode_within(value, OBJECT_BYTES_MAX, name)
+}
+
+fn encode_within(value: &impl Serialize, limit: usize, name: &'static str) -> Result<Vec<u8>, CodecError> {
+    Some(encode_unbounded(value, name)?).filter(|body| body.len() <= limit).ok_or(CodecError::Body(name))
 }
 
 /// The inverse of [`encode_body`].
@@ -261,7 +271,7 @@ pub fn encode_body(value: &impl Serialize, name: &'static str) -> Result<Vec<u8>
 /// # Errors
 /// [`CodecError::Body`] unless `body` is exactly one value.
 pub fn decode_body<'a, T: Deserialize<'a>>(body: &'a [u8], name: &'static str) -> Result<T, CodecError> {
-    let (value, rest) = decode_prefix(body, name)?;
+    let (value, rest) = decode_prefix::<_, OBJECT_BYTES_MAX>(body, name)?;
     if rest.is_empty() { Ok(value) } else { Err(CodecError::Body(name)) }
 }
 
@@ -283,8 +293,11 @@ pub fn decode_unbounded<T: DeserializeOwned>(body: &[u8], name: &'static str) ->
 }
 
 /// The first value, and the bytes after it.
-fn decode_prefix<'a, T: Deserialize<'a>>(body: &'a [u8], name: &'static str) -> Result<(T, &'a [u8]), CodecError> {
-    let decoded = bincode::serde::borrow_decode_from_slice(body, config::standard().with_limit::<OBJECT_BYTES_MAX>());
+fn decode_prefix<'a, T: Deserialize<'a>, const LIMIT: usize>(
+    body: &'a [u8],
+    name: &'static str,
+) -> Result<(T, &'a [u8]), CodecError> {
+    let decoded = bincode::serde::borrow_decode_from_slice(body, config::standard().with_limit::<LIMIT>());
     decoded.map(|(value, used)| (value, &body[used..])).map_err(|_| CodecError::Body(name))
 }
 

@@ -200,6 +200,8 @@ pub const UNKNOWN_OWNER_TIMEOUT: Span = Span::seconds(2);
 pub const LEASE_STALE_AFTER: Span = Span::millis(1200);
 /// Largest manifest, lease or control entry. Prevents large allocations from a corrupt length.
 pub const OBJECT_BYTES_MAX: usize = 4 << 20;
+/// A read between nodes is split into far smaller messages, but the lists of one entity must come from one state.
+pub const READ_MESSAGE_BYTES_MAX: usize = 2 * REPLY_VECTOR_BYTES_MAX;
 /// The ranges of a cluster.
 pub const RANGES_MAX: u32 = 1 << 14;
 /// With a larger snapshot, `status` advises a split.

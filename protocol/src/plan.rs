@@ -1,6 +1,6 @@
 //! The plan: compiled definitions with fields by slot, measures by index and windows by ladder level. Its parts are
-//! `operator`, `calendar` and `session` windows, `derived` features, `joined` views, a `table`, `coverage`, size bounds in `entity_size`, a
-//! running `backfill`, and what a source carries over from its `past`.
+//! `measure`, `operator`, `sequence`, `calendar` and `session` windows, `derived` features, `joined` views, a `table`,
+//! `coverage`, size bounds in `entity_size`, a running `backfill`, and what a source carries over from its `past`.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
 //! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
@@ -15,6 +15,7 @@ mod field;
 mod format;
 mod joined;
 mod key_spelling;
+mod measure;
 mod missing;
 mod operator;
 mod past;
@@ -38,6 +39,7 @@ pub use entity_size::{LargestEntity, LargestPage};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, NULL_SPELLINGS, ReadingVersion, RecordPart};
 pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
 pub use joined::{JoinInput, JoinPlan, JoinedViewPlan, ReadableView};
+pub use measure::{Measure, MeasureType};
 pub use missing::MissingPolicy;
 pub use operator::{
     AccumulatorSet, AnomalyBaseline, ExactLimits, Operator, OperatorArgument, PercentileLevel, SECONDS, SigmaThreshold,
@@ -51,15 +53,14 @@ pub use session::SessionWindow;
 pub use table::{DateOrder, DatedRows, DecimalMark, TableField, TableFiles, TablePlan, TableRow, TableValue};
 pub use undated::UndatedPolicy;
 
-use crate::expression::{Expression, ValueType};
+use crate::expression::Expression;
 use crate::format_level::FormatLevel;
-use crate::ids::{ColumnId, ControlIndex, PartitionId, SourceId, ViewId};
+use crate::ids::{ControlIndex, PartitionId, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
 pub use crate::path::{PathStep, folded_name};
 pub use crate::time::epoch::TimeUnit;
 use crate::time::{Span, Timestamp};
-use crate::value::record;
 
 /// Index of a field in [`SourcePlan::fields`].
 pub type FieldSlot = usize;
@@ -391,105 +392,6 @@ impl ViewPlan {
     #[must_use]
     pub fn result_index(&self, name: &str) -> Option<usize> {
         self.results().position(|result| result == name)
-    }
-}
-
-/// (filter, value, domain, rank): what a row contributes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Measure {
-    /// Hash of the canonical definition, the view's filter included.
-    pub id: ColumnId,
-    /// The feature's own filter.
-    pub filter: Option<Expression>,
-    /// The aggregated expression; `None` if rows are only counted.
-    pub value: Option<(Expression, MeasureType)>,
-    /// The number that ranks rows. If set, it is stored as the row's word, and the value is stored as a text (in digits
-    /// if it is not one).
-    pub rank: Option<Expression>,
-    /// Replaces the number of different values that are counted exactly.
-    pub exact_up_to: Option<u32>,
-}
-
-impl Measure {
-    /// Whether rows have a text in addition to their number.
-    #[must_use]
-    pub fn has_text(&self) -> bool {
-        self.rank.is_some()
-            || matches!(self.items(), MeasureType::Texts | MeasureType::WideDecimals(_) | MeasureType::Records)
-    }
-
-    /// The longest text of a row; 0 if it has none.
-    #[must_use]
-    pub fn text_bytes_max(&self) -> usize {
-        match &self.value {
-            Some((record, MeasureType::Records)) => {
-                record.arguments().iter().map(|field| record::field_bytes_max(field.of)).sum()
-            }
-            _ if self.has_text() => limits::TEXT_BYTES_MAX,
-            _ => 0,
-        }
-    }
-
-    #[must_use]
-    pub fn exact_limits(&self) -> ExactLimits {
-        ExactLimits::of(self.exact_up_to)
-    }
-
-    /// The type of a result over this measure. One over records has a `field`.
-    #[must_use]
-    pub fn result_type(&self, operator: Operator, field: Option<&SequenceField>) -> ResultType {
-        match (operator.result_type(self.items()), field) {
-            (ResultType::List(list), Some(field)) => ResultType::List(ListType::native(field.of, list.max)),
-            (_, Some(field)) => ResultType::Scalar(field.of),
-            (ResultType::Counts(counts), None) => {
-                ResultType::Counts(ListType { max: self.exact_limits().categories, ..counts })
-            }
-            (of, None) => of,
-        }
-    }
-
-    /// The type of its values; integer if rows are only counted.
-    #[must_use]
-    pub fn items(&self) -> MeasureType {
-        self.value.as_ref().map_or(MeasureType::Numbers(NumericDomain::Int), |(_, items)| *items)
-    }
-}
-
-/// The type of a measure's values. Rows and cells store each as one word: an unscaled number, 0 or 1, or the hash of a
-/// text that is stored separately.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum MeasureType {
-    Numbers(NumericDomain),
-    Bools,
-    /// Texts of at most [`limits::TEXT_BYTES_MAX`] bytes.
-    Texts,
-    /// Numbers of `decimal(38, s)`, with this scale. They do not fit a word, so rows carry their unscaled digits as a
-    /// text, and rows and cells of all other numbers stay as narrow as they are.
-    WideDecimals(u8),
-    /// The fields of a sequence, packed into a text: see [`record`].
-    Records,
-}
-
-impl MeasureType {
-    /// The numeric domain of the values.
-    #[must_use]
-    pub fn domain(self) -> NumericDomain {
-        match self {
-            Self::Numbers(domain) => domain,
-            Self::WideDecimals(scale) => NumericDomain::Decimal(scale),
-            Self::Bools | Self::Texts | Self::Records => NumericDomain::Int,
-        }
-    }
-}
-
-impl From<MeasureType> for ValueType {
-    fn from(items: MeasureType) -> Self {
-        match items {
-            MeasureType::Numbers(domain) => domain.into(),
-            MeasureType::Bools => Self::Bool,
-            MeasureType::Texts | MeasureType::Records => Self::Text,
-            MeasureType::WideDecimals(scale) => Self::Decimal(scale),
-        }
     }
 }
 

@@ -291,10 +291,14 @@ impl ViewProjector {
                 continue;
             };
             let mut lacks_input = is_ignored(cells.load(needs, &self.inputs, event))?;
+            let is_bad_record = lacks_input && measure.is_record;
+            if let Some((needs, _)) = &measure.rank {
+                lacks_input |= is_ignored(cells.load(needs, &self.inputs, event))?;
+            }
             let row = &mut self.row;
             let texts = &mut self.texts;
             let is_good = match &measure.rank {
-                _ if lacks_input && measure.is_record => None,
+                _ if is_bad_record => None,
                 None => program.run(&cells.row(event.ts), |cell| match cell {
                     ExpressionCell::Number(number) => {
                         Some(i64::try_from(number).map(|number| row.push(number)).is_ok())
@@ -314,8 +318,7 @@ impl ViewProjector {
                     | ExpressionCell::Timestamp(_)
                     | ExpressionCell::Collection(_) => None,
                 }),
-                Some((needs, rank)) => {
-                    lacks_input |= is_ignored(cells.load(needs, &self.inputs, event))?;
+                Some((_, rank)) => {
                     let cells = cells.row(event.ts);
                     let rank = rank.run(&cells, |cell| match cell {
                         ExpressionCell::Number(number) => Some(i64::try_from(number).ok()),
@@ -331,7 +334,7 @@ impl ViewProjector {
                 }
             };
             match is_good {
-                // Only numbers stay bad in an expression; the other types turn into null.
+                // A comparison turns a bad input into null.
                 None if lacks_input => bad |= 1 << at,
                 None => continue,
                 Some(true) => {}

@@ -60,7 +60,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
     }
 }
 
-/// Maps a bad value to null: a condition is never bad.
+/// A comparison with a bad value is null.
 fn bad_to_null<T>(value: Result<T, AbsenceReason>) -> Result<T, AbsenceReason> {
     value.map_err(|_| AbsenceReason::Null)
 }

@@ -12,7 +12,7 @@ use featuregrid_protocol::value::{Value, record};
 
 use super::condition::CompiledCondition;
 use super::list::ListItem;
-use super::shared::{all, both, operands, unchecked};
+use super::shared::{absent, all, both, operands, unchecked};
 use super::{
     CompiledExpression, ExpressionCell, ExpressionInputs, TextCode, exact, float, list_values, logic, text_edits,
     timestamp,
@@ -27,7 +27,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             let cell = inputs.cell(*input, expression.of);
             return Arc::new(move |row| match row.cells[cell] {
                 ExpressionCell::Text(text) => Ok(Cow::Borrowed(text)),
-                _ => Err(AbsenceReason::Null),
+                _ => Err(absent(row, cell)),
             });
         }
         ExpressionKind::Literal(ExpressionLiteral::Text(text)) => {

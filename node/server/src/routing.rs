@@ -88,6 +88,11 @@ pub enum ReadError {
     /// Only definitions of format level 4 take steps.
     #[error("the list expressions of the read take more than {READ_STEPS_MAX} steps; request fewer entities at a time")]
     TooManySteps,
+    /// It is never sent.
+    #[error(
+        "the values of one entity are too large to pass between nodes; send shorter lists, or request fewer features"
+    )]
+    TooLarge,
 }
 
 impl From<ReadRefusal> for ReadError {

@@ -74,7 +74,13 @@ pub(super) fn plan(
 
     let views = resolved.into_iter().map(|view| {
         let slack = sources[usize::from(view.source.0)].slack;
-        planning::plan(view, previous, slack, index, backfill, errors)
+        // A training set plans the view anew, and then has the large features in the tiles of all windows.
+        let anew = (previous.is_some() && view.has_large_tiles()).then(|| view.clone());
+        let planned = planning::plan(view, previous, slack, index, backfill, errors);
+        if let Some(view) = anew.filter(|_| errors.is_empty()) {
+            planning::plan(view, None, slack, index, None, errors);
+        }
+        planned
     });
     let mut views: Vec<_> = views.chain(tables).collect();
     views.sort_by(|left, right| left.name.cmp(&right.name));

@@ -89,3 +89,11 @@ def test_one_entity_with_more_than_a_message_is_read_at_each_node(servers, kafka
     for node in cluster:
         columns = reader(node.address)(views=["v"], entities=users(1)).features
         assert [len(it.mixed.values[0].list.values) for it in columns] == [1024] * len(features)
+
+
+def test_apply_refuses_a_state_that_would_be_too_large_for_a_training_set(servers):
+    long = {"recent": {"n": 1024}}
+    node = start_shop(servers, example(features=long))
+    more = example(features=long | {"n": {"count": True, "windows": ["1h", "2d"]}})
+    with pytest.raises(AssertionError, match="the limit is 33554432: use a lower `n`"):
+        node.command("apply", servers.write("more.yaml", more))

@@ -5,22 +5,25 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_actors::host::{AnswerCharge, OwnedPage, RangePages};
-use featuregrid_actors::shard::{ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, HotKey, ResultSelection};
-use featuregrid_actors::shard::{PackedAnswers, StoredKey, TableSection};
+use featuregrid_actors::shard::{
+    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, HotKey, PackedAnswers, ResultSelection, StoredKey,
+    TableSection,
+};
 use featuregrid_actors::window::AsOf;
 use featuregrid_admission::ReadClass;
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::Offset;
-use featuregrid_protocol::ids::{ControlIndex, ViewId};
+use featuregrid_protocol::ids::{ControlIndex, Offset, ViewId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 use serde::{Deserialize, Serialize};
 
-use super::{EntityLookup, ReadAnswers, ReadConsistency, ReadError, ReadRouter, RoutedRead};
-use super::{TableReply, TableRequest, answer_size};
+use super::{
+    EntityLookup, ReadAnswers, ReadConsistency, ReadError, ReadRouter, RoutedRead, TableReply, TableRequest,
+    answer_size,
+};
 
 /// Page bytes per reply: well below the message limit, even with one large page.
 const PAGES_BYTES_MAX: usize = 1 << 20;
@@ -97,12 +100,14 @@ impl StoredRecord for RemoteRequest {
     const KIND: u16 = 33;
     const VERSION: u16 = 1;
     const NAME: &'static str = "read request";
+    const IS_LARGE: bool = true;
 }
 
 impl StoredRecord for RemoteReply {
     const KIND: u16 = 34;
     const VERSION: u16 = 1;
     const NAME: &'static str = "read reply";
+    const IS_LARGE: bool = true;
 }
 
 impl RemoteQuery {

@@ -169,7 +169,7 @@ async fn decode_event(
 /// For a read that failed after the event was appended. The advice of a [`ReadError`], to try again, does not hold here.
 fn read_failure_status(error: ReadError) -> Status {
     let why = match &error {
-        ReadError::TooManySteps => "its features take too many steps".to_owned(),
+        ReadError::TooManySteps | ReadError::TooLarge => "its lists are too long to be read".to_owned(),
         ReadError::Redefined => "the definitions changed before its features were read".to_owned(),
         ReadError::Behind | ReadError::Stale => "is not visible yet".to_owned(),
         ReadError::Rebuilding => "the node is still rebuilding its state from the log".to_owned(),

@@ -137,7 +137,7 @@ pub(super) fn read_status(error: ReadError) -> Status {
             Status::unavailable(error.to_string())
         }
         ReadError::Overloaded => ReadRefusal::overloaded(error.to_string(), "peer"),
-        ReadError::TooManySteps => Status::invalid_argument(error.to_string()),
+        ReadError::TooManySteps | ReadError::TooLarge => Status::invalid_argument(error.to_string()),
         ReadError::Redefined => Status::aborted(error.to_string()),
     }
 }

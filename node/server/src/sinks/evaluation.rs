@@ -93,7 +93,7 @@ async fn look_up(
         Ok(tables) => {
             for outcomes in outcomes.chunks_mut(JOINED_ENTITIES) {
                 match join(&services.router, evaluator, view, &tables, outcomes).await {
-                    Err(ReadError::TooManySteps) => {
+                    Err(ReadError::TooManySteps | ReadError::TooLarge) => {
                         join_singly(&services.router, evaluator, view, &tables, outcomes).await?
                     }
                     joined => joined?,
@@ -135,8 +135,8 @@ async fn join_singly(
 ) -> Result<(), ReadError> {
     for outcome in outcomes {
         match join(router, evaluator, view, tables, std::slice::from_mut(outcome)).await {
-            Err(ReadError::TooManySteps) if let Some(record) = with_keys(view, outcome) => {
-                **outcome = TriggerOutcome::skipped(record, "its list expressions take too many steps")
+            Err(ReadError::TooManySteps | ReadError::TooLarge) if let Some(record) = with_keys(view, outcome) => {
+                **outcome = TriggerOutcome::skipped(record, "its lists are too long to be read")
             }
             joined => joined?,
         }

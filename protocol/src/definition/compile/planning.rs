@@ -149,6 +149,13 @@ fn backfilled(
 }
 
 impl ResolvedView {
+    /// Whether it has sequences, long lists or its own limits of exact counts.
+    pub(super) fn has_large_tiles(&self) -> bool {
+        let is_long = |result| self.needs(result).rows().iter().any(|n| *n > limits::SHORT_LIST_ITEMS_MAX);
+        self.measures.iter().any(|it| it.exact_up_to.is_some())
+            || self.results.iter().any(|it| it.field.is_some() || is_long(it))
+    }
+
     /// The accumulators that a result needs.
     fn needs(&self, result: &ResolvedResult) -> AccumulatorSet {
         result.operator.accumulators_for_window(self.measures[result.measure].items(), result.named.window)
@@ -381,13 +388,7 @@ fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors
             format!("{} tiles of {} bytes{rows}", page.tiles(), page.tile_bytes)
         };
         let pages: Vec<String> = largest.pages.iter().map(of_page).collect();
-        let is_long = |result: &ResolvedResult| {
-            result.field.is_some() || view.needs(result).rows().iter().any(|n| *n > limits::SHORT_LIST_ITEMS_MAX)
-        };
-        let lower = match view.measures.iter().any(|it| it.exact_up_to.is_some()) || view.results.iter().any(is_long) {
-            true => "a lower `n` or `exact_up_to`, fewer fields, ",
-            false => "",
-        };
+        let lower = if view.has_large_tiles() { "a lower `n` or `exact_up_to`, fewer fields, " } else { "" };
         let message = format!(
             "an entity of this view could have {} bytes ({}, and its latest events); the limit is {}: use {lower}larger hops, shorter windows or a smaller `slack`, or move some features to another view",
             largest.bytes(),

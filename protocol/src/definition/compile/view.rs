@@ -26,6 +26,7 @@ const COMPUTED_SCALE_MAX: u8 = 9;
 const ALL_ROWS: Measure = Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None };
 
 /// A view, ready to be planned.
+#[derive(Clone)]
 pub(super) struct ResolvedView {
     pub(super) id: ViewId,
     pub(super) name: LocatedText,
@@ -44,6 +45,7 @@ pub(super) struct ResolvedView {
 }
 
 /// One result, ready to be planned.
+#[derive(Clone)]
 pub(super) struct ResolvedResult {
     pub(super) operator: Operator,
     /// Index into [`ResolvedView::measures`].

@@ -12,7 +12,7 @@ use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
-use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
+use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, READ_MESSAGE_BYTES_MAX};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::peer::Sealed;
 use featuregrid_protocol::wire::peer::peer_client::PeerClient;
@@ -21,16 +21,15 @@ use tonic::Response;
 use tonic::transport::{Channel, Endpoint};
 
 use super::membership::Membership;
-use super::message::SupportedLevel;
-use super::message::{SinkQuery, SinkStatuses, SnapshotSizes};
+use super::message::{SinkQuery, SinkStatuses, SnapshotSizes, SupportedLevel};
 use crate::cluster::gossip::ClusterKeyring;
-use crate::routing::{RemoteReply, RemoteRequest, TableReply, TableRequest};
+use crate::routing::{ReadError, RemoteReply, RemoteRequest, TableReply, TableRequest};
 use crate::tls::NodeDialer;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Keepalive interval and timeout: an unresponsive connection is closed after twice this.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum size of a message, including encryption overhead.
+/// Maximum size of a request, including encryption overhead.
 pub(super) const MESSAGE_BYTES_MAX: usize = OBJECT_BYTES_MAX + (64 << 10);
 
 pub(super) struct PeerReadClient {
@@ -55,7 +54,11 @@ impl PeerReadClient {
     }
 
     async fn try_send(&self, node: NodeId, request: &RemoteRequest) -> anyhow::Result<RemoteReply> {
-        self.open(self.client(node)?.ask(self.seal(&codec::encode(request)?)?).await?)
+        match self.client(node)?.ask(self.seal(&codec::encode(request)?)?).await {
+            // No other node and no later attempt would do better.
+            Err(status) if status.code() == tonic::Code::OutOfRange => Ok(RemoteReply::Refused(ReadError::TooLarge)),
+            reply => self.open(reply?),
+        }
     }
 
     fn cluster(&self) -> anyhow::Result<Nonce> {
@@ -86,7 +89,8 @@ impl PeerReadClient {
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_INTERVAL)
             .tcp_nodelay(true);
-        let client = PeerClient::new(self.dialer.connect_lazy(&endpoint)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let client =
+            PeerClient::new(self.dialer.connect_lazy(&endpoint)).max_decoding_message_size(READ_MESSAGE_BYTES_MAX);
         channels.insert(node, (address, client.clone()));
         Ok(client)
     }

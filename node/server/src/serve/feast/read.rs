@@ -105,7 +105,9 @@ async fn answer(
         let (evaluation_time, answers) = match read_at_common_time(node, &plan, &query, ticket).await {
             // The definitions changed during the read: resolve the names again.
             Err(ReadError::Redefined) if backoff.pause_before(ticket.expires() - DEADLINE_MARGIN).await => continue,
-            Err(error @ ReadError::TooManySteps) => return Err(FeastError::bad_request(error.to_string())),
+            Err(error @ (ReadError::TooManySteps | ReadError::TooLarge)) => {
+                return Err(FeastError::bad_request(error.to_string()));
+            }
             answered => answered?,
         };
         let (selections, columns) = answers.columns();

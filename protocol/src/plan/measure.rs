@@ -1,0 +1,109 @@
+//! Measures: the values that the features of a view take from each event, and share.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ExactLimits, Operator, SequenceField};
+use crate::expression::{Expression, ListType, ResultType, ValueType};
+use crate::ids::ColumnId;
+use crate::limits;
+use crate::number::NumericDomain;
+use crate::value::record;
+
+/// (filter, value, domain, rank): what a row contributes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Measure {
+    /// Hash of the canonical definition, the view's filter included.
+    pub id: ColumnId,
+    /// The feature's own filter.
+    pub filter: Option<Expression>,
+    /// The aggregated expression; `None` if rows are only counted.
+    pub value: Option<(Expression, MeasureType)>,
+    /// The number that ranks rows. If set, it is stored as the row's word, and the value is stored as a text (in digits
+    /// if it is not one).
+    pub rank: Option<Expression>,
+    /// Replaces the number of different values that are counted exactly.
+    pub exact_up_to: Option<u32>,
+}
+
+impl Measure {
+    /// Whether rows have a text in addition to their number.
+    #[must_use]
+    pub fn has_text(&self) -> bool {
+        self.rank.is_some()
+            || matches!(self.items(), MeasureType::Texts | MeasureType::WideDecimals(_) | MeasureType::Records)
+    }
+
+    /// The longest text of a row; 0 if it has none.
+    #[must_use]
+    pub fn text_bytes_max(&self) -> usize {
+        match &self.value {
+            Some((record, MeasureType::Records)) => {
+                record.arguments().iter().map(|field| record::field_bytes_max(field.of)).sum()
+            }
+            _ if self.has_text() => limits::TEXT_BYTES_MAX,
+            _ => 0,
+        }
+    }
+
+    #[must_use]
+    pub fn exact_limits(&self) -> ExactLimits {
+        ExactLimits::of(self.exact_up_to)
+    }
+
+    /// The type of a result over this measure. One over records has a `field`.
+    #[must_use]
+    pub fn result_type(&self, operator: Operator, field: Option<&SequenceField>) -> ResultType {
+        match (operator.result_type(self.items()), field) {
+            (ResultType::List(list), Some(field)) => ResultType::List(ListType::native(field.of, list.max)),
+            (_, Some(field)) => ResultType::Scalar(field.of),
+            (ResultType::Counts(counts), None) => {
+                ResultType::Counts(ListType { max: self.exact_limits().categories, ..counts })
+            }
+            (of, None) => of,
+        }
+    }
+
+    /// The type of its values; integer if rows are only counted.
+    #[must_use]
+    pub fn items(&self) -> MeasureType {
+        self.value.as_ref().map_or(MeasureType::Numbers(NumericDomain::Int), |(_, items)| *items)
+    }
+}
+
+/// The type of a measure's values. Rows and cells store each as one word: an unscaled number, 0 or 1, or the hash of a
+/// text that is stored separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum MeasureType {
+    Numbers(NumericDomain),
+    Bools,
+    /// Texts of at most [`limits::TEXT_BYTES_MAX`] bytes.
+    Texts,
+    /// Numbers of `decimal(38, s)`, with this scale. They do not fit a word, so rows carry their unscaled digits as a
+    /// text, and rows and cells of all other numbers stay as narrow as they are.
+    WideDecimals(u8),
+    /// The fields of a sequence, packed into a text: see [`record`].
+    Records,
+}
+
+impl MeasureType {
+    /// The numeric domain of the values.
+    #[must_use]
+    pub fn domain(self) -> NumericDomain {
+        match self {
+            Self::Numbers(domain) => domain,
+            Self::WideDecimals(scale) => NumericDomain::Decimal(scale),
+            Self::Bools | Self::Texts | Self::Records => NumericDomain::Int,
+        }
+    }
+}
+
+impl From<MeasureType> for ValueType {
+    fn from(items: MeasureType) -> Self {
+        match items {
+            MeasureType::Numbers(domain) => domain.into(),
+            MeasureType::Bools => Self::Bool,
+            MeasureType::Texts | MeasureType::Records => Self::Text,
+            MeasureType::WideDecimals(scale) => Self::Decimal(scale),
+        }
+    }
+}

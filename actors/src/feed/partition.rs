@@ -123,6 +123,11 @@ impl PartitionFeed {
         self.receiver.groups().map(|(_, set, _)| set)
     }
 
+    /// How far it has fed each range.
+    pub fn positions(&self) -> impl Iterator<Item = (RangeId, &PartitionPosition)> {
+        self.receiver.groups().flat_map(|(_, set, position)| set.iter().map(move |range| (range, position)))
+    }
+
     /// The decoder's next offset, if this node reads the partition.
     #[must_use]
     pub fn next(&self) -> Option<Offset> {

@@ -3,6 +3,8 @@
 import collections
 import time
 
+from one_view import definitions, pay, start_node
+from one_view import sink as sink_status
 from servers import until
 from sink_grid import seconds
 
@@ -57,3 +59,11 @@ def test_each_active_entity_has_one_record_per_interval_and_a_late_event_one_cor
             for it, headers in grid.records(name)
         )
         assert collections.Counter(record for record in found if record[1] <= last) == expected
+
+
+def test_first_sink_of_a_quiet_source_closes_its_intervals(servers):
+    node = start_node(servers, definitions(), "--store", f"file://{servers.path('store')}").ready()
+    pay(node)
+    every = {"every": "1s", "wait": "1s", "features": ["v"], "parquet": {"every": "1s"}}
+    node.command("apply", servers.write("more.yaml", definitions(sinks={"log": every})))
+    until("an interval is sent", lambda: sink_status(node, "log")["sent"])

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::thread::Thread;
 
+use featuregrid_actors::feed::PartitionFeed;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::sinks::{HeldFrames, SinkFeed, TriggerChunk};
 use featuregrid_base::clock;
@@ -35,6 +36,16 @@ impl SinkGate {
 
     pub(super) fn attach(&self, partition: PartitionId, positions: &RangePositions) {
         self.feed.lock().attach(partition, positions);
+    }
+
+    /// Call it when a source gets its first sink, because its frames have not passed the gate until then.
+    pub(super) fn catch_up(&self, partition: PartitionId, feed: &PartitionFeed) {
+        if !self.is_replay {
+            self.attach(
+                partition,
+                &feed.positions().map(|(range, at)| (range, [(partition, at.clone())].into())).collect(),
+            );
+        }
     }
 
     pub(super) fn next(&self, held: &mut HeldFrames) -> Option<(Frame, Arc<RangeSet>)> {

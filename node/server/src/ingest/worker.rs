@@ -21,11 +21,10 @@ use featuregrid_actors::memory::{FULL_PERCENT, MemoryLoad, SHORT_PERCENT};
 use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::sinks::HeldFrames;
-use featuregrid_base::clock;
 use featuregrid_base::log::{LogEvent, POLL_RECORDS_MAX};
-use featuregrid_base::memory;
 use featuregrid_base::obstacles::ObstacleCause;
 use featuregrid_base::tasks::{self, TaskKind};
+use featuregrid_base::{clock, memory};
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -268,6 +267,11 @@ impl IngestWorker {
         let new = || plans.iter().filter(|activation| activation.index > known);
         self.shards.iter().flatten().for_each(|shard| send_activations(shard, new()));
         self.with_feeds(|feed, _, actions| feed.activate(now(), &plans, actions));
+        for (partition, state) in self.feeds.iter().filter(|(_, state)| state.paced.is_empty()) {
+            if [&self.plans, &plans].map(|it| it.latest().plan.triggers_sinks(partition.source())) == [false, true] {
+                self.context.sinks.catch_up(*partition, &state.feed);
+            }
+        }
         self.plans = plans;
     }
 

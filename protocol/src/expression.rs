@@ -31,7 +31,7 @@ pub use self::check::read;
 pub(crate) use self::check::{NameResolver, TypeClass, check, check_result};
 pub use self::lists::{ListFunction, field_name};
 pub(crate) use self::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse, request_name};
-pub use self::patterns::pattern;
+pub use self::patterns::{character_pattern, pattern};
 pub use self::result_type::{ListType, ResultType};
 use crate::number::NumericDomain;
 use crate::time::Timestamp;

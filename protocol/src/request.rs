@@ -247,7 +247,9 @@ pub fn of_row<'r>(
     let mut columns = Vec::new();
     for RequestValue { name, records, .. } in request {
         let value = match (sent(name), records) {
-            (None, Some(records)) => sent(records).map(|all| lists::field_of(&all, records, name)).transpose()?,
+            (None, Some(records)) => {
+                sent(records).map(|all| lists::field_of(&all, records, name, request)).transpose()?
+            }
             (value, _) => value,
         };
         columns.extend(value.map(|value| RawRequestColumn { name, values: vec![value] }));

@@ -161,6 +161,7 @@ impl DerivedEvaluator {
             return shared;
         }
         let value = self.run(&ExpressionRow { cells: &cells, event_time: as_of, tally: Some(tally) });
+        shared.inexact_input |= tally.has_invalid_item.take();
         if tally.has_overflow.take() || self.uses_lists && absent == ValueStatus::Overflow {
             return FeatureReading { value, status: ValueStatus::Overflow, ..shared };
         }

@@ -31,7 +31,9 @@ impl CompiledList {
     /// A bad list is null, and so is a bad item.
     #[must_use]
     pub fn run(&self, row: &ExpressionRow<'_>) -> Value {
-        (self.code)(row).map_or(Value::Null, |list| Value::List(list.cells().map(|it| it.to_value(self.of)).collect()))
+        let Ok(list) = (self.code)(row) else { return Value::Null };
+        row.tally.inspect(|tally| tally.has_invalid_item.set(list.cells().any(|it| it == ExpressionCell::Bad)));
+        Value::List(list.cells().map(|it| it.to_value(self.of)).collect())
     }
 }
 

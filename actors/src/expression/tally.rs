@@ -15,6 +15,8 @@ pub struct EvaluationTally {
     steps: Cell<u64>,
     /// Whether the current expression has needed a value that a limit keeps from it.
     pub(super) has_overflow: Cell<bool>,
+    /// Whether it has returned a list in which null stands for an invalid item.
+    pub(super) has_invalid_item: Cell<bool>,
 }
 
 impl EvaluationTally {

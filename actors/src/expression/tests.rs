@@ -52,6 +52,8 @@ fn lists_treat_null_as_sql_does() {
 fn texts_are_cut_by_characters_and_cannot_grow_without_bound() {
     check(&[
         ("split('a,,é', ',')", r#"["a","","é"]"#),
+        ("[replace_matches('É1', '(?i).', '*'), replace_matches('É1', '[^0-9]', '*')]", r#"["**","*1"]"#),
+        ("replace_matches('É1', 'x*', '-')", r#""-É-1-""#),
         ("split('aé', '')", r#"["a","é"]"#),
         (
             "[substring('aéb', 1), substring('aéb', 1, 2), substring('a', 3, 9), substring('a', -1)]",

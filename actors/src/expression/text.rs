@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use featuregrid_protocol::expression::{
-    AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, pattern,
+    AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, character_pattern,
+    pattern,
 };
 use featuregrid_protocol::limits::TEXT_BYTES_MAX;
 use featuregrid_protocol::value::{Value, record};
@@ -133,7 +134,7 @@ fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut Ex
             })
         }
         (ExpressionFunction::ReplaceMatches, [matched, new]) => {
-            let matched = pattern(&literal(matched)?).ok()?;
+            let matched = character_pattern(&literal(matched)?).ok()?;
             let new = literal(new)?;
             Arc::new(move |row| valid(text_edits::replace_matches(&whole(row)?, &matched, &new)).map(Cow::Owned))
         }

@@ -30,13 +30,17 @@ pub(super) fn replace(text: &str, old: &str, new: &str) -> Option<String> {
     (text.len() - count * old.len() + count * new.len() <= COMPUTED_TEXT_BYTES_MAX).then(|| text.replace(old, new))
 }
 
-/// Patterns match bytes, so the result is also invalid if a match ends inside a character.
 pub(super) fn replace_matches(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
-    let text = bounded(text)?.as_bytes();
+    let whole = bounded(text)?;
+    let text = whole.as_bytes();
     let mut replaced = Vec::new();
     let mut copied = 0;
     for groups in pattern.captures_iter(text) {
         let matched = groups.get(0).filter(|_| replaced.len() <= COMPUTED_TEXT_BYTES_MAX)?;
+        // An empty match can lie inside a character.
+        if !whole.is_char_boundary(matched.start()) {
+            continue;
+        }
         replaced.extend_from_slice(&text[copied..matched.start()]);
         groups.expand(replacement.as_bytes(), &mut replaced);
         copied = matched.end();

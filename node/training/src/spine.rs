@@ -15,7 +15,7 @@ use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_files::input::{TableNotation, names};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
-use featuregrid_protocol::plan::{JoinedViewPlan, Plan, ReadableView, ViewPlan};
+use featuregrid_protocol::plan::{JoinedViewPlan, Plan, ReadableView, RequestValue, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;
@@ -99,6 +99,8 @@ pub struct Spine {
     /// The approximate memory use.
     bytes: usize,
     origin: SpineOrigin,
+    /// That of times without one.
+    zone: Option<String>,
     /// The read indexes of the views to compute; if empty, all whose join keys are columns.
     selected: Vec<usize>,
     pub added: AddedColumns,
@@ -142,6 +144,7 @@ impl Spine {
         }
         budget.take(count * size_of::<SpineRow>())?;
         let mut spine = Self {
+            zone: notation.zone.clone(),
             path: path.to_owned(),
             bytes: 0,
             origin,
@@ -316,8 +319,20 @@ impl Spine {
 
     /// The request values of a row for a read index, from the columns with the declared names.
     pub(crate) fn request_values(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
-        request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.written(row)))
-            .with_context(|| self.location(row))
+        let sent = request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.written(row)))
+            .with_context(|| self.location(row))?;
+        let Some(zone) = &self.zone else { return Ok(sent) };
+        let values = plan.readable(view).request().iter().enumerate().map(|(at, declared)| {
+            let value = sent.row(0).get(at).clone();
+            if self.has_local_times(declared) { cells::in_zone(value, zone) } else { value }
+        });
+        Ok(TypedRequestColumns::of_one(values.collect()))
+    }
+
+    fn has_local_times(&self, RequestValue { name, records, .. }: &RequestValue) -> bool {
+        let column = self.column(name).or_else(|| self.column(records.as_ref()?));
+        let field = records.as_ref().map_or("", |records| &name[records.len() + 1..]);
+        column.is_some_and(|at| self.columns[at].cells.has_local_times(field))
     }
 
     /// Passes on one part of a view's key, spelled as in the rows of events; `None` if null.

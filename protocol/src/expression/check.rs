@@ -191,7 +191,7 @@ impl<'c> TypeChecker<'c> {
         let steps = checked.steps_max();
         let most = self.names.steps_max();
         if steps > most {
-            let advice = "use shorter lists (`n`, `max`), or `x in LIST` instead of a loop within a loop";
+            let advice = "the lengths of nested lists multiply, so use shorter ones (`n`, `max`)";
             return self.reject(tree.at, format!("this can take {steps} steps; the limit here is {most}: {advice}"));
         }
         Some(checked)

@@ -165,7 +165,8 @@ impl Translation<'_> {
                 return Ok(SyntaxTree { at: self.at(&select.operand), shape });
             }
             Expr::Select(select) => {
-                return Err((at, format!("{} cannot be selected here; {NO_PATHS}", quoted(&select.field))));
+                let advice = format!("{NO_PATHS}; for a field of a sequence, write `_` instead of `.`");
+                return Err((at, format!("{} cannot be selected here; {advice}", quoted(&select.field))));
             }
             Expr::Map(_) | Expr::Struct(_) => return Err((at, "maps and messages are not supported".to_owned())),
             Expr::Unspecified | Expr::Comprehension(_) => return Err((at, "a value is missing here".to_owned())),

@@ -1,5 +1,7 @@
 //! Compiles regular expressions with settings that match the same texts in every release.
 
+use std::ops::Range;
+
 use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::ast::parse::ParserBuilder;
 use regex_syntax::ast::{self, Ast, Flag, Visitor};
@@ -14,9 +16,59 @@ pub fn pattern(text: &str) -> Result<Regex, String> {
     if turns_unicode_on(text) {
         return Err("the flag `u` is not supported, because Unicode tables change between versions".to_owned());
     }
+    compile(text)
+}
+
+/// Like [`pattern`], for replacing: `.` and classes such as `[^a]` match a whole character, and not one of its bytes.
+///
+/// # Errors
+/// As [`pattern`].
+pub fn character_pattern(text: &str) -> Result<Regex, String> {
+    pattern(text).and_then(|_| compile(&over_characters(text)))
+}
+
+fn compile(text: &str) -> Result<Regex, String> {
     let mut builder = RegexBuilder::new(text);
     builder.unicode(false).size_limit(limits::PATTERN_BYTES_MAX).nest_limit(limits::EXPRESSION_DEPTH_MAX as u32);
     builder.build().map_err(|error| error.to_string().lines().last().unwrap_or_default().trim().to_owned())
+}
+
+/// Rewrites a valid pattern. It turns on the flag `u` only where no table is needed.
+fn over_characters(text: &str) -> String {
+    let classes =
+        ParserBuilder::new().build().parse(text).ok().and_then(|tree| ast::visit(&tree, FindClasses(Vec::new())).ok());
+    let mut rewritten = text.to_owned();
+    for span in classes.unwrap_or_default().into_iter().rev() {
+        let whole = match &text[span.clone()] {
+            "." => "(?u:.)".to_owned(),
+            // A class has all bytes above ASCII, or none.
+            class if pattern(class).is_ok_and(|class| class.is_match(&[0xC3])) => {
+                format!(r"(?:[{class}&&[:ascii:]]|(?u-i:[[:^ascii:]]))")
+            }
+            _ => continue,
+        };
+        rewritten.replace_range(span, &whole);
+    }
+    rewritten
+}
+
+/// The places of all that matches one byte out of several, in order.
+struct FindClasses(Vec<Range<usize>>);
+
+impl Visitor for FindClasses {
+    type Output = Vec<Range<usize>>;
+    type Err = ();
+
+    fn finish(self) -> Result<Self::Output, ()> {
+        Ok(self.0)
+    }
+
+    fn visit_pre(&mut self, part: &Ast) -> Result<(), ()> {
+        if matches!(part, Ast::Dot(_) | Ast::ClassPerl(_) | Ast::ClassBracketed(_)) {
+            self.0.push(part.span().start.offset..part.span().end.offset);
+        }
+        Ok(())
+    }
 }
 
 /// A group that a replacement names and the pattern lacks, and for which nothing would be inserted.

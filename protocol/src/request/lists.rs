@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::value::RawValue;
 
 use super::{RawRequestValue, RequestValueError, TypedRequestColumns, TypedRequestValue, truncate};
-use crate::expression::{ResultType, ValueType};
+use crate::expression::{ResultType, ValueType, field_name};
 use crate::limits::REQUEST_TEXT_BYTES_MAX;
 use crate::plan::{FieldKind, RequestValue};
 use crate::value::Value;
@@ -88,10 +88,16 @@ pub(super) fn field_of(
     all: &RawRequestValue<'_>,
     records: &str,
     name: &str,
+    declared: &[RequestValue],
 ) -> Result<RawRequestValue<'static>, RequestValueError> {
+    let is_declared = |field: &String| declared.iter().any(|it| it.name == field_name(records, field));
     let field = |json: &str| {
         let objects: Vec<BTreeMap<String, &RawValue>> = serde_json::from_str(json).ok()?;
-        let items = objects.iter().map(|object| Some(object.get(&name[records.len() + 1..])?.get()));
+        let items = objects.iter().map(|object| match object.get(&name[records.len() + 1..]) {
+            Some(item) => Some(item.get()),
+            // Another member may be this field, misspelled.
+            None => object.keys().all(is_declared).then_some("null"),
+        });
         Some(RawRequestValue::Composite(format!("[{}]", items.collect::<Option<Vec<_>>>()?.join(",")).into()))
     };
     let list = match all {

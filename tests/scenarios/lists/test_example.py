@@ -2,6 +2,7 @@
 
 import html
 import json
+from datetime import datetime
 from decimal import Decimal
 
 import jsonschema
@@ -13,6 +14,7 @@ import requests
 from console_shop import ANY_PORT, address, console_of, fetch
 from explanations import checked
 from list_shop import AS_OF, EXAMPLE, PURCHASES, example, features_of, start_shop, table_in, train
+from python_package import import_package
 from servers import featuregrid, json_lines
 from value_profiles import await_rows
 
@@ -45,6 +47,47 @@ def test_spine_may_have_whole_records(servers):
     cart = [{"item": "a", "price": 2}, {"item": "e", "price": 7}]
     spine = [{"user_id": "u1", "item": "a", "cart": cart, "as_of": AS_OF}]
     assert features_of(train(servers, example(), spine), VALUES) == [VALUES]
+
+
+def test_omitted_field_of_a_record_is_null_unless_it_may_be_misspelled(servers):
+    def trained(first):
+        spine = [{"user_id": "u1", "cart": [first, {"item": "e", "price": 7}], "as_of": AS_OF}]
+        return train(servers, example(), spine, check=False)
+
+    assert features_of(trained({"item": "f"}), ["unseen"]) == [{"unseen": 7}]
+    assert "`cart_price`: its records must be" in trained({"item": "f", "prize": 1}).stderr
+
+
+def test_zone_applies_to_the_request_times_of_a_spine(servers):
+    request = {"one": "timestamp", "many": {"list": "timestamp"}, "visits": {"list": {"at": "timestamp"}}}
+    hours = "[request.one, request.many[0], request.visits[0].at].map(t, hour_of_day(t))"
+    file = servers.write("times.yaml", example(request=request, derived={"hours": f"sum({hours})"}))
+    local = datetime(2026, 3, 6, 10)
+    row = {"user_id": "u1", "as_of": local, "one": local, "many": [local], "visits": [{"at": local}]}
+    pq.write_table(pa.Table.from_pylist([row]), spine := servers.path("spine.parquet"))
+    flags = ["--events", servers.write_lines("purchases.jsonl", PURCHASES), "--zone", "Asia/Tokyo"]
+    [found] = json_lines(featuregrid("eval", file, "--spine", spine, *flags).stdout)
+    assert found["features"]["hours"] == 3
+    with pytest.warns(Warning, match="after the last event"):
+        frame = import_package().evaluate(file, PURCHASES, pq.read_table(spine), zone="Asia/Tokyo")
+    assert frame["hours"].to_pylist() == [3]
+
+
+def test_invalid_item_of_a_returned_list_is_flagged(servers):
+    derived = {"inverses": "b.recent_price.map(p, 1 / (p - 5))", "total": "sum(inverses)"}
+    text = example({"joined_views": {"j": {"joins": {"b": "bought"}, "derived": derived}}})
+    [row] = json_lines(train(servers, text, SPINE).output.read_text())
+    assert row["flags"] == {name: ["inexact_input"] for name in derived}
+
+
+def test_histogram_of_a_reference_may_be_a_struct(servers):
+    text = example(features={"kinds": {"histogram": "item", "window": "lifetime"}})
+    node = start_shop(servers, text, "--health-sample", "all")
+    rows = [{"kinds": {f"{letter}{row % 3}": 1 for letter in "abcd"}} for row in range(1000)]
+    pq.write_table(pa.Table.from_pylist(rows), file := servers.path("reference.parquet"))
+    node.command("health", "reference", file)
+    node.online_features(["bought:kinds"], {"user_id": ["u1"] * 1000})
+    assert await_rows(node, "bought", kinds=1000)["kinds"]["psi"] < 0.01
 
 
 def test_example_is_valid_with_a_long_sequence_and_for_the_schema(servers):

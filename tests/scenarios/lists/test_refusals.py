@@ -33,9 +33,9 @@ MISTAKES = {
     "    derived: { x: 1 in recent_item }": "each item of the list is .*; convert it",
     "    derived: { x: 'recent[0].prize' }": "no field `prize`.*price",
     "    derived: { x: 'dot(request.two, request.three)' }": "3 numbers, and the first has 2; use two vectors",
-    "    derived: { x: 'recent.all(a, a.item in recent_item)' }": "steps.*131072: use shorter lists",
+    "    derived: { x: 'recent.all(a, a.item in recent_item)' }": "steps.*131072: .*use shorter",
     "    derived: { x: distinct(recent_item) }": "joined",
-    "      x: { any: 'split(item, item).all(a, a in split(item, a))', window: 1h }": "steps.*4096: use shorter lists",
+    "      x: { any: 'split(item, item).all(a, a in split(item, a))', window: 1h }": "steps.*4096: .*use shorter",
     "  w: { entity: user, source: s, features: { x: { mode: item, exact_up_to: 4096, window: 30d } } }": (
         "the limit is 33554432: use a lower `n` or `exact_up_to`"
     ),

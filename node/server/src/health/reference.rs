@@ -236,7 +236,11 @@ impl KnownFeature<'_> {
             ProfileMeasure::Presence => Some(0.0),
             ProfileMeasure::Length => match serde_json::from_str(&text).ok()? {
                 Json::Array(items) => Some(items.len() as f64),
-                Json::Object(counts) => Some(counts.keys().filter(|key| *key != ValueCounts::OTHER).count() as f64),
+                // As a struct, a histogram also has the values of all other rows, without counts.
+                Json::Object(counts) => {
+                    Some(counts.iter().filter(|(key, count)| *key != ValueCounts::OTHER && !count.is_null()).count()
+                        as f64)
+                }
                 _ => None,
             },
         };

@@ -155,5 +155,9 @@ pub(super) fn find_with_advice(plan: &Plan, view: &str, feature: &str) -> Result
     let at = find_readable(plan, view).map_err(|unknown| refuse(unknown, suggest::closest(view, views)))?;
     let found = (!feature.is_empty()).then(|| RequestedResults::of_features(plan, &[(view, feature)])).transpose();
     let found = found.map_err(|unknown| refuse(unknown, suggest::closest(feature, plan.readable(at).results())))?;
-    Ok((at, found.map(|found| found.results[0].result)))
+    let result = found.map(|found| found.results[0].result);
+    if let Some(first) = result.and_then(|it| plan.readable(at).results().nth(it)).filter(|name| *name != feature) {
+        return Err(Status::not_found(format!("`{feature}` has a result for each field; name one, such as `{first}`")));
+    }
+    Ok((at, result))
 }

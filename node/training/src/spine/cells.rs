@@ -6,8 +6,9 @@ use anyhow::{Context, bail};
 use arrow_array::ArrayRef;
 use arrow_schema::{DataType, FieldRef};
 use featuregrid_files::input::cell::{TableCell, is_number, without_trailing_zeros};
-use featuregrid_protocol::request::RawRequestValue;
+use featuregrid_protocol::request::{RawRequestValue, TypedRequestValue};
 use featuregrid_protocol::time::{Timestamp, civil, epoch};
+use featuregrid_protocol::value::Value;
 use serde_json::Value as Json;
 
 #[derive(Clone, Debug)]
@@ -61,6 +62,19 @@ impl SpineCells {
         }
     }
 
+    /// Whether it has timestamps or dates without a zone: as its cells, their items, or this field of their items.
+    pub(super) fn has_local_times(&self, field: &str) -> bool {
+        let Self::Arrow(column, _) = self else { return false };
+        let mut of = column.data_type();
+        loop {
+            of = match of {
+                DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => item.data_type(),
+                DataType::Struct(fields) if let Some((_, member)) = fields.find(field) => member.data_type(),
+                _ => return matches!(of, DataType::Timestamp(_, None) | DataType::Date32 | DataType::Date64),
+            };
+        }
+    }
+
     /// A join key as text, and whether it is a number.
     pub(super) fn key(&self, row: usize) -> anyhow::Result<Option<(Cow<'_, str>, bool)>> {
         Ok(Some(match self.cell(row).with_whole_floats() {
@@ -95,6 +109,24 @@ impl SpineCells {
             }
         }))
     }
+}
+
+/// Moves the times of a request value, which were read as UTC, to their zone.
+pub(super) fn in_zone(mut value: TypedRequestValue, zone: &str) -> TypedRequestValue {
+    let shift = |time: &mut Timestamp| *time = civil::as_local(*time, zone).unwrap_or(*time);
+    match &mut value {
+        TypedRequestValue::Timestamp(time) => shift(time),
+        TypedRequestValue::List(list) => {
+            if let Value::List(items) = &mut **list {
+                items
+                    .iter_mut()
+                    .filter_map(|it| if let Value::Timestamp(time) = it { Some(time) } else { None })
+                    .for_each(shift);
+            }
+        }
+        _ => {}
+    }
+    value
 }
 
 fn parse_time(text: &str, zone: Option<&str>) -> anyhow::Result<Timestamp> {

@@ -73,9 +73,9 @@ def key_texts(name: str, values: list[Any]) -> list[str | None]:
     return values if set(map(type, values)) == {str} else convert_column(name, values, nullable_key_text)
 
 
-def request_text(name: str, value: object) -> str | None:
+def request_text(name: str, value: object, zone: str | None = None) -> str | None:
     """The node parses text as the declared type, so text serves for all types and loses no digits."""
-    return None if value is None else _scalar_text(value, name)
+    return None if value is None else _scalar_text(value, name, zone)
 
 
 def event_json(value: Any, path: str = "event") -> str:
@@ -91,13 +91,13 @@ def event_json(value: Any, path: str = "event") -> str:
     return _digits(value) or json.dumps(_scalar_text(value, path))
 
 
-def _scalar_text(value: object, name: str) -> str:
+def _scalar_text(value: object, name: str, zone: str | None = None) -> str:
     if isinstance(value, str | UUID):
         return key_text(value)
     if isinstance(value, bool):
         return json.dumps(value)
     if isinstance(value, datetime):
-        return from_micros(to_micros(value, name)).isoformat()
+        return from_micros(to_micros(value, name, zone)).isoformat()
     if digits := _digits(value):
         return digits
     raise InvalidRequest(f"`{name}` is {value!r}; use text, a finite number, a boolean or a datetime")

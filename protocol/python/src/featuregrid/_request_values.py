@@ -35,7 +35,8 @@ def shared_values(request: Mapping[str, Any] | None, selection: Selection) -> di
             if name in values:
                 raise InvalidRequest(f"`request` has both `{declared[name].sequence}` and `{name}`; pass one of them")
             if declared[name].shape == "scalar" and as_list(value) is not None:
-                raise InvalidRequest(f"`request` has several values of `{name}`; make them a column of the entities")
+                advice = "make them a column of the entities, in which a join key is a list of the same length"
+                raise InvalidRequest(f"`request` has several values of `{name}`; {advice}")
             [values[name]] = convert_request(name, given, [value], declared)
     return values
 
@@ -52,11 +53,13 @@ def request_columns(table: InputTable, selection: Selection, known: Sequence[str
     return columns | {name: name for name in own}
 
 
-def convert_request(name: str, column: str, cells: Sequence[Any], declared: Mapping[str, ResultType]) -> list[Any]:
-    """The values of `name` in the cells of `column`."""
+def convert_request(
+    name: str, column: str, cells: Sequence[Any], declared: Mapping[str, ResultType], zone: str | None = None
+) -> list[Any]:
+    """The values of `name` in the cells of `column`. `zone` is that of times without one."""
     of = declared[name]
     if of.shape == "scalar":
-        return convert_column(name, cells, partial(request_text, name))
+        return convert_column(name, cells, partial(request_text, name, zone=zone))
     fields = [it.removeprefix(f"{column}_") for it in sequences_of(declared).get(column, ())]
 
     def convert(cell: Any) -> list[Any] | None:
@@ -68,7 +71,7 @@ def convert_request(name: str, column: str, cells: Sequence[Any], declared: Mapp
         of.check_length(column, len(items))
         if of.item == "float":
             return [it if type(it) is float and math.isfinite(it) else _float(name, it) for it in items]
-        return [request_text(name, plain(item)) for item in items]
+        return [request_text(name, plain(item), zone) for item in items]
 
     return convert_column(column, cells, convert)
 

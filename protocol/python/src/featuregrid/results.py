@@ -142,7 +142,7 @@ class Rows(_BatchSlice):
         if any(of.max_length for of in self._batch.selection.types.values()):
             return padded_matrix(self._batch.columns.values(), numpy.dtype(dtype))
         if numpy.dtype(dtype).kind != "f":
-            raise InvalidRequest(f"the dtype {dtype} cannot represent null; use float32 or float64")
+            raise InvalidRequest(f"without a list, null is NaN, which the dtype {dtype} lacks; use float32 or float64")
         if self._batch.packed and all(of.is_numeric() for of in self._batch.selection.types.values()):
             parts = [reply.to_floats() for reply in self._batch.packed]
             if all(part is not None for part in parts):

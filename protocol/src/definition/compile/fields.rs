@@ -70,6 +70,11 @@ impl<'d> FieldResolver<'d> {
         } else if word.value.contains('.') {
             let advice = "define the path under `fields` of the source, and use its name here";
             errors.add(word.at, format!("{} is not the name of a field; {advice}", quoted(&word.value)));
+        } else if word.value == "event_time" {
+            errors.add(
+                word.at,
+                "the source has no field `event_time`; write event_time(), or [event_time] in a sequence",
+            );
         } else if self.list.is_some() {
             let known = self.by_name.keys().chain(self.computed.keys()).copied();
             errors.add_unknown(word.at, format!("the source has no field {}", quoted(&word.value)), &word.value, known);

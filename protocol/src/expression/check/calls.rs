@@ -6,7 +6,7 @@ use crate::diagnostics::location::TextLocation;
 use crate::diagnostics::suggest;
 use crate::expression::functions::{CallLowering, FunctionSpec, ParameterKind, ReturnType};
 use crate::expression::parse::{SyntaxKind, SyntaxTree};
-use crate::expression::patterns::unknown_group;
+use crate::expression::patterns::{character_pattern, unknown_group};
 use crate::expression::{
     CompareOp, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ListFunction, ValueType,
     literal, pattern,
@@ -220,7 +220,9 @@ impl TypeChecker<'_> {
         let (SyntaxKind::Text(matched), SyntaxKind::Text(text)) = (&matched.shape, &tree.shape) else {
             return self.reject(tree.at, "write the replacement as a text, for example \"\" or \"${1}\"");
         };
-        if let Some(group) = unknown_group(&pattern(matched).ok()?, text) {
+        let compiled = character_pattern(matched)
+            .map_or_else(|wrong| self.reject(tree.at, format!("the pattern is too large: {wrong}")), Some)?;
+        if let Some(group) = unknown_group(&compiled, text) {
             let advice = "write ${1} for the first group, and $$ for a dollar sign";
             return self.reject(tree.at, format!("the pattern has no group {}; {advice}", quoted(group)));
         }

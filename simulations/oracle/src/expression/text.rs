@@ -1,6 +1,6 @@
 //! Parts and replacements of texts, character by character. `None` is an invalid result.
 
-use featuregrid_protocol::expression::{ExpressionFunction, pattern};
+use featuregrid_protocol::expression::{ExpressionFunction, character_pattern};
 use featuregrid_protocol::limits::{COMPUTED_TEXT_BYTES_MAX, LIST_ITEMS_DEFAULT};
 
 use super::ReferenceValue::{self, Number, Text};
@@ -19,7 +19,17 @@ pub(super) fn edit(function: &ExpressionFunction, values: &[ReferenceValue]) -> 
         }
         (ExpressionFunction::Replace, [Text(text), Text(old), Text(new)]) => parts(text, old).join(new),
         (ExpressionFunction::ReplaceMatches, [Text(text), Text(old), Text(new)]) => {
-            String::from_utf8(pattern(old).ok()?.replace_all(text.as_bytes(), new.as_bytes()).into_owned()).ok()?
+            let pattern = character_pattern(old).ok()?;
+            let mut edited = text.clone().into_bytes();
+            for groups in pattern.captures_iter(text.as_bytes()).collect::<Vec<_>>().iter().rev() {
+                let matched = groups.get(0)?.range();
+                if text.is_char_boundary(matched.start) {
+                    let mut expanded = Vec::new();
+                    groups.expand(new.as_bytes(), &mut expanded);
+                    edited.splice(matched, expanded);
+                }
+            }
+            String::from_utf8(edited).ok()?
         }
         _ => return None,
     };

@@ -154,7 +154,7 @@ def _convert(table: InputTable, selection: Selection, as_of_column: str) -> Any:
 def _request_array(table: InputTable, name: str, column: str, selection: Selection) -> Any:
     if selection.request[name].dimension and (vectors := vector_array(table, column)) is not None:
         return vectors
-    values = convert_request(name, column, table.values(column), selection.request)
+    values = convert_request(name, column, table.values(column), selection.request, table.zone)
     return pa.array(list(map(program_text, values)), pa.string())
 
 

@@ -160,6 +160,7 @@ mod tests {
         let (view, keys) = typed(&["user_spend", "user_id=u=1", "card=7"]).unwrap();
         assert_eq!((view.as_str(), keys["user_id"].as_str(), keys.len()), ("user_spend", "u=1", 2));
         assert_eq!(typed(&["user_id=u1"]).unwrap().0, "");
-        assert!([&["user_spend"][..], &["a", "b", "c=1"], &["a=1", "a=2"]].iter().all(|words| typed(words).is_err()));
+        assert!(typed(&["everyone"]).unwrap().1.is_empty());
+        assert!([&[][..], &["a", "b", "c=1"], &["a=1", "a=2"]].iter().all(|words| typed(words).is_err()));
     }
 }

@@ -118,7 +118,8 @@ fn suspicious_input_is_pointed_out() {
     assert_says(&eval(EVENTS, ""), 0, "the spine has no rows");
     assert_says(&eval("", SPINE), 0, "the events have no rows");
     assert_eq!(spend(&DEFINITIONS, "user_id;amount;ts\n7;1,5;1772700000000"), 1.5);
-    assert!(!eval(EVENTS, SPINE).stderr.contains("warning"));
+    assert_says(&eval(EVENTS, SPINE), 0, "more than an hour after the last event");
+    assert!(!eval(EVENTS, "user_id,as_of\n7,1772700001").stderr.contains("warning"));
 }
 
 #[test]

@@ -21,6 +21,7 @@ COUNT = {"payments": {"count": True, "windows": ["5m"]}}
 SALES = {"sales": {"count": True, "windows": ["5m"]}}
 WEEK = COUNT | {"spend": {"sum": "amount", "windows": ["7d"]}}
 NOON = "2026-01-01T12:02:00Z"
+SOON = f"user_id,as_of\nu1,{NOON}\n"  # within an hour of the last event
 
 
 def train(servers, content, events=CLEAN, spine=SPINE, *flags, known="as-happened"):
@@ -80,7 +81,7 @@ def test_na_is_null_where_the_source_says_it(servers):
         it in done.stderr for it in ("all features of the view lose the whole event", "`reading: 2`", "`nulls: [NA]`")
     )
     for reading in (1, 2):
-        rows, done = train(servers, definitions(source={"nulls": ["NA"], "reading": reading}), EVENTS)
+        rows, done = train(servers, definitions(source={"nulls": ["NA"], "reading": reading}), EVENTS, SOON)
         assert (rows[0]["payments_5m"], rows[0]["spend_5m"], rows[0]["flags"], done.stderr) == ("2", "10", "", "")
 
 
@@ -139,7 +140,7 @@ def test_rounding_is_reported_but_not_the_error_of_doubles(servers):
     files = ["--events", servers.write("events.csv", small), "--spine", servers.write("spine.csv", SPINE)]
     assert report in featuregrid("eval", save(servers, content), *files).stderr
     doubles = EVENTS.replace("NA", repr(0.1 + 0.2)).replace(",10,", f",{100.1 - 100!r},")
-    assert train(servers, content, doubles)[1].stderr == ""
+    assert train(servers, content, doubles, SOON)[1].stderr == ""
     node = start(servers, content)
     event = json.dumps({"user_id": "u1", "shop_id": "s1", "amount": 0.004, "ts": NOON})
     for _ in range(2):

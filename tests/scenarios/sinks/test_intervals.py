@@ -64,6 +64,6 @@ def test_each_active_entity_has_one_record_per_interval_and_a_late_event_one_cor
 def test_first_sink_of_a_quiet_source_closes_its_intervals(servers):
     node = start_node(servers, definitions(), "--store", f"file://{servers.path('store')}").ready()
     pay(node)
-    every = {"every": "1s", "wait": "1s", "features": ["v"], "parquet": {"every": "1s"}}
+    every = {"every": "5s", "wait": "1s", "features": ["v"], "parquet": {"every": "1s"}}
     node.command("apply", servers.write("more.yaml", definitions(sinks={"log": every})))
     until("an interval is sent", lambda: sink_status(node, "log")["sent"])

@@ -244,7 +244,7 @@ ARITHMETIC = "joined_views:\n  j: { joins: { t: tastes }, derived: { x: t.taste 
         ("  merchants:", "  spend:", "is used in line"),
         ("  merchants:", "  payments:", "is used in line"),
         ("merchant.category", "merchant.categry", "did you mean `category`"),
-        ("joined_views:", ARITHMETIC, "is a vector; an expression needs a single value"),
+        ("joined_views:", ARITHMETIC, "an expression needs a single value here: use dot("),
         ("joined_views:", SINK, "list a feature view first"),
         ("source: payments", "source: profiles", "is a table"),
         ("vector(3)", "vector(4097)", "write 1 to 4096 numbers"),

@@ -212,8 +212,8 @@ fn readings_flag_partial_coverage_and_inexact_input() {
                 Operator::MeanGap | Operator::Variance(VarianceKind::Sample) | Operator::Stddev(VarianceKind::Sample)
             );
             let has_no_length = feature.operator == Operator::Rate && feature.window.span().is_none();
-            // The measure has no rank, and one event is too few for a baseline.
-            let is_alone = feature.operator.is_ranked() || feature.operator.baseline().is_some();
+            // One event is too few for a baseline.
+            let is_alone = feature.operator.baseline().is_some();
             let wanted =
                 if needs_two || has_no_length || is_alone { ValueStatus::NullValue } else { ValueStatus::Present };
             assert_eq!(reading.status, wanted, "{:?}", feature.operator);

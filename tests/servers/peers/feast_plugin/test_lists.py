@@ -3,6 +3,7 @@
 import json
 from datetime import UTC, datetime, timedelta
 
+import featuregrid as fg
 import pandas as pd
 import pytest
 from feast import FeatureView, Field, RequestSource
@@ -10,9 +11,8 @@ from feast.on_demand_feature_view import on_demand_feature_view
 from feast.types import Array, Int64, String
 from featuregrid.feast import FeatureGridSource, objects
 from python_feast_repository import PATIENCE, offline_store, online_store, repository
-from servers import ROOT
 
-import featuregrid as fg
+from servers import ROOT
 
 DEFINITIONS = ROOT / "protocol/python/tests/lists.yaml"
 TIMES = [datetime.now(UTC).replace(microsecond=0) - timedelta(seconds=age) for age in (1, 2)]

@@ -241,9 +241,10 @@ impl SummaryBuilder {
     }
 }
 
-/// Of the source of a view; `None` for a table.
+/// Of the source of a view; `None` for a table, and for an event history, which knows how far it is complete.
 fn last_event(plan: &Plan, view: usize, facts: &HistoryFacts) -> Option<Timestamp> {
-    let source = Some(plan.views[view].source).filter(|source| !plan.is_table(*source))?;
+    let source = Some(plan.views[view].source)
+        .filter(|source| !plan.is_table(*source) && facts.first_applied_from_log(*source).is_none())?;
     let partitions = facts.partitions.iter().filter(|(id, _)| id.source() == source).map(|(_, span)| span.end.max);
     let own = facts.views.get(view).and_then(|events| events.times).map(|(_, newest)| newest);
     partitions.chain(own).max().filter(|last| *last > Timestamp::MIN)

@@ -9,7 +9,7 @@ mod packed;
 mod protobuf;
 mod views;
 
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, ResultType};
 use featuregrid_protocol::value::ValueStatus;
 use featuregrid_protocol::wire::v1;
 use prost::Message as _;
@@ -81,7 +81,7 @@ impl ReplyLayout {
                     ..Default::default()
                 };
                 let names = column.encode_to_vec();
-                column.r#type = Some(view.result_type(*result).into());
+                column.r#type = Some(reply_type(view.result_type(*result)));
                 heads.push(ColumnHead { names, with_type: column.encode_to_vec() });
                 columns.push(column);
             }
@@ -143,6 +143,14 @@ impl ReplyLayout {
         if let Some(packed) = packed {
             packed.finish(out);
         }
+    }
+}
+
+/// The replies for the lists of earlier releases stay the same. `Describe` has their lengths.
+fn reply_type(of: ResultType) -> v1::DataType {
+    match of {
+        ResultType::List(list) if !list.needs_level_four() => v1::DataType { max_length: 0, ..of.into() },
+        _ => of.into(),
     }
 }
 

@@ -128,7 +128,7 @@ fn released_column(plan: &Plan, all: AnswerColumns<'_>, wanted: &ServiceResult) 
         values: Values::of(rows().map(|row| row.readings.at(place).value)),
         statuses: collapse_if_uniform(rows().map(|row| encode::status(row.readings.at(place).status).into()).collect()),
         flags: collapse_if_uniform(rows().map(|row| encode::flags(row.readings.at(place), row.context.edge)).collect()),
-        r#type: Some(view.result_type(wanted.result).into()),
+        r#type: Some(super::reply_type(view.result_type(wanted.result))),
     }
 }
 

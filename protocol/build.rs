@@ -18,6 +18,7 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
     compiler.include_source_info(true).open_files([
         "featuregrid/v1/featuregrid.proto",
         "featuregrid/v1/admin.proto",
+        "featuregrid/v1/activity.proto",
         "featuregrid/v1/explain.proto",
         "featuregrid/v1/health.proto",
         "featuregrid/v1/sinks.proto",
@@ -36,6 +37,8 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         "JoinDescription",
         "TypedName",
         "ServiceDescription",
+        "Metadata",
+        "NamedMetadata",
         "SinkSummary",
         "TableSummary",
         "TableLoad",
@@ -44,6 +47,17 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
     }
     builder = builder
         .field_attribute(".featuregrid.v1.TypedName.sequence", r#"#[serde(skip_serializing_if = "String::is_empty")]"#);
+    for name in ["SourceDescription", "ViewDescription", "JoinedViewDescription", "TypedName", "ServiceDescription"] {
+        let field = format!(".featuregrid.v1.{name}.metadata");
+        builder = builder.field_attribute(field, r#"#[serde(skip_serializing_if = "Option::is_none")]"#);
+    }
+    for name in ["entities", "sinks"] {
+        let field = format!(".featuregrid.v1.Description.{name}");
+        builder = builder.field_attribute(field, r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#);
+    }
+    for map in ["Metadata.tags", "ApplyRequest.variables", "GetIdentityResponse.only"] {
+        builder = builder.btree_map(format!(".featuregrid.v1.{map}"));
+    }
     builder.compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

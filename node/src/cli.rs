@@ -22,6 +22,7 @@ mod doctor;
 mod errors;
 mod eval;
 mod event_files;
+mod events;
 mod explain;
 mod feast;
 mod get;
@@ -40,6 +41,7 @@ mod produce;
 mod progress;
 mod push;
 mod reference;
+mod selection;
 mod selftest;
 mod serve;
 mod setting_flags;
@@ -51,8 +53,11 @@ mod state;
 mod status;
 mod store;
 mod store_copy;
+mod test;
 mod training_set;
 mod upgrade;
+mod usage;
+mod variables;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -89,6 +94,7 @@ enum CliCommand {
     ///
     /// Finds the format, the key, the time and the type of each field in a sample, and adds a feature view with a count
     /// and some means. For the changes that Debezium captures, it writes a table. The same sample gives the same file.
+    /// A first case for `featuregrid test` is written beside it.
     Init(init::InitArguments),
     /// Check a definitions file.
     ///
@@ -100,13 +106,18 @@ enum CliCommand {
     ///
     /// With one file, it is compared with a running cluster: each change takes effect at once or after a backfill, and
     /// the file is refused if `apply` would refuse it. With two files, no past events are considered.
-    Plan(definitions::PlanArguments),
+    Plan(definitions::plan::PlanArguments),
     /// Evaluate definitions on files of events, without a node.
     ///
     /// Prints one JSON object for each row of the spine, in the same order: its keys and `as_of`, then three objects
     /// with an entry for each feature: `features` (value or null), `status`, and `flags` (a list of rounded,
     /// inexact_input, partial_coverage; usually empty).
     Eval(eval::EvalArguments),
+    /// Run the test cases of definitions, without a node.
+    ///
+    /// A case in a file `*.test.yaml` has events, and reads with their expected values. Each value that differs is
+    /// printed with its line and the events behind it. Exit code 0 only if there are cases and all of them pass.
+    Test(test::TestArguments),
     /// Print the JSON schema of definitions files, for editors.
     Schema,
     /// Print the reference of operators and windows, or test them all on a node.
@@ -144,10 +155,16 @@ enum CliCommand {
     /// Prints the window and its tiles, or the inputs, from the state. With --events, it also reads the past records,
     /// lists those of the entity, and checks that they yield the value. Exit code 1 if they yield another one.
     Explain(explain::ExplainArguments),
+    /// Show the newest records of a source, beside their decoded fields.
+    ///
+    /// The newest is first. They are read again, under the definitions in force, and nothing is changed.
+    Events(events::EventsArguments),
     /// Show the distributions of served values, and their drift.
     ///
     /// Without a command: for each feature, what all nodes have served in this hour and the previous one.
     Health(health::HealthArguments),
+    /// Show when features and services were last read, and by whom.
+    Usage(usage::UsageArguments),
     /// Open the web console of a remote cluster.
     ///
     /// It uses your certificate and your token, and runs until Ctrl-C.
@@ -293,6 +310,8 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Access(command) => block_on(access::run(command)),
         CliCommand::Console(arguments) => block_on(console::run(arguments)),
         CliCommand::Explain(arguments) => block_on(explain::run(arguments)),
+        CliCommand::Events(arguments) => block_on(events::run(arguments)),
+        CliCommand::Usage(arguments) => block_on(usage::run(arguments)),
         CliCommand::Health(arguments) => block_on(health::run(arguments)),
         CliCommand::Actor(command) => block_on(actor::run(command)),
         CliCommand::Bench(command) => block_on(bench::run(command)),
@@ -302,9 +321,10 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Demo(arguments) => block_on(demo::run(arguments)),
         CliCommand::Init(arguments) => init::run(&arguments),
         CliCommand::Eval(arguments) => eval::run(&arguments),
+        CliCommand::Test(arguments) => test::run(&arguments),
         CliCommand::Feast(arguments) => feast::run(&arguments),
         CliCommand::Validate(arguments) => definitions::validate(&arguments),
-        CliCommand::Plan(arguments) => block_on(definitions::plan(arguments)),
+        CliCommand::Plan(arguments) => block_on(definitions::plan::run(arguments)),
         CliCommand::Schema => Ok(definitions::schema()),
         CliCommand::Config(command) => config::run(&command),
         CliCommand::Sim(command) => sim::run(&command),

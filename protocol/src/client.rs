@@ -12,7 +12,7 @@ mod hedging;
 mod unresponsive_nodes;
 mod routes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error as _;
 use std::hash::{Hash as _, Hasher as _};
 use std::marker::PhantomData;
@@ -92,6 +92,8 @@ struct ClientState {
     stats: Mutex<ClientStats>,
     /// By the hash of a request's names. The node checks each, so a collision only costs bytes.
     layouts: Mutex<BTreeMap<u64, KnownLayout>>,
+    /// Those that it has logged.
+    deprecations: Mutex<BTreeSet<String>>,
     is_closed: AtomicBool,
 }
 
@@ -140,6 +142,7 @@ impl Client {
             unresponsive_nodes: Mutex::default(),
             stats: Mutex::default(),
             layouts: Mutex::default(),
+            deprecations: Mutex::default(),
             is_closed: AtomicBool::new(false),
         });
         let refreshed = Arc::downgrade(&shared);
@@ -190,7 +193,12 @@ impl Client {
         let in_time = self.0.send_while_silent(&request);
         #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
         let answered = tokio::time::timeout(self.0.timeouts.deadline, in_time).await;
-        answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no node answered within the deadline")))
+        let reply =
+            answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no node answered within the deadline")))?;
+        for sentence in reply.deprecations.iter().filter(|it| self.0.deprecations.lock().insert((*it).clone())) {
+            tracing::warn!("{sentence}");
+        }
+        Ok(reply)
     }
 }
 

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backfill::{BackfillEnd, BackfillRequest, SourceBackfill};
 use crate::format_level::FormatLevel;
-use crate::ids::SourceId;
-use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId};
+use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId, SourceId};
 use crate::import::ImportChange;
 pub use crate::position::ActivationPoint;
 use crate::position::OffsetVector;
@@ -62,6 +61,9 @@ pub enum ControlChange {
     Split { definitions: String, ranges: u32 },
     /// Like [`Self::Backfill`], for an import from format level 4 on.
     Import { definitions: String, request: Box<BackfillRequest>, import: Box<ImportChange> },
+    /// Replaces the definitions by ones that differ only in metadata. No state depends on that, so the entry is in force
+    /// as soon as it exists: it has no decision, pauses nothing, and the plan keeps its index.
+    Amendment { definitions: String },
 }
 
 impl ControlChange {
@@ -114,6 +116,11 @@ impl ControlChange {
         matches!(self, Self::Backfill { .. } | Self::Import { .. })
     }
 
+    #[must_use]
+    pub fn is_amendment(&self) -> bool {
+        matches!(self, Self::Amendment { .. })
+    }
+
     /// The lowest level that can store the change. A cluster begins at that of its genesis.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
@@ -121,7 +128,7 @@ impl ControlChange {
             Self::Genesis { .. } | Self::Definitions { .. } => FormatLevel::ONE,
             Self::GenesisAt { level, .. } | Self::TruncatedGenesis { level, .. } => *level,
             Self::Backfill { .. } | Self::EndBackfill { .. } | Self::Split { .. } => FormatLevel::THREE,
-            Self::Import { .. } => FormatLevel::FOUR,
+            Self::Import { .. } | Self::Amendment { .. } => FormatLevel::FOUR,
         }
     }
 
@@ -135,7 +142,8 @@ impl ControlChange {
         | Self::Backfill { definitions, .. }
         | Self::EndBackfill { definitions, .. }
         | Self::Split { definitions, .. }
-        | Self::Import { definitions, .. }) = self;
+        | Self::Import { definitions, .. }
+        | Self::Amendment { definitions }) = self;
         definitions
     }
 
@@ -146,7 +154,7 @@ impl ControlChange {
         match self {
             Self::Genesis { v0, .. } | Self::GenesisAt { v0, .. } | Self::TruncatedGenesis { v0, .. } => v0,
             Self::Definitions { start_offsets, .. } | Self::Backfill { start_offsets, .. } => start_offsets,
-            Self::EndBackfill { .. } | Self::Split { .. } | Self::Import { .. } => &NONE,
+            Self::EndBackfill { .. } | Self::Split { .. } | Self::Import { .. } | Self::Amendment { .. } => &NONE,
         }
     }
 }

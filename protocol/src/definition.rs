@@ -4,35 +4,50 @@
 //! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
 //! compares two plans, with `side_effects`. `running` checks a change for a running cluster, and `activation` follows
 //! the control log. `written` finds the text of a feature.
+//!
+//! People hand in a `set` of files, which `merge` and `variables` turn into the one text that `entry` compiles. `owned`
+//! replaces the `objects` of one owner, and `rights` limits who may change them. `metadata` reads owners and
+//! descriptions, and `redefinition` guards what is protected.
 
 mod activation;
 mod change;
 mod compile;
 mod document;
 mod draft;
+mod entry;
+mod merge;
+mod metadata;
+mod objects;
+mod owned;
+mod redefinition;
+mod rights;
 mod running;
+mod set;
 mod shape;
 mod side_effects;
+mod variables;
 mod warnings;
 mod written;
 
 pub use self::activation::next_plan;
 pub use self::change::{ChangeEffect, ChangeKind, LostCoverage, PlanChange, changes, lost_coverage};
-pub use self::running::{ChangeRefusal, compile_change};
+use self::entry::EntryCompiler;
+pub use self::entry::{amended, is_amendment};
+pub use self::merge::DefinitionFile;
+pub use self::redefinition::{redefined_results, redefined_services, removed_owners};
+pub use self::rights::{ChangeRights, is_backfill_within, visible_text};
+pub use self::set::{ChangeRefusal, DefinitionSet};
 pub use self::shape::RESERVED;
 pub use self::side_effects::side_effects;
-pub use self::warnings::{may_accept_more, warnings};
+pub use self::variables::{VariableValues, read_variables};
+pub use self::warnings::{deprecated_uses, may_accept_more, warnings};
 pub use self::written::WrittenDefinitions;
 use crate::backfill::BackfillRequest;
-use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
-use crate::diagnostics::location::{SourceText, TextLocation};
+use crate::diagnostics::errors::DefinitionErrors;
 use crate::format_level::FormatLevel;
-use crate::ids::ControlIndex;
-use crate::ids::SourceId;
+use crate::ids::{ControlIndex, SourceId};
 use crate::import::ImportScope;
-use crate::limits;
-use crate::plan::Plan;
-use crate::plan::{CoverageStart, SourcePlan};
+use crate::plan::{CoverageStart, Plan, SourcePlan};
 use crate::time::Timestamp;
 
 /// The JSON schema of a definitions file, for editors. It covers the structure; only [`compile()`] resolves names.
@@ -60,7 +75,16 @@ pub fn compile_at_level(
     index: ControlIndex,
     level: FormatLevel,
 ) -> Result<Plan, DefinitionErrors> {
-    compile_entry(text, file, previous, index, level, None)
+    EntryCompiler { level, ..EntryCompiler::new(previous, index) }.compile(text, file)
+}
+
+/// Compiles a [`visible_text`], without the objects that name missing ones. Its ids are not those of the cluster.
+///
+/// # Errors
+/// The text is from a later release.
+pub fn compile_part(text: &str) -> Result<Plan, DefinitionErrors> {
+    let compiler = EntryCompiler { is_part: true, ..EntryCompiler::new(None, ControlIndex(0)) };
+    compiler.compile(&rights::complete_part(text), owned::CLUSTER_FILE)
 }
 
 /// Compiles the definitions that answer after a backfill that begins at entry `index`.
@@ -73,10 +97,20 @@ pub fn compile_backfill(
     served: &Plan,
     index: ControlIndex,
 ) -> Result<Plan, DefinitionErrors> {
+    let compiler = EntryCompiler { backfill: Some(request), ..EntryCompiler::new(Some(served), index) };
+    backfill_target(request, served, index, || compiler.compile(&request.definitions, file))
+}
+
+fn backfill_target(
+    request: &BackfillRequest,
+    served: &Plan,
+    index: ControlIndex,
+    compile: impl FnOnce() -> Result<Plan, DefinitionErrors>,
+) -> Result<Plan, DefinitionErrors> {
     let is_addition = request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition);
     let mut plan = match is_addition {
         true => Plan { index, backfills: served.backfills.after_end(false), ..served.clone() },
-        false => compile_entry(&request.definitions, file, Some(served), index, FormatLevel::NEWEST, Some(request))?,
+        false => compile()?,
     };
     for (source, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut plan.sources) {
         let newest_missing = request.sources.get(&source).map_or(Timestamp::MIN, |source| source.newest_missing);
@@ -90,31 +124,6 @@ pub fn compile_backfill(
         plan.coverage.push(CoverageStart { since: index, source, newest_missing });
     }
     Ok(plan)
-}
-
-fn compile_entry(
-    text: &str,
-    file: &str,
-    previous: Option<&Plan>,
-    index: ControlIndex,
-    level: FormatLevel,
-    backfill: Option<&BackfillRequest>,
-) -> Result<Plan, DefinitionErrors> {
-    let mut errors = ErrorCollector::at_level(level);
-    let source = SourceText::new(text);
-    if text.len() > limits::DEFINITIONS_BYTES_MAX {
-        let message = format!("the file has {} bytes; the limit is {}", text.len(), limits::DEFINITIONS_BYTES_MAX);
-        errors.add(TextLocation::START, message);
-        return Err(errors.finish(file, &source));
-    }
-    let plan = document::parse(text, &mut errors).and_then(|root| {
-        let draft = draft::read(&root, &source, &mut errors);
-        compile::plan(&draft, previous, index, backfill, &mut errors)
-    });
-    match plan {
-        Some(plan) if errors.is_empty() => Ok(plan),
-        _ => Err(errors.finish(file, &source)),
-    }
 }
 
 #[cfg(test)]

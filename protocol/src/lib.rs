@@ -19,6 +19,7 @@
 //! | manifest | the object with the owner and snapshot of a range | [`manifest::Manifest`] |
 //! | node record | the offsets of a node's idle ranges, stored in its lease | [`node_record::NodeRecord`] |
 //! | sink | sends records of features to a destination | [`plan::sink`], [`sinks`] |
+//! | usage | when features were last read, and by whom | [`usage`] |
 //! | control log | numbered changes of the definitions | [`control`] |
 //! | format level | which stored formats and definitions a cluster may use | [`format_level`] |
 //! | event history, link | accepted events as files in the object store / the boundary between two files | [`history`] |
@@ -61,6 +62,7 @@ pub mod store_copy;
 pub mod table_log;
 pub mod time;
 pub mod topics;
+pub mod usage;
 pub mod value;
 pub mod varint;
 #[cfg(feature = "wire")]

@@ -257,6 +257,12 @@ pub const VISIBILITY_SAMPLES_MAX: usize = 1 << 16;
 pub const HISTORY_FILE_BYTES: usize = 64 << 20;
 /// Largest file of definitions or settings, bytes.
 pub const DEFINITIONS_BYTES_MAX: usize = 1 << 20;
+/// Bytes of `description` and of `deprecated`.
+pub const DESCRIPTION_BYTES_MAX: usize = 4096;
+/// Bytes of an owner, and of the name and the value of a tag.
+pub const LABEL_BYTES_MAX: usize = 128;
+/// Tags of one object or feature.
+pub const TAGS_MAX: usize = 32;
 /// Nesting depth of a definitions file. A window is at depth six; the limit bounds recursion.
 pub const DEFINITIONS_DEPTH_MAX: usize = 16;
 /// Errors listed for one definitions file.

@@ -1,6 +1,7 @@
 //! The plan: compiled definitions with fields by slot, measures by index and windows by ladder level. Its parts are
 //! `measure`, `operator`, `sequence`, `calendar` and `session` windows, `derived` features, `joined` views, a `table`,
 //! `coverage`, size bounds in `entity_size`, a running `backfill`, and what a source carries over from its `past`.
+//! `metadata` has descriptions and owners, `scope` selects objects for rights, and `lineage` finds inputs.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
 //! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
@@ -15,18 +16,21 @@ mod field;
 mod format;
 mod joined;
 mod key_spelling;
+mod lineage;
 mod measure;
+mod metadata;
 mod missing;
 mod operator;
 mod past;
+mod requested;
 mod row_share;
+mod scope;
 mod sequence;
 mod session;
 pub mod sink;
 mod table;
 mod undated;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use crate::expression::{ListType, ResultType};
@@ -40,13 +44,16 @@ pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, NULL_SPELLING
 pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
 pub use joined::{JoinInput, JoinPlan, JoinedViewPlan, ReadableView};
 pub use measure::{Measure, MeasureType};
+pub use metadata::{DeclaredMetadata, ObjectKind, ObjectMetadata, PlanMetadata};
 pub use missing::MissingPolicy;
 pub use operator::{
     AccumulatorSet, AnomalyBaseline, ExactLimits, Operator, OperatorArgument, PercentileLevel, SECONDS, SigmaThreshold,
     VarianceKind,
 };
 pub use past::{EarlierTimeRules, IdAnchor, IdRules, SourcePast};
+pub use requested::{QualifiedName, UnknownName};
 pub use row_share::RowShare;
+pub use scope::ObjectScope;
 pub use sequence::{SequenceField, record_fields};
 use serde::{Deserialize, Serialize};
 pub use session::SessionWindow;
@@ -90,6 +97,8 @@ pub struct Plan {
     pub sinks: Vec<Arc<sink::SinkPlan>>,
     #[serde(skip)]
     pub backfills: BackfillLog,
+    #[serde(skip)]
+    pub metadata: Arc<PlanMetadata>,
 }
 
 impl Plan {
@@ -163,16 +172,11 @@ impl Plan {
     /// If the plan has no such view.
     #[must_use]
     pub fn result_names(&self, views: &[usize], are_full: bool) -> Vec<Vec<String>> {
-        let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
-        for result in views.iter().flat_map(|view| self.readable(*view).results()) {
-            *occurrences.entry(result).or_default() += 1;
-        }
-        let name = |view: ReadableView<'_>, result: &str| match occurrences.get(result) {
-            Some(1) if !are_full => result.to_owned(),
-            _ => format!("{}__{result}", view.name()),
-        };
-        let of_view = |view: ReadableView<'_>| view.results().map(|result| name(view, result)).collect();
-        views.iter().map(|view| of_view(self.readable(*view))).collect()
+        let views = views.iter().map(|view| self.readable(*view));
+        let all =
+            views.clone().flat_map(|it| it.results().map(move |feature| QualifiedName { view: it.name(), feature }));
+        let mut names = QualifiedName::column_names(&all.collect::<Vec<_>>(), are_full).into_iter();
+        views.map(|view| names.by_ref().take(view.results().count()).collect()).collect()
     }
 
     #[must_use]
@@ -324,7 +328,7 @@ pub struct ServicePlan {
 }
 
 /// One feature of a service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServiceResult {
     /// The read index of a view: see [`Plan::readable`].
     pub view: usize,

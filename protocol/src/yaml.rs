@@ -3,8 +3,11 @@
 //! The tree is built from parser events, so that nothing is expanded and nesting is bounded. What is not plain data is
 //! listed as a [`YamlProblem`]; each reader of the tree has its own messages for these.
 
+mod writing;
+
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle};
 
+pub use self::writing::write;
 pub use crate::diagnostics::location::YamlStyle;
 use crate::diagnostics::location::{LocatedText, LocatedValue, TextLocation};
 use crate::limits;
@@ -78,6 +81,14 @@ impl YamlFile {
         }
     }
 
+    /// Like [`Self::parse`], with the locations that `text` has after `lines` other lines.
+    pub(crate) fn parse_after(text: &str, lines: usize) -> Self {
+        let mut file = Self::parse(text);
+        file.documents.iter_mut().for_each(|root| root.move_down(lines));
+        file.problems.iter_mut().map(|it| &mut it.at).chain(&mut file.separating_tab).for_each(|at| at.line += lines);
+        file
+    }
+
     fn parse_unchanged(text: &str) -> Self {
         let mut file = Self::default();
         let ended = file.read_events(text);
@@ -128,6 +139,67 @@ impl YamlFile {
             _ => self.documents.push(node),
         }
         Ok(())
+    }
+}
+
+impl YamlNode {
+    /// A text that is not read as null or as a number.
+    pub(crate) fn of_text(at: TextLocation, text: String) -> Self {
+        let style = if text.starts_with(char::is_alphabetic) && text != "null" {
+            YamlStyle::Plain
+        } else {
+            YamlStyle::SingleQuoted
+        };
+        Self { at, value: YamlValue::Scalar(YamlScalar { text, style, end: at }) }
+    }
+
+    /// `None` for a list or a map.
+    #[must_use]
+    pub fn text(&self) -> Option<&str> {
+        if let YamlValue::Scalar(scalar) = &self.value { Some(&scalar.text) } else { None }
+    }
+
+    /// Empty unless it is a map.
+    #[must_use]
+    pub fn entries(&self) -> &[(LocatedText, Self)] {
+        if let YamlValue::Map(entries) = &self.value { entries } else { &[] }
+    }
+
+    /// Empty unless it is a list.
+    #[must_use]
+    pub fn items(&self) -> &[Self] {
+        if let YamlValue::List(items) = &self.value { items } else { &[] }
+    }
+
+    pub fn members(&self) -> impl Iterator<Item = (&str, &Self)> {
+        self.entries().iter().map(|(key, value)| (key.value.as_str(), value))
+    }
+
+    #[must_use]
+    pub fn member(&self, name: &str) -> Option<&Self> {
+        self.members().find(|(key, _)| *key == name).map(|(_, value)| value)
+    }
+
+    pub(crate) fn entries_mut(&mut self) -> Option<&mut Vec<(LocatedText, Self)>> {
+        if let YamlValue::Map(entries) = &mut self.value { Some(entries) } else { None }
+    }
+
+    pub(crate) fn take_member(&mut self, name: &str) -> Option<Self> {
+        self.entries_mut()?.extract_if(.., |(key, _)| key.value == name).next().map(|(_, value)| value)
+    }
+
+    fn move_down(&mut self, lines: usize) {
+        self.at.line += lines;
+        match &mut self.value {
+            YamlValue::Scalar(scalar) => scalar.end.line += lines,
+            YamlValue::List(items) => items.iter_mut().for_each(|item| item.move_down(lines)),
+            YamlValue::Map(entries) => {
+                for (key, value) in entries {
+                    key.at.line += lines;
+                    value.move_down(lines);
+                }
+            }
+        }
     }
 }
 

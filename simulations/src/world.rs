@@ -626,6 +626,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::Segment(..)
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
+            | ObjectKey::Usage
             | ObjectKey::CopyRecord
             | ObjectKey::SinkResend(_)
             | ObjectKey::History(_) => {}

@@ -49,6 +49,8 @@ pub enum OwnershipEffect {
     Split { bits: u8 },
     /// The entry was aborted. Ends its hold.
     Abort { index: ControlIndex },
+    /// The entry is an amendment, which is in force without a hold.
+    Amend { entry: ControlEntry },
     /// This node's proposal ended, or will be tried again.
     Proposed { index: ControlIndex, conclusion: ProposalOutcome },
 
@@ -95,6 +97,8 @@ pub enum OwnershipEffect {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProposalOutcome {
     Decided(ControlDecision),
+    /// The amendment exists, and needs no decision.
+    Amended,
     /// Another proposal took the index or was activated first. Review it, and propose again if needed.
     Superseded,
     /// A range's manifest stores an older index than the one in force: its owner is behind, or there is none. It is

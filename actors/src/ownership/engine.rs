@@ -94,7 +94,7 @@ pub struct OwnershipEngine {
 #[derive(Clone, Debug)]
 struct PendingProposal {
     change: ControlChange,
-    /// The active entry that the change is based on.
+    /// The active entry or amendment that the change is based on.
     after: ControlIndex,
     overridden: bool,
     upgrade: Option<LevelUpgrade>,
@@ -313,7 +313,10 @@ impl OwnershipEngine {
         change: ControlChange,
         overridden: bool,
     ) -> Result<Vec<OwnershipEffect>, ProposeError> {
-        self.begin_proposal(now, PendingProposal { change, after: self.index(), overridden, upgrade: None, due: now })
+        self.begin_proposal(
+            now,
+            PendingProposal { change, after: self.revision(), overridden, upgrade: None, due: now },
+        )
     }
 
     /// Proposes a higher format level, with an entry that repeats the `definitions` in force. It is not retried after
@@ -326,7 +329,16 @@ impl OwnershipEngine {
     ) -> Result<Vec<OwnershipEffect>, ProposeError> {
         let change = ControlChange::Definitions { definitions, start_offsets: OffsetVector::default() };
         let upgrade = Some(upgrade);
-        self.begin_proposal(now, PendingProposal { change, after: self.index(), overridden: false, upgrade, due: now })
+        self.begin_proposal(
+            now,
+            PendingProposal { change, after: self.revision(), overridden: false, upgrade, due: now },
+        )
+    }
+
+    /// The latest entry that is active or an amendment. A proposal is based on it.
+    #[must_use]
+    pub fn revision(&self) -> ControlIndex {
+        self.participant.as_ref().map_or(ControlIndex(0), ControlParticipant::revision)
     }
 
     fn begin_proposal(

@@ -32,8 +32,7 @@
 use std::fmt;
 
 use featuregrid_protocol::history::HistoryFileName;
-use featuregrid_protocol::ids::Offset;
-use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, PartitionId, SourceId};
+use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportId;
 use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
@@ -91,6 +90,8 @@ pub enum ObjectKey {
     /// The profiles of an hour and an incarnation.
     Health(u32, Incarnation),
     HealthReference,
+    /// When features were last read.
+    Usage,
     /// Written by `featuregrid store copy`.
     CopyRecord,
 }
@@ -158,6 +159,7 @@ impl ObjectKey {
                 | Self::Segment(..)
                 | Self::Health(..)
                 | Self::HealthReference
+                | Self::Usage
         )
     }
 
@@ -242,6 +244,7 @@ impl ObjectKey {
                 let (source, first) = name.split_once('/')?;
                 Self::Segment(SourceId(source.parse().ok()?), first.parse().ok()?)
             }
+            "usage" if name == "reads" => Self::Usage,
             "health" if name == "reference" => Self::HealthReference,
             "health" => {
                 let (hour, incarnation) = name.split_once('/')?;
@@ -296,6 +299,7 @@ impl fmt::Display for ObjectKey {
             Self::Segment(source, first) => write!(f, "table/{:05}/{first:020}", source.0),
             Self::Health(hour, by) => write!(f, "health/{hour:010}/{:010}-{:020}", by.node.0, by.boot),
             Self::HealthReference => write!(f, "health/reference"),
+            Self::Usage => write!(f, "usage/reads"),
             Self::CopyRecord => write!(f, "copy/record"),
             Self::SinkPositions(node) => write!(f, "sink-position/{:010}", node.0),
             Self::SinkResend(sink) => write!(f, "sink-resend/{sink}"),

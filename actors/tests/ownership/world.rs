@@ -6,7 +6,7 @@ use featuregrid_actors::ownership::{OwnershipEffect, OwnershipMessage, ProgressS
 use featuregrid_actors::ports::{
     GetOutcome, ListOutcome, MonotonicTime, ObjectKey, PutOutcome, StoreReply, StoreRequest,
 };
-use featuregrid_protocol::control::{ControlChange, ControlDecision};
+use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::position::{OffsetVector, offsets};
@@ -98,6 +98,7 @@ pub(crate) struct EngineTestWorld {
     ends: Vec<u64>,
     actors: BTreeMap<(RangeId, Epoch), (usize, u64)>,
     decisions: BTreeMap<ControlIndex, ControlDecision>,
+    successors: BTreeMap<String, ControlIndex>,
     /// The node that placement prefers for each range.
     homes: BTreeMap<RangeId, usize>,
     pub(crate) counters: EngineTestCounters,
@@ -134,6 +135,7 @@ impl EngineTestWorld {
             ends: vec![20],
             actors: BTreeMap::new(),
             decisions: BTreeMap::new(),
+            successors: BTreeMap::new(),
             homes: BTreeMap::new(),
             counters: EngineTestCounters::default(),
             violations: Vec::new(),
@@ -323,9 +325,10 @@ impl EngineTestWorld {
             }
         }
         if self.now < FAULTS_END && self.rng.permille(6) {
-            let change = ControlChange::Definitions {
-                definitions: self.rng.next().to_string(),
-                start_offsets: OffsetVector::default(),
+            let definitions = self.nodes[node].engine.revision().0.to_string();
+            let change = match self.rng.next() % 4 {
+                0 => ControlChange::Amendment { definitions },
+                _ => ControlChange::Definitions { definitions, start_offsets: OffsetVector::default() },
             };
             if let Ok(effects) = self.nodes[node].engine.propose(clock, change, false) {
                 self.perform(node, effects);
@@ -385,9 +388,11 @@ impl EngineTestWorld {
                     self.nodes[node].active.insert(entry.index, at.clone());
                     if entry.index > ControlIndex(0) {
                         self.check_decision(entry.index, ControlDecision::Active(at));
+                        self.check_base(&entry);
                     }
                 }
                 OwnershipEffect::Abort { index } => self.check_decision(index, ControlDecision::Aborted),
+                OwnershipEffect::Amend { entry } => self.check_base(&entry),
                 OwnershipEffect::Cut { range } => {
                     if self.rng.permille(900) {
                         self.nodes[node].cutting.push(range);
@@ -431,6 +436,14 @@ impl EngineTestWorld {
                     self.nodes[node].restore(&v, ControlIndex(index));
                 }
             }
+        }
+    }
+
+    /// The text of an entry is the revision that its proposer knew. Of two with the same, one would undo the other.
+    fn check_base(&mut self, entry: &ControlEntry) {
+        let first = *self.successors.entry(entry.change.definitions().to_owned()).or_insert(entry.index);
+        if first != entry.index {
+            self.violations.push(format!("{first} and {} are based on the same revision", entry.index));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Turns the credential of a call into an identity. A cache spares later calls the signature.
 
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use featuregrid_base::clock;
 use featuregrid_protocol::time::Timestamp;
@@ -9,45 +9,15 @@ use hyper::header::HeaderValue;
 use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tonic::Extensions;
 use webpki::EndEntityCert;
 
 use crate::api_token::{self, Sha256Digest, sha256};
+use crate::identity::{ANONYMOUS, CallerIdentity};
 use crate::jwt::{IssuerKeys, KeySet, KeyStore, PresentedJwt, caller_of};
-use crate::limits::GrantLimits;
-use crate::roles::RoleSet;
 use crate::rules::{AccessRules, GrantSubject, TrustedIssuer, has_claim};
 
 const CACHE_ENTRIES_MAX: usize = 10_000;
 const NEVER: Timestamp = Timestamp(i64::MAX);
-
-static ANONYMOUS: LazyLock<Arc<CallerIdentity>> =
-    LazyLock::new(|| Arc::new(CallerIdentity { name: "anonymous".into(), roles: RoleSet::ALL, limits: None }));
-
-#[derive(Debug)]
-pub struct CallerIdentity {
-    pub name: Arc<str>,
-    pub roles: RoleSet,
-    /// Those of its first grant that has some, with the `to` of that grant.
-    pub(crate) limits: Option<(String, GrantLimits)>,
-}
-
-impl CallerIdentity {
-    /// The caller of a request. On a port that needs no credential, it is anonymous and has all roles.
-    #[must_use]
-    pub fn of(request: &Extensions) -> &Self {
-        request.get::<Arc<Self>>().unwrap_or_else(|| &ANONYMOUS)
-    }
-
-    fn new(name: &str, rules: &AccessRules, is_subject: impl Fn(&GrantSubject) -> bool) -> Arc<Self> {
-        let grants = || rules.grants.iter().filter(|grant| is_subject(&grant.subject));
-        Arc::new(Self {
-            name: name.into(),
-            roles: grants().flat_map(|grant| grant.roles.iter()).collect(),
-            limits: grants().find_map(|grant| Some((grant.to.clone(), grant.limits?))),
-        })
-    }
-}
 
 pub(crate) enum CallerCredential {
     /// The port needs none.

@@ -28,15 +28,17 @@ pub(crate) enum CallAudience {
     AnyIdentity,
     /// Any one of the roles suffices.
     Roles(&'static [AccessRole]),
+    /// The call concerns all objects, so a grant with `only` does not count.
+    Unlimited(&'static [AccessRole]),
 }
 
 impl CallAudience {
     pub(crate) fn roles(self) -> &'static [AccessRole] {
-        if let Self::Roles(roles) = self { roles } else { &[] }
+        if let Self::Roles(roles) | Self::Unlimited(roles) = self { roles } else { &[] }
     }
 
     pub(crate) fn is_audited(self) -> bool {
-        matches!(self, Self::Roles(roles) if !roles.contains(&Read) && !roles.contains(&Push))
+        matches!(self, Self::Roles(roles) | Self::Unlimited(roles) if !roles.contains(&Read) && !roles.contains(&Push))
     }
 }
 
@@ -62,6 +64,7 @@ const STATUS: CallAudience = CallAudience::Roles(&[Read, Define, Operate]);
 const READ: CallAudience = CallAudience::Roles(&[Read]);
 const DEFINE: CallAudience = CallAudience::Roles(&[Define]);
 const OPERATE: CallAudience = CallAudience::Roles(&[Operate]);
+const OPERATE_ALL: CallAudience = CallAudience::Unlimited(&[Operate]);
 
 /// The name of a call in messages: the method of an RPC, or the route.
 pub(crate) fn call_name(api: ClientApi, path: &str) -> &str {
@@ -72,7 +75,7 @@ pub(crate) fn entry_of(api: ClientApi, path: &str) -> Option<CallEntry> {
     match (api, path) {
         (ClientApi::Grpc, _) => grpc_entry(path),
         (ClientApi::Metrics, "/livez" | "/readyz") | (ClientApi::Feast, "/health") => plain(CallAudience::Everybody),
-        (ClientApi::Metrics, "/metrics") => plain(READ),
+        (ClientApi::Metrics, "/metrics") => plain(CallAudience::Unlimited(&[Read])),
         (
             ClientApi::Feast,
             "/get-online-features"
@@ -106,9 +109,11 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         | "Admin/GetMembers" => plain(CallAudience::AnyIdentity),
         "Admin/GetRanges" => inspected(CallAudience::AnyIdentity, |message| {
             let v1::GetRangesRequest { busy, .. } = Message::decode(message)?;
-            Ok(CallDetails { audience: busy.then_some(OPERATE), object: marked("", &[("busy", busy)]) })
+            Ok(CallDetails { audience: busy.then_some(OPERATE_ALL), object: marked("", &[("busy", busy)]) })
         }),
-        "Admin/GetStatus" | "Admin/GetDefinitions" | "Admin/GetBackfill" | "Tables/ListTables" => plain(STATUS),
+        "Admin/GetStatus" | "Admin/GetDefinitions" | "Admin/GetBackfill" | "Admin/GetUsage" | "Tables/ListTables" => {
+            plain(STATUS)
+        }
         "Tables/SyncTable" => inspected(STATUS, |message| {
             let v1::SyncTableRequest { table, compare, accept, prune } = Message::decode(message)?;
             let object = marked(&table, &[("compare", compare), ("accept", accept), ("prune", prune)]);
@@ -116,32 +121,35 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         }),
         "Sinks/ListSinks" | "Admin/GetFeatureHealth" => plain(CallAudience::Roles(&[Read, Operate])),
         "Admin/Apply" => inspected(DEFINE, |message| {
-            let v1::ApplyRequest { file, definitions, dry_run, cancel, .. } = Message::decode(message)?;
-            let hash = format!("sha256 {}", hex::encode(sha256(definitions.as_bytes())));
-            about(marked(&file, &[(&hash, !cancel), ("dry run", dry_run), ("cancel", cancel)]))
+            let v1::ApplyRequest { file, definitions, files, variables, only, dry_run, cancel, .. } =
+                Message::decode(message)?;
+            let values = variables.iter().map(|(name, value)| format!("{name}={value}\n"));
+            let text = if files.is_empty() { definitions } else { files.into_iter().map(|file| file.text).collect() };
+            let hash = format!("sha256 {}", hex::encode(sha256((text + &values.collect::<String>()).as_bytes())));
+            about(marked(&file, &[(&hash, !cancel), ("only", only), ("dry run", dry_run), ("cancel", cancel)]))
         }),
         "Admin/Import" => inspected(DEFINE, |message| {
             let v1::ImportRequest { source, dry_run, .. } = Message::decode(message)?;
             about(marked(&source, &[("dry run", dry_run)]))
         }),
         "Admin/PutImportFile" => inspected(DEFINE, |message| about(v1::PutImportFileRequest::decode(message)?.source)),
-        "Admin/SetHealthReference" => inspected(DEFINE, |message| {
+        "Admin/SetHealthReference" => inspected(CallAudience::Unlimited(&[Define]), |message| {
             about(marked("", &[("clear", v1::SetHealthReferenceRequest::decode(message)?.clear)]))
         }),
         "Admin/Explain" => inspected(OPERATE, |message| {
             let v1::ExplainRequest { view, feature, .. } = Message::decode(message)?;
             about(if feature.is_empty() { view } else { format!("{view}:{feature}") })
         }),
-        "Admin/GetDigest" | "Admin/Upgrade" => plain(OPERATE),
+        "Admin/GetDigest" | "Admin/Upgrade" => plain(OPERATE_ALL),
         "Admin/GetActor" => inspected(OPERATE, |message| about(v1::GetActorRequest::decode(message)?.view)),
-        "Admin/MoveRange" => inspected(OPERATE, |message| {
+        "Admin/MoveRange" => inspected(OPERATE_ALL, |message| {
             let v1::MoveRangeRequest { range, node } = Message::decode(message)?;
             about(format!("{range} to {node}"))
         }),
         "Admin/SplitRanges" => {
-            inspected(OPERATE, |message| about(format!("to {}", v1::SplitRangesRequest::decode(message)?.ranges)))
+            inspected(OPERATE_ALL, |message| about(format!("to {}", v1::SplitRangesRequest::decode(message)?.ranges)))
         }
-        "Admin/Drain" => inspected(OPERATE, |message| {
+        "Admin/Drain" => inspected(OPERATE_ALL, |message| {
             let v1::DrainRequest { node, undo } = Message::decode(message)?;
             about(marked(&node, &[("undo", undo)]))
         }),
@@ -152,6 +160,9 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
             let v1::ReplayDeadLettersRequest { filter, dry_run } = Message::decode(message)?;
             about(marked(&source_of(filter), &[("dry run", dry_run)]))
         }),
+        "Activity/GetTraffic" => plain(STATUS),
+        "Activity/ListEvents" => inspected(OPERATE, |message| about(v1::ListEventsRequest::decode(message)?.source)),
+        "Activity/ListKeys" => inspected(OPERATE, |message| about(v1::ListKeysRequest::decode(message)?.view)),
         "Sinks/ShowSinkRecord" => inspected(OPERATE, |message| about(v1::ShowSinkRecordRequest::decode(message)?.sink)),
         "Sinks/ResendSink" => inspected(OPERATE, |message| about(v1::ResendSinkRequest::decode(message)?.sink)),
         "Sinks/ListSinkDeadLetters" => stream(inspected(OPERATE, filtered_sink)),

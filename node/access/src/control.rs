@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use featuregrid_base::clock;
 use featuregrid_base::reload::{ReloadMessages, ReloadedValue};
 use featuregrid_base::tasks::{self, TaskKind};
+use featuregrid_protocol::plan::Plan;
 
 use crate::audit::{AuditLog, AuditTarget};
 use crate::authenticator::CallerAuthenticator;
@@ -123,6 +124,22 @@ impl AccessControl {
         self.authenticator.sweep(&rules);
         self.usage.sweep(Instant::now());
         self.audit.next_second();
+    }
+
+    /// Warns once about each name in a grant that the definitions lack. `plan` returns those in force.
+    pub fn watch_names(self: &Arc<Self>, plan: impl Fn() -> Arc<Plan> + Clone + Send + Sync + 'static) {
+        let watch = tasks::spawn(TaskKind::Access, (Arc::downgrade(self), plan), async |(weak, plan)| {
+            let mut logged = Vec::new();
+            while let Some(warnings) = weak.upgrade().map(|control| control.rules.get().unmatched_names(&plan())) {
+                warnings
+                    .iter()
+                    .filter(|warning| !logged.contains(*warning))
+                    .for_each(|warning| tracing::warn!("{warning}"));
+                logged = warnings;
+                tokio::time::sleep(UPKEEP_INTERVAL).await;
+            }
+        });
+        watch.detach();
     }
 
     /// Whether a node that has just started should not be ready yet, because an issuer has not supplied its keys.

@@ -18,10 +18,11 @@ use tonic::Code;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 
 use crate::audit::AuditLine;
-use crate::authenticator::{BadCredential, CallerCredential, CallerIdentity};
+use crate::authenticator::{BadCredential, CallerCredential};
 use crate::calls::{CallAudience, ClientApi, RequestInspector, call_name, entry_of};
 use crate::control::AccessControl;
 use crate::counts::AccessOutcome;
+use crate::identity::CallerIdentity;
 use crate::limits::CallPermit;
 use crate::refusal::CallRefusal;
 use crate::roles::AccessRole;
@@ -134,17 +135,24 @@ impl GuardedCall {
     }
 
     fn check_role(&self) -> Result<(), CallRefusal> {
-        let CallAudience::Roles(roles) = self.audience else { return Ok(()) };
+        let (CallAudience::Roles(roles) | CallAudience::Unlimited(roles)) = self.audience else { return Ok(()) };
         if self.held_role().is_some() {
             return Ok(());
         }
         self.record_refusal(AccessOutcome::Denied, None);
-        Err(CallRefusal::denied(&self.line().identity, call_name(self.api, self.uri.path()), roles))
+        let mut refusal = CallRefusal::denied(&self.line().identity, call_name(self.api, self.uri.path()), roles);
+        if self.identity.as_ref().is_some_and(|identity| roles.iter().any(|role| identity.roles.contains(*role))) {
+            refusal.message += " in a grant without `only`";
+        }
+        Err(refusal)
     }
 
     fn held_role(&self) -> Option<AccessRole> {
-        let held = self.identity.as_ref()?.roles;
-        self.audience.roles().iter().copied().find(|role| held.contains(*role))
+        let identity = self.identity.as_ref()?;
+        self.audience.roles().iter().copied().find(|role| match self.audience {
+            CallAudience::Unlimited(_) => identity.has_unlimited(*role),
+            _ => identity.roles.contains(*role),
+        })
     }
 
     /// Calls without a role do not count: clients make them every second, to route.

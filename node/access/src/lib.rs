@@ -1,12 +1,13 @@
 //! Who may do what on the client ports of a node. Nothing here is stored in the bucket or sent to other nodes.
 //!
-//! A call passes these steps: credential, identity, role, limits, audit, handler.
+//! A call passes these steps: credential, identity, role, limits, audit, handler. The handler keeps to the
+//! objects that [`CallerIdentity::scope`] has.
 //!
 //! | module | content |
 //! |---|---|
 //! | `layer` | these steps, for the routers of all ports |
 //! | `control` | the state that the ports share |
-//! | `authenticator` | turns a credential into an identity |
+//! | `authenticator`, `identity` | turns a credential into an identity, with its rights |
 //! | `jwt` | checks JWTs, and fetches the keys of their issuers |
 //! | `audit`, `refusal`, `counts` | what operators and callers learn of a call |
 //! | `rules` | the access file |
@@ -20,6 +21,7 @@ mod authenticator;
 mod calls;
 mod control;
 mod counts;
+mod identity;
 mod jwt;
 mod layer;
 mod limits;
@@ -28,10 +30,10 @@ mod roles;
 mod rules;
 
 pub use self::audit::AuditTarget;
-pub use self::authenticator::CallerIdentity;
 pub use self::calls::ClientApi;
 pub use self::control::{AccessControl, AccessSettings, is_loopback};
 pub use self::counts::AccessSample;
+pub use self::identity::CallerIdentity;
 pub use self::refusal::CallRefusal;
 pub use self::roles::{AccessRole, RoleSet};
 pub use self::rules::AccessRules;

@@ -9,7 +9,7 @@ pub enum AccessRole {
 }
 
 impl AccessRole {
-    pub(crate) const ALL: [Self; 4] = [Self::Read, Self::Push, Self::Define, Self::Operate];
+    pub const ALL: [Self; 4] = [Self::Read, Self::Push, Self::Define, Self::Operate];
 
     #[must_use]
     pub fn name(self) -> &'static str {

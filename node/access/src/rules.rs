@@ -6,11 +6,14 @@ mod tests;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
 use featuregrid_base::http_client::HttpProxy;
 use featuregrid_base::text_file;
 use featuregrid_protocol::client::is_loopback;
+use featuregrid_protocol::diagnostics::location::LocatedText;
+use featuregrid_protocol::diagnostics::suggest;
+use featuregrid_protocol::plan::{ObjectKind, ObjectScope, Plan};
 use featuregrid_protocol::time::Timestamp;
 use hyper::Uri;
 use serde_json::Value;
@@ -27,6 +30,16 @@ pub struct AccessRules {
     pub(crate) grants: Vec<AccessGrant>,
     /// The ports that need no credential.
     pub(crate) open: Vec<ClientApi>,
+    /// Those under `only`, of all grants.
+    pub(crate) names: Vec<GrantedName>,
+    path: PathBuf,
+}
+
+#[derive(Debug)]
+pub(crate) struct GrantedName {
+    /// `None` for an owner.
+    kind: Option<ObjectKind>,
+    name: LocatedText,
 }
 
 #[derive(Debug)]
@@ -70,6 +83,8 @@ pub(crate) struct AccessGrant {
     pub(crate) to: String,
     pub(crate) subject: GrantSubject,
     pub(crate) roles: RoleSet,
+    /// `only`
+    pub(crate) scope: Option<Arc<ObjectScope>>,
     pub(crate) limits: Option<GrantLimits>,
 }
 
@@ -94,9 +109,28 @@ impl AccessRules {
 
     /// Relative paths in `text` start at the folder of `path`.
     pub(crate) fn parse(path: &Path, text: &str) -> anyhow::Result<Self> {
-        parse::rules(text, path.parent().unwrap_or(path)).map_err(|mistake| {
+        let rules = parse::rules(text, path.parent().unwrap_or(path)).map_err(|mistake| {
             anyhow::anyhow!("{}:{}:{}: {}", path.display(), mistake.at.line, mistake.at.column, mistake.value)
-        })
+        })?;
+        Ok(Self { path: path.to_owned(), ..rules })
+    }
+
+    /// A warning for each name under `only` that the definitions lack.
+    #[must_use]
+    pub fn unmatched_names(&self, plan: &Plan) -> Vec<String> {
+        let warning = |GrantedName { kind, name: LocatedText { at, value } }: &GrantedName| {
+            let known = kind.map_or_else(|| Vec::from_iter(plan.metadata.owners()), |kind| plan.object_names(kind));
+            (!known.contains(&&**value)).then(|| {
+                let near = suggest::closest(value, known).map(|near| format!("; did you mean `{near}`?"));
+                let place = format!("{}:{}:{}", self.path.display(), at.line, at.column);
+                let noun = kind.map_or("owner", ObjectKind::name);
+                format!(
+                    "{place}: the definitions have no {noun} `{value}`, so this name grants nothing yet{}",
+                    near.unwrap_or_default()
+                )
+            })
+        };
+        self.names.iter().filter_map(warning).collect()
     }
 
     /// One line for each grant and each open port.
@@ -104,7 +138,8 @@ impl AccessRules {
     pub fn describe(&self) -> Vec<[String; 2]> {
         let grants = self.grants.iter().map(|grant| {
             let roles = grant.roles.iter().map(|role| role.name()).collect::<Vec<_>>().join(", ");
-            [grant.to.clone(), roles + if grant.limits.is_some() { " (with limits)" } else { "" }]
+            let only = grant.scope.as_ref().map(|scope| format!(", only {scope}")).unwrap_or_default();
+            [grant.to.clone(), roles + &only + if grant.limits.is_some() { " (with limits)" } else { "" }]
         });
         grants
             .chain(self.open.iter().map(|api| ["everybody".to_owned(), format!("all of the port {}", api.name())]))

@@ -8,10 +8,11 @@ use axum::http::request::Parts;
 use axum::http::{self, HeaderMap, HeaderValue, StatusCode, header::AUTHORIZATION};
 use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use featuregrid_protocol::wire::v1::{
-    self, admin_client::AdminClient, feature_grid_client::FeatureGridClient, sinks_client::SinksClient,
-    tables_client::TablesClient,
+    self, activity_client::ActivityClient, admin_client::AdminClient, feature_grid_client::FeatureGridClient,
+    sinks_client::SinksClient, tables_client::TablesClient,
 };
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 use tonic::transport::server::TcpConnectInfo;
 use tonic::{Code, Response, Status, Streaming, body::Body};
 use tower::ServiceExt as _;
@@ -25,6 +26,10 @@ const PART_TIMEOUT: Duration = Duration::from_secs(3);
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Below the longest deadline that a node accepts. A scan also ends when the browser leaves.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(500);
+/// A node reads the end of its log at low priority.
+const TAIL_TIMEOUT: Duration = Duration::from_secs(30);
+/// For a page that makes a call for each view or key.
+pub(crate) const CALLS_AT_A_TIME: usize = 4;
 /// All versions of the definitions come in one reply.
 const REPLY_BYTES_MAX: usize = 256 << 20;
 
@@ -74,6 +79,7 @@ pub(crate) struct NodeCalls {
     node: ConsoleChannel,
     /// `None` from a release without access control.
     identity: Option<v1::GetIdentityResponse>,
+    description: OnceCell<Result<Option<v1::Description>, PageError>>,
 }
 
 impl NodeCalls {
@@ -90,7 +96,7 @@ impl NodeCalls {
             Err(status) if status.code() == Code::Unimplemented => None,
             reply => Some(reply?),
         };
-        Ok(Self { backend, headers, node, identity })
+        Ok(Self { backend, headers, node, identity, description: OnceCell::new() })
     }
 
     /// Both the console and the caller must have the role. `operate` opens the pages of `read` too.
@@ -104,6 +110,11 @@ impl NodeCalls {
         Err(PageError::new(StatusCode::FORBIDDEN, format!("this needs the role `{role}`, which `{lacking}` lacks")))
     }
 
+    /// Whether the caller has the role only for some objects.
+    pub(crate) fn is_limited(&self, role: &str) -> bool {
+        self.identity.as_ref().is_some_and(|caller| caller.only.contains_key(role))
+    }
+
     fn channel(&self, role: &str) -> Result<ConsoleChannel, PageError> {
         self.require(role).map(|()| self.node.clone())
     }
@@ -112,10 +123,21 @@ impl NodeCalls {
         Ok(AdminClient::new(self.channel(role)?).max_decoding_message_size(REPLY_BYTES_MAX))
     }
 
-    pub(crate) async fn project(&self) -> Result<String, PageError> {
-        let mut client = FeatureGridClient::new(self.channel("read")?);
-        let reply = within(PART_TIMEOUT, client.describe(v1::DescribeRequest {})).await?;
-        Ok(reply.description.unwrap_or_default().project)
+    fn activity(&self, role: &str) -> Result<ActivityClient<ConsoleChannel>, PageError> {
+        Ok(ActivityClient::new(self.channel(role)?).max_decoding_message_size(REPLY_BYTES_MAX))
+    }
+
+    /// `None` from a release without `Describe`. The frame and the page share one call.
+    pub(crate) async fn description(&self) -> Result<Option<&v1::Description>, PageError> {
+        self.description.get_or_init(|| self.describe()).await.as_ref().map(Option::as_ref).map_err(PageError::clone)
+    }
+
+    async fn describe(&self) -> Result<Option<v1::Description>, PageError> {
+        let mut client = FeatureGridClient::new(self.channel("read")?).max_decoding_message_size(REPLY_BYTES_MAX);
+        match within(CALL_TIMEOUT, client.describe(v1::DescribeRequest {})).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            reply => Ok(reply?.description),
+        }
     }
 
     pub(crate) async fn status(&self) -> Result<v1::GetStatusResponse, PageError> {
@@ -127,24 +149,46 @@ impl NodeCalls {
         Ok(within(CALL_TIMEOUT, self.admin("read")?.get_members(v1::GetMembersRequest {})).await?.members)
     }
 
-    /// The other members, each with its status if it answers.
+    /// The other members, each with its status and traffic if it answers.
     pub(crate) async fn other_statuses(&self) -> Result<ClusterStatuses, PageError> {
         let members = self.members().await?;
         self.backend.channels.lock().retain(|address, _| members.iter().any(|it| it.address == *address));
         let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_self);
-        let others = futures_util::future::join_all(others.into_iter().map(|member| async move {
-            let status = self.member_status(&member).await;
-            (member, status)
-        }));
+        let others = futures_util::future::join_all(others.into_iter().map(|member| self.member_status(member)));
         Ok(ClusterStatuses { own: own.into_iter().next(), others: others.await })
     }
 
-    async fn member_status(&self, member: &v1::Member) -> Option<v1::GetStatusResponse> {
-        if member.state == "down" || member.address.is_empty() {
-            return None;
-        }
-        let channel = authorized(self.backend.channel(&member.address).ok()?, self.headers.clone(), None);
-        within(MEMBER_TIMEOUT, AdminClient::new(channel).get_status(v1::GetStatusRequest {})).await.ok()
+    async fn member_status(&self, member: v1::Member) -> MemberStatus {
+        let v1::Member { name, state, address, .. } = member;
+        let channel = (state != "down" && !address.is_empty()).then(|| self.backend.channel(&address));
+        let Some(Ok(channel)) = channel else { return MemberStatus { name, status: None, traffic: None } };
+        let channel = authorized(channel, self.headers.clone(), None);
+        let mut admin = AdminClient::new(channel.clone());
+        let mut activity = ActivityClient::new(channel);
+        let (status, traffic) = tokio::join!(
+            within(MEMBER_TIMEOUT, admin.get_status(v1::GetStatusRequest {})),
+            within(MEMBER_TIMEOUT, activity.get_traffic(v1::GetTrafficRequest {})),
+        );
+        MemberStatus { name, status: status.ok(), traffic: traffic.ok() }
+    }
+
+    pub(crate) async fn traffic(&self) -> Result<v1::GetTrafficResponse, PageError> {
+        Ok(within(PART_TIMEOUT, self.activity("read")?.get_traffic(v1::GetTrafficRequest {})).await?)
+    }
+
+    pub(crate) async fn events(&self, source: &str, limit: u32) -> Result<Vec<v1::RecentRecord>, PageError> {
+        let request = timed(v1::ListEventsRequest { source: source.to_owned(), limit }, TAIL_TIMEOUT);
+        Ok(within(TAIL_TIMEOUT, self.activity("operate")?.list_events(request)).await?.records)
+    }
+
+    /// Its page has a form, which must not wait long for brokers that are away.
+    pub(crate) async fn keys(&self, view: &str, limit: u32) -> Result<v1::ListKeysResponse, PageError> {
+        let request = timed(v1::ListKeysRequest { view: view.to_owned(), limit }, CALL_TIMEOUT);
+        Ok(within(CALL_TIMEOUT, self.activity("operate")?.list_keys(request)).await?)
+    }
+
+    pub(crate) async fn usage(&self) -> Result<v1::GetUsageResponse, PageError> {
+        Ok(within(CALL_TIMEOUT, self.admin("read")?.get_usage(v1::GetUsageRequest {})).await?)
     }
 
     pub(crate) async fn ranges(&self, busy: bool) -> Result<Vec<v1::Range>, PageError> {
@@ -152,9 +196,8 @@ impl NodeCalls {
         Ok(within(CALL_TIMEOUT, client.get_ranges(v1::GetRangesRequest { busy, sizes: false })).await?.ranges)
     }
 
-    /// Oldest first.
-    pub(crate) async fn definitions(&self) -> Result<Vec<v1::Definitions>, PageError> {
-        Ok(within(CALL_TIMEOUT, self.admin("read")?.get_definitions(v1::GetDefinitionsRequest {})).await?.versions)
+    pub(crate) async fn definitions(&self) -> Result<v1::GetDefinitionsResponse, PageError> {
+        Ok(within(CALL_TIMEOUT, self.admin("read")?.get_definitions(v1::GetDefinitionsRequest {})).await?)
     }
 
     pub(crate) async fn health(&self, view: &str, feature: &str) -> Result<v1::GetFeatureHealthResponse, PageError> {
@@ -173,9 +216,7 @@ impl NodeCalls {
     }
 
     pub(crate) async fn explain(&self, request: v1::ExplainRequest) -> Result<v1::ExplainResponse, PageError> {
-        let mut request = tonic::Request::new(request);
-        request.set_timeout(SCAN_TIMEOUT);
-        Ok(within(SCAN_TIMEOUT, self.admin("operate")?.explain(request)).await?)
+        Ok(within(SCAN_TIMEOUT, self.admin("operate")?.explain(timed(request, SCAN_TIMEOUT))).await?)
     }
 
     pub(crate) async fn dead_letters(
@@ -197,7 +238,13 @@ impl NodeCalls {
 pub(crate) struct ClusterStatuses {
     /// `None` for a single node.
     pub(crate) own: Option<v1::Member>,
-    pub(crate) others: Vec<(v1::Member, Option<v1::GetStatusResponse>)>,
+    pub(crate) others: Vec<MemberStatus>,
+}
+
+pub(crate) struct MemberStatus {
+    pub(crate) name: String,
+    pub(crate) status: Option<v1::GetStatusResponse>,
+    pub(crate) traffic: Option<v1::GetTrafficResponse>,
 }
 
 /// Adds the headers to each call, and the browser's address for the audit log.
@@ -209,6 +256,13 @@ fn authorized(channel: ConsoleChannel, headers: HeaderMap, peer: Option<TcpConne
         }
         call
     }))
+}
+
+/// Tells the node how long it may take.
+fn timed<T>(message: T, timeout: Duration) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.set_timeout(timeout);
+    request
 }
 
 async fn within<T>(timeout: Duration, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {

@@ -1,53 +1,78 @@
-//! The definitions in force: compiled, and as the user wrote them.
+//! The definitions in force, as far as the caller may see them: as the node describes them, and as the user wrote them.
+//!
+//! `views` has what all kinds of views share, and `dependencies` what only the compiled text can tell.
+
+mod dependencies;
+mod views;
 
 use axum::http::StatusCode;
 use featuregrid_protocol::definition::{self, WrittenDefinitions};
 use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::plan::{FormulaInput, Plan, ReadableView};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::wire::v1::Description;
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlValue};
 
+pub(crate) use self::dependencies::FeatureInput;
+pub(crate) use self::views::{DefinitionKind, DescribedView, FeatureName};
 use crate::calls::NodeCalls;
 use crate::error::PageError;
 
 pub(crate) struct CurrentDefinitions {
-    pub(crate) plan: Plan,
+    pub(crate) description: Description,
     pub(crate) written: WrittenDefinitions,
+    /// With limited rights, it lacks the objects that name hidden ones, and is `None` if the rest does not compile.
+    plan: Option<Plan>,
     text: String,
     yaml: YamlFile,
 }
 
-/// What a feature is computed from.
-#[derive(PartialEq, Eq)]
-pub(crate) enum FeatureInput<'p> {
-    Field(&'p str),
-    Request(&'p str),
-    Feature { view: &'p str, feature: &'p str },
-}
-
 impl CurrentDefinitions {
     pub(crate) async fn fetch(calls: &NodeCalls) -> Result<Self, PageError> {
-        let text = calls.definitions().await?.pop().unwrap_or_default().text;
+        let (mut reply, description) = tokio::try_join!(calls.definitions(), calls.description())?;
+        let text = reply.versions.pop().unwrap_or_default().text;
+        let description = description.cloned();
         // Large definitions take long enough to delay the reads on a worker thread.
-        let compiled = tokio::task::spawn_blocking(|| Self::compile(text)).await;
+        let compiled = tokio::task::spawn_blocking(move || Self::compile(text, reply.is_partial, description)).await;
         let compiled = compiled.unwrap_or_else(|error| Err(error.to_string()));
         compiled.map_err(|message| PageError::new(StatusCode::INTERNAL_SERVER_ERROR, message))
     }
 
-    pub(crate) fn compile(text: String) -> Result<Self, String> {
-        let plan = definition::compile(&text, "definitions", None, ControlIndex(0));
-        let plan = plan.map_err(|errors| format!("this release cannot read the cluster's definitions: {errors}"))?;
+    /// Without a description, that of the compiled text is used.
+    pub(crate) fn compile(text: String, is_partial: bool, description: Option<Description>) -> Result<Self, String> {
+        let unreadable = |errors| format!("this release cannot read the cluster's definitions: {errors}");
+        let plan = match is_partial {
+            true => definition::compile_part(&text).ok(),
+            false => Some(definition::compile(&text, "definitions", None, ControlIndex(0)).map_err(unreadable)?),
+        };
         Ok(Self {
-            plan,
+            description: description.or_else(|| plan.as_ref().map(Description::from)).unwrap_or_default(),
             written: WrittenDefinitions::parse(&text),
+            plan,
             yaml: YamlFile::parse(text.trim_start_matches('\u{feff}')),
             text,
         })
     }
 
-    pub(crate) fn view(&self, name: &str) -> Result<ReadableView<'_>, PageError> {
-        let views = || self.plan.readable_views();
-        let unknown = || PageError::unknown("view", name, views().map(ReadableView::name));
-        views().find(|view| view.name() == name).ok_or_else(unknown)
+    pub(crate) fn views(&self) -> impl Iterator<Item = DescribedView<'_>> {
+        DescribedView::all(&self.description)
+    }
+
+    pub(crate) fn view(&self, name: &str) -> Result<DescribedView<'_>, PageError> {
+        let unknown = || PageError::unknown("view", name, self.views().map(|view| view.name));
+        self.views().find(|view| view.name == name).ok_or_else(unknown)
+    }
+
+    /// The view among whose events the keys of `view` are found. A joined view has no events of its own.
+    pub(crate) fn view_with_keys<'d>(&'d self, view: DescribedView<'d>) -> Option<&'d str> {
+        let joined = self.description.joined_views.iter().filter(|it| it.name == view.name);
+        let joins = joined.flat_map(|it| &it.joins).filter_map(|join| self.view(&join.view).ok());
+        let mut candidates = [view].into_iter().chain(joins).chain(self.views());
+        candidates.find(|it| it.kind != DefinitionKind::JoinedView && it.has_same_keys(view)).map(|it| it.name)
+    }
+
+    /// The names in a section of the text.
+    pub(crate) fn names(&self, section: &str) -> Vec<&str> {
+        self.entry(&[section]).into_iter().flat_map(|(_, node)| node.members()).map(|(name, _)| name).collect()
     }
 
     /// The line of the key at this path, and its value.
@@ -64,11 +89,7 @@ impl CurrentDefinitions {
             YamlValue::List(nodes) => nodes,
             _ => std::slice::from_ref(node),
         });
-        let words = nodes.iter().filter_map(|node| match &node.value {
-            YamlValue::Scalar(word) => Some(word.text.as_str()),
-            _ => None,
-        });
-        words.collect()
+        nodes.iter().filter_map(YamlNode::text).collect()
     }
 
     /// The number of the line with the key at this path, and the text of that entry.
@@ -81,47 +102,4 @@ impl CurrentDefinitions {
         let lines: Vec<_> = [first].into_iter().chain(rest).map(|line| &line[indent(first)..]).collect();
         Some((number, lines.join("\n")))
     }
-
-    /// `result` is an index among the results of the view.
-    pub(crate) fn inputs<'p>(&'p self, view: ReadableView<'p>, result: usize) -> Vec<FeatureInput<'p>> {
-        let feature = |view: ReadableView<'p>, result: usize| {
-            Some(FeatureInput::Feature { view: view.name(), feature: view.results().nth(result)? })
-        };
-        let request = |index: usize| Some(FeatureInput::Request(&view.request().get(index)?.name));
-        match view {
-            ReadableView::Joined(joined) => {
-                let inputs = joined.derived.get(result).into_iter().flat_map(|it| it.formula.inputs());
-                let input = |(input, _)| match (joined.formula_input(input), joined.inputs.get(input)) {
-                    (FormulaInput::Request(index), _) => request(index),
-                    (_, Some(it)) => feature(self.plan.readable(joined.joins[it.join].view), it.result),
-                    (_, None) => feature(view, input - joined.inputs.len()),
-                };
-                inputs.filter_map(input).collect()
-            }
-            ReadableView::Stored(stored) => match stored.features.get(result) {
-                Some(aggregate) => {
-                    let measure = &stored.measures[stored.ladders[aggregate.ladder].columns[aggregate.column].measure];
-                    let value = measure.value.as_ref().map(|(value, _)| value);
-                    let expressions = [value, measure.rank.as_ref(), measure.filter.as_ref(), stored.filter.as_ref()];
-                    let used: Vec<_> = expressions.into_iter().flatten().flat_map(|it| it.inputs()).collect();
-                    let fields = self.plan.source_of(stored).slots().enumerate();
-                    let fields = fields.filter(|(slot, _)| used.iter().any(|(used, _)| used == slot));
-                    fields.map(|(_, field)| FeatureInput::Field(&field.name)).collect()
-                }
-                None => {
-                    let derived = stored.derived.get(result - stored.features.len());
-                    let input = |(input, _)| match stored.formula_input(input) {
-                        FormulaInput::Result(result) => feature(view, result),
-                        FormulaInput::Request(index) => request(index),
-                    };
-                    derived.into_iter().flat_map(|it| it.formula.inputs()).filter_map(input).collect()
-                }
-            },
-        }
-    }
-}
-
-/// The index of a feature among the results of its view.
-pub(crate) fn result_index(view: ReadableView<'_>, feature: &str) -> Result<usize, PageError> {
-    view.results().position(|it| it == feature).ok_or_else(|| PageError::unknown("feature", feature, view.results()))
 }

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use featuregrid_protocol::diagnostics::suggest::closest;
 use tonic::{Code, Status};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PageError {
     pub(crate) status: StatusCode,
     /// The sentence that a command would print.
@@ -18,6 +18,15 @@ impl PageError {
 
     pub(crate) fn bad_input(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(crate) fn earlier_release() -> Self {
+        Self::new(StatusCode::NOT_IMPLEMENTED, "the node runs an earlier release; restart it with this one")
+    }
+
+    /// Whether a role or a right is lacking.
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.status == StatusCode::FORBIDDEN
     }
 
     /// Names the nearest of the `known` names.
@@ -40,9 +49,7 @@ impl From<Status> for PageError {
             Code::NotFound => Self::new(StatusCode::NOT_FOUND, message),
             Code::ResourceExhausted => Self::new(StatusCode::TOO_MANY_REQUESTS, message),
             Code::DataLoss => Self::new(StatusCode::INTERNAL_SERVER_ERROR, message),
-            Code::Unimplemented => {
-                Self::new(StatusCode::NOT_IMPLEMENTED, "the node runs an earlier release; restart it with this one")
-            }
+            Code::Unimplemented => Self::earlier_release(),
             _ => Self::new(StatusCode::SERVICE_UNAVAILABLE, message),
         }
     }

@@ -2,52 +2,32 @@
 
 mod drawing;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
-use featuregrid_protocol::plan::{Plan, ReadableView};
+use featuregrid_protocol::wire::v1::{Description, Metadata};
 
-use crate::definitions::CurrentDefinitions;
+use crate::definitions::{CurrentDefinitions, DefinitionKind, DescribedView};
 use crate::query::link;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum LineageKind {
-    Source,
-    View,
-    Table,
-    JoinedView,
-    Service,
-    Sink,
-}
-
-impl LineageKind {
-    pub(crate) fn name(self) -> &'static str {
-        ["source", "view", "table", "joined view", "service", "sink"][self as usize]
-    }
-
-    /// Its section in the definitions.
-    pub(crate) fn section(self) -> &'static str {
-        ["sources", "feature_views", "tables", "joined_views", "feature_services", "sinks"][self as usize]
-    }
-
-    pub(crate) fn has_features(self) -> bool {
-        matches!(self, Self::View | Self::Table | Self::JoinedView)
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LineageBox<'p> {
-    pub(crate) kind: LineageKind,
+    pub(crate) kind: DefinitionKind,
     pub(crate) name: &'p str,
 }
 
 impl<'p> LineageBox<'p> {
-    pub(crate) fn of_view(view: ReadableView<'p>) -> Self {
-        let kind = match view {
-            ReadableView::Joined(_) => LineageKind::JoinedView,
-            ReadableView::Stored(view) if view.table.is_some() => LineageKind::Table,
-            ReadableView::Stored(_) => LineageKind::View,
-        };
-        Self { kind, name: view.name() }
+    pub(crate) fn of_view(view: DescribedView<'p>) -> Self {
+        Self { kind: view.kind, name: view.name }
+    }
+
+    pub(crate) fn metadata(self, definitions: &CurrentDefinitions) -> Option<&Metadata> {
+        let Description { sources, services, sinks, .. } = &definitions.description;
+        match self.kind {
+            DefinitionKind::Source => sources.iter().find(|it| it.name == self.name)?.metadata.as_ref(),
+            DefinitionKind::Service => services.iter().find(|it| it.name == self.name)?.metadata.as_ref(),
+            DefinitionKind::Sink => sinks.iter().find(|it| it.name == self.name)?.metadata.as_ref(),
+            _ => definitions.view(self.name).ok()?.metadata,
+        }
     }
 
     /// Boxes of different kinds may have the same name.
@@ -68,29 +48,35 @@ pub(crate) struct LineageGraph<'p> {
 }
 
 impl<'p> LineageGraph<'p> {
+    /// It has no edge from an object that the caller may not see.
     pub(crate) fn of(definitions: &'p CurrentDefinitions) -> Self {
-        let plan = &definitions.plan;
-        let source = |name| LineageBox { kind: LineageKind::Source, name };
-        let sink = |name| LineageBox { kind: LineageKind::Sink, name };
-        let view = |index| LineageBox::of_view(plan.readable(index));
+        let Description { sources, views, joined_views, services, .. } = &definitions.description;
+        let source = |name| LineageBox { kind: DefinitionKind::Source, name };
+        let service = |name| LineageBox { kind: DefinitionKind::Service, name };
+        let sink = |name| LineageBox { kind: DefinitionKind::Sink, name };
+        let view_boxes: HashMap<_, _> = definitions.views().map(|it| (it.name, LineageBox::of_view(it))).collect();
+        // Of `VIEW` or `VIEW:FEATURE`.
+        let view = |entry: &str| view_boxes.get(entry.split(':').next()?).copied();
         let mut graph = Self::default();
-        graph.boxes.extend(plan.event_sources().map(|it| source(&it.name)));
-        for (index, it) in plan.views.iter().enumerate() {
-            graph.add(view(index), it.table.is_none().then(|| source(&plan.source_of(it).name)));
+        graph.boxes.extend(sources.iter().filter(|it| !it.is_table).map(|it| source(&it.name)));
+        for it in views {
+            graph.add(view_boxes[&*it.name], [source(&it.source)]);
         }
-        for it in &plan.joined_views {
-            graph.add(LineageBox::of_view(ReadableView::Joined(it)), it.joins.iter().map(|join| view(join.view)));
+        for it in joined_views {
+            graph.add(view_boxes[&*it.name], it.joins.iter().filter_map(|join| view(&join.view)));
         }
-        for it in &plan.services {
-            let service = LineageBox { kind: LineageKind::Service, name: &it.name };
-            graph.add(service, it.results.iter().map(|result| view(result.view)));
+        for it in services {
+            graph.add(service(&it.name), it.features.iter().filter_map(|feature| view(feature)));
         }
-        // A plan has only the views of a sink, and not the services or the sink through which it names them.
-        for it in &plan.sinks {
-            let words = |key| definitions.words(&["sinks", &it.name, key]).into_iter();
-            let features = words("features").filter_map(|entry| service_or_view(plan, entry));
-            graph.add(sink(&it.name), words("from").map(sink).chain(features));
+        let service_or_view = |entry: &'p str| match services.iter().any(|it| it.name == entry) {
+            true => Some(service(entry)),
+            false => view(entry),
+        };
+        for name in definitions.names("sinks") {
+            let words = |key| definitions.words(&["sinks", name, key]).into_iter();
+            graph.add(sink(name), words("from").map(sink).chain(words("features").filter_map(service_or_view)));
         }
+        graph.edges.retain(|(from, _)| graph.boxes.contains(from));
         graph
     }
 
@@ -106,12 +92,6 @@ impl<'p> LineageGraph<'p> {
         let edges = self.edges.iter().filter(|(from, to)| upstream.contains(to) || downstream.contains(from));
         Self { edges: edges.copied().collect(), boxes: &upstream | &downstream }
     }
-}
-
-/// An entry of the `features` of a sink.
-fn service_or_view<'p>(plan: &'p Plan, entry: &'p str) -> Option<LineageBox<'p>> {
-    let service = plan.service(entry).map(|_| LineageBox { kind: LineageKind::Service, name: entry });
-    service.or_else(|| Some(LineageBox::of_view(plan.readable(plan.readable_index(entry.split(':').next()?)?))))
 }
 
 fn reachable<T: Copy + Ord>(start: T, edges: &BTreeSet<(T, T)>) -> BTreeSet<T> {
@@ -150,14 +130,26 @@ sinks:
 
     #[test]
     fn sinks_follow_what_they_name() {
-        let definitions = CurrentDefinitions::compile(DEFINITIONS.to_owned()).unwrap();
+        let definitions = CurrentDefinitions::compile(DEFINITIONS.to_owned(), false, None).unwrap();
         assert_eq!(edges(&LineageGraph::of(&definitions)), "pay>a pay>b a>v1 b>scores v1>scores scores>alerts");
     }
 
     #[test]
+    fn a_part_that_does_not_compile_is_drawn_without_what_is_hidden() {
+        let mut description = CurrentDefinitions::compile(DEFINITIONS.to_owned(), false, None).unwrap().description;
+        description.sources.clear();
+        description.views.retain(|it| it.name == "a");
+        let text = "sinks: { alerts: { from: scores, kafka: { topic: alerts } } }".to_owned();
+        let definitions = CurrentDefinitions::compile(text, true, Some(description)).unwrap();
+        let graph = LineageGraph::of(&definitions);
+        assert_eq!(edges(&graph), "a>v1");
+        assert!(graph.draw(None).into_string().contains("sink alerts"));
+    }
+
+    #[test]
     fn a_selection_has_only_its_upstream_and_downstream() {
-        let definitions = CurrentDefinitions::compile(DEFINITIONS.to_owned()).unwrap();
-        let graph = LineageGraph::of(&definitions).through(LineageBox { kind: LineageKind::Service, name: "v1" });
+        let definitions = CurrentDefinitions::compile(DEFINITIONS.to_owned(), false, None).unwrap();
+        let graph = LineageGraph::of(&definitions).through(LineageBox { kind: DefinitionKind::Service, name: "v1" });
         assert_eq!(edges(&graph), "pay>a a>v1 v1>scores scores>alerts");
         assert_eq!(graph.boxes.len(), 5);
     }

@@ -8,6 +8,8 @@ mod search;
 mod entity;
 mod explain;
 mod tiles;
+mod sample;
+mod events;
 mod cluster;
 mod dead_letters;
 mod sinks;
@@ -21,7 +23,7 @@ type PageResult = Result<ConsolePage, PageError>;
 
 const OF_READ: [&str; 6] = ["", "catalog", "feature", "definitions", "search", "cluster"];
 /// These show keys, values or payloads.
-const OF_OPERATE: [&str; 4] = ["entity", "explain", "dead-letters", "sinks"];
+const OF_OPERATE: [&str; 6] = ["entity", "explain", "sample", "events", "dead-letters", "sinks"];
 
 pub(crate) async fn page(name: &str, calls: &NodeCalls, query: &PageQuery) -> PageResult {
     calls.require(if OF_OPERATE.contains(&name) { "operate" } else { "read" })?;
@@ -34,6 +36,8 @@ pub(crate) async fn page(name: &str, calls: &NodeCalls, query: &PageQuery) -> Pa
         "cluster" => cluster::page(calls, query).await,
         "entity" => entity::page(calls, query).await,
         "explain" => explain::page(calls, query).await,
+        "sample" => sample::page(calls, query).await,
+        "events" => events::page(calls, query).await,
         "dead-letters" => dead_letters::page(calls, query).await,
         "sinks" => sinks::page(calls, query).await,
         _ => Err(PageError::unknown("page", name, OF_READ.into_iter().skip(1).chain(OF_OPERATE))),

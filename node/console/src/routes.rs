@@ -44,8 +44,8 @@ async fn page(backend: Arc<ConsoleBackend>, request: &Parts, name: &str) -> Resp
         Ok(calls) => calls,
         Err(error) => return render(name, "", Err(error)),
     };
-    let (project, page) = tokio::join!(calls.project(), pages::page(name, &calls, &query));
-    render(name, &project.unwrap_or_default(), page)
+    let (description, page) = tokio::join!(calls.description(), pages::page(name, &calls, &query));
+    render(name, description.ok().flatten().map_or("", |it| &it.project), page)
 }
 
 fn render(name: &str, project: &str, page: Result<ConsolePage, PageError>) -> Response {

@@ -1,31 +1,162 @@
-//! Reads a file of definitions that a command names.
+//! Reads the files and folders of definitions that a command names, and the values of their variables.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
-use featuregrid_base::text_file;
-use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::ControlIndex;
+use anyhow::{Context, anyhow, ensure};
+use featuregrid_base::{remark, text_file};
+use featuregrid_protocol::definition::{self, DefinitionFile, DefinitionSet, VariableValues};
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::wire::v1;
 
-/// The text of a definitions file.
-///
-/// # Errors
-/// When it cannot be read, or is too large.
-pub fn text(path: &Path) -> anyhow::Result<String> {
-    text_file::read(path)
+const NO_DEFINITIONS: &str = "there are no definitions; add a file named *.yaml (*.test.yaml, *.vars.yaml and names that begin with a dot do not count)";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DefinitionInput {
+    /// Files and folders.
+    pub paths: Vec<PathBuf>,
+    /// `NAME=VALUE`. They win over the files of variables, of which the last one wins.
+    pub assignments: Vec<String>,
+    pub variable_files: Vec<PathBuf>,
+    /// Whether the files stand only for the objects of their owner.
+    pub is_only: bool,
 }
 
-/// Compiles a definitions file as the first plan of a cluster.
-///
-/// # Errors
-/// The file cannot be read or is invalid.
-pub fn plan(path: &Path) -> anyhow::Result<Plan> {
-    text_and_plan(path).map(|(_, plan)| plan)
+/// What a [`DefinitionInput`] had when it was read.
+#[derive(Clone, Debug)]
+pub struct LoadedDefinitions {
+    pub set: DefinitionSet,
+    /// About values in files of variables that nothing uses. Such a file may serve several teams.
+    pub warnings: Vec<String>,
+    files: Vec<DefinitionFile>,
+    values: VariableValues,
 }
 
-/// Like [`plan`], but also returns the text.
-pub fn text_and_plan(path: &Path) -> anyhow::Result<(String, Plan)> {
-    let text = text(path)?;
-    let plan = definition::compile(&text, &path.display().to_string(), None, ControlIndex(0))?;
-    Ok((text, plan))
+impl DefinitionInput {
+    /// For messages.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ")
+    }
+
+    /// # Errors
+    /// A file cannot be read, or the files cannot be merged.
+    pub fn load(&self) -> anyhow::Result<LoadedDefinitions> {
+        let files = self.files()?;
+        let mut values = VariableValues::new();
+        let mut places = VariableValues::new();
+        for path in &self.variable_files {
+            let file = path.display().to_string();
+            for (name, word) in definition::read_variables(&text_file::read(path)?, &file)? {
+                places.insert(name.clone(), format!("{file}:{}", word.at.line));
+                values.insert(name, word.value);
+            }
+        }
+        for assignment in &self.assignments {
+            let (name, value) =
+                assignment.split_once('=').with_context(|| format!("--var {assignment}: write NAME=VALUE"))?;
+            places.remove(name);
+            values.insert(name.to_owned(), value.to_owned());
+        }
+        let set = DefinitionSet::merge(&self.name(), &files, &values, self.is_only)?;
+        let mut warnings = Vec::new();
+        for name in values.keys() {
+            let Err(why) = set.require_variable(name) else { continue };
+            let place = places.get(name).ok_or_else(|| anyhow!("--var {name}: {why}"))?;
+            warnings.push(format!("{place}: warning: {why}"));
+        }
+        values.retain(|name, _| set.require_variable(name).is_ok());
+        Ok(LoadedDefinitions { set, warnings, files, values })
+    }
+
+    /// Like [`Self::load`], and prints the warnings.
+    pub fn load_and_warn(&self) -> anyhow::Result<LoadedDefinitions> {
+        self.load().inspect(|loaded| loaded.warnings.iter().for_each(|warning| remark!("{warning}")))
+    }
+
+    /// Like [`Self::load_and_warn`], for the definitions alone.
+    pub fn read(&self) -> anyhow::Result<DefinitionSet> {
+        Ok(self.load_and_warn()?.set)
+    }
+
+    /// Compiles the definitions as the first plan of a cluster.
+    pub fn plan(&self) -> anyhow::Result<Plan> {
+        Ok(self.read()?.plan()?)
+    }
+
+    fn files(&self) -> anyhow::Result<Vec<DefinitionFile>> {
+        let mut paths = Vec::new();
+        for path in &self.paths {
+            let mut found = files_below(path)?;
+            // A shell makes several paths of `*.yaml`. A single file may have any name.
+            if path.is_dir() || self.paths.len() > 1 {
+                found.retain(|file| !is_test(file) && !has_suffix(file, ".vars"));
+            }
+            ensure!(!found.is_empty() || !path.is_dir(), "{}: {NO_DEFINITIONS}", path.display());
+            paths.extend(found);
+        }
+        ensure!(!paths.is_empty(), "{}: {NO_DEFINITIONS}", self.name());
+        let mut seen = BTreeSet::new();
+        paths.retain(|path| seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone())));
+        paths
+            .iter()
+            .map(|path| Ok(DefinitionFile { name: path.display().to_string(), text: text_file::read(path)? }))
+            .collect()
+    }
+}
+
+impl LoadedDefinitions {
+    /// A node merges the files again, so that its errors name them. One of an earlier release takes the merged text.
+    #[must_use]
+    pub fn request(&self) -> v1::ApplyRequest {
+        let only = self.set.owner().is_some();
+        let files = self.files.iter().filter(|file| only || self.files.len() > 1 || file.text != self.set.text());
+        v1::ApplyRequest {
+            definitions: if only { String::new() } else { self.set.text().to_owned() },
+            file: self.set.name().to_owned(),
+            files: files.cloned().map(|DefinitionFile { name, text }| v1::DefinitionFile { name, text }).collect(),
+            variables: self.values.clone(),
+            only,
+            ..v1::ApplyRequest::default()
+        }
+    }
+}
+
+/// The YAML files of a folder and its subfolders, sorted, without names that begin with a dot; or the file itself.
+///
+/// # Errors
+/// A folder cannot be read, or a link in it leads nowhere.
+pub fn files_below(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut found = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut waiting = BTreeSet::from([path.to_owned()]);
+    while let Some(next) = waiting.pop_first() {
+        let name = || next.display().to_string();
+        // A broken link may have been a folder, whose objects an `apply` would remove.
+        let target = next.canonicalize().with_context(name)?;
+        if !target.is_dir() {
+            found.extend(has_suffix(&next, "").then_some(next));
+        } else if seen.insert(target) {
+            for entry in next.read_dir().with_context(name)? {
+                let entry = entry.with_context(name)?;
+                waiting.extend((!entry.file_name().as_encoded_bytes().starts_with(b".")).then(|| entry.path()));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Whether the file has cases for `featuregrid test`.
+#[must_use]
+pub fn is_test(path: &Path) -> bool {
+    has_suffix(path, ".test")
+}
+
+/// Whether it is named as YAML, with `suffix` before the extension.
+fn has_suffix(path: &Path, suffix: &str) -> bool {
+    let name = path.to_string_lossy().to_lowercase();
+    name.strip_suffix(".yaml").or(name.strip_suffix(".yml")).is_some_and(|stem| stem.ends_with(suffix))
 }

@@ -11,7 +11,7 @@
 //! | [`input`] | folders on disks and in buckets; rows of JSON, CSV and Parquet files |
 //! | [`schemas`] | schemas of Avro and Protobuf records, from the registry or the object store |
 //! | [`stored`] | the control log and the manifests of a cluster; damaged objects |
-//! | [`definition_file`], [`arrow`] | a file of definitions; values as Arrow arrays |
+//! | [`definition_file`], [`arrow`] | files of definitions; values as Arrow arrays |
 
 pub mod arrow;
 pub mod definition_file;

@@ -4,13 +4,13 @@ use featuregrid_files::input::names::are_alike;
 use featuregrid_protocol::plan::{RecordPart, TimeUnit};
 use featuregrid_protocol::time::Span;
 
+use crate::case;
 use crate::column::{ColumnType, TypedColumn, text};
 use crate::names::{self, identifier, scalar};
 use crate::roles::{InferredField, InferredSource, InferredTime, SourceKind};
 use crate::sample::SampledColumn;
 
 const SKEW_DEFAULT: Span = Span::seconds(300);
-const MEANS_MAX: usize = 5;
 const WINDOWS: &str = "[24h, 30d]";
 /// Comments of shorter lines begin in one column.
 const COMMENT_COLUMN_MAX: usize = 72;
@@ -24,6 +24,8 @@ pub struct InferredDefinitions {
     pub source: String,
     pub view: InferredView,
     pub warnings: Vec<String>,
+    /// Alternative files for `featuregrid test`, whose expected values are blank.
+    pub(crate) draft_cases: Vec<String>,
 }
 
 /// The feature view or the table.
@@ -131,6 +133,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         text: lines.finish(),
         records: source.rows,
         source: name.to_owned(),
+        draft_cases: case::drafts(source, name, &view),
         view: InferredView {
             name: view,
             is_table: time.is_none(),
@@ -247,12 +250,7 @@ fn write_features(source: &InferredSource, lines: &mut CommentedLines) {
     lines.add_commented("    missing: empty", "without events, a count is 0 and not NOT_FOUND");
     lines.add("    features:");
     lines.add(format!("      events: {{ count: true, windows: {WINDOWS} }}"));
-    let is_measure = |InferredField { name, column, is_key }: &&InferredField| {
-        // pandas writes its index as a first column without a name.
-        let is_index = ["column_1", "unnamed_0", "index", "__index_level_0__"].contains(&name.as_str());
-        matches!(column.of, ColumnType::Number(..)) && !is_key && !is_index && column.sampled.last_word() != "id"
-    };
-    for InferredField { name, .. } in source.fields.iter().filter(is_measure).take(MEANS_MAX) {
+    for InferredField { name, .. } in source.measures() {
         lines.add(format!("      {name}_mean: {{ mean: {}, windows: {WINDOWS} }}", scalar(name)));
     }
 }

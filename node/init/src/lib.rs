@@ -1,9 +1,11 @@
 //! Writes first definitions for a sample of events, for `featuregrid init`.
 //!
 //! A `sample` has the values by column. It comes from `files` or from `records` of a log, whose `schemas` may tell the
-//! paths. `column` finds the type of each, `roles` chooses the key and the time, `names` makes identifiers, and
-//! `document` writes the text. `newest` finds an event to read. Only that, `files` and the loading of schemas do I/O.
+//! paths. `column` finds the type of each, `roles` chooses the key and the time, `names` makes identifiers,
+//! `document` writes the text, and `case` a test of it. `newest` finds an event to read. Only that, `files` and the
+//! loading of schemas do I/O.
 
+mod case;
 mod column;
 mod document;
 mod files;
@@ -15,6 +17,7 @@ mod sample;
 mod schemas;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use featuregrid_files::input::TableNotation;
@@ -80,6 +83,17 @@ pub fn from_topic(
     records::read(&records, topic, options)
         .and_then(|sample| infer(sample, name, Some(topic), options))
         .with_context(|| format!("topic `{topic}`"))
+}
+
+/// A file for `featuregrid test`, with a few records of the sample and the values that they yield.
+///
+/// # Errors
+/// The sample has no suitable records.
+pub fn first_case(inferred: &InferredDefinitions) -> anyhow::Result<String> {
+    let plan = Arc::new(definition::compile(&inferred.text, "definitions", None, ControlIndex(0))?);
+    let filled = inferred.draft_cases.iter().filter_map(|draft| featuregrid_cases::update(&plan, draft).ok());
+    let mut passing = filled.filter(|updated| updated.cases.iter().all(|case| case.failures.is_empty()));
+    Ok(passing.next().context("the first records of the sample cannot be used in full")?.text)
 }
 
 fn infer(

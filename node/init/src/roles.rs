@@ -6,14 +6,15 @@ use anyhow::{Context, anyhow, bail, ensure};
 use featuregrid_files::input::names::{find, listed};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::number::SCALE_MAX;
-use featuregrid_protocol::plan::FieldRules;
-use featuregrid_protocol::plan::{NULL_SPELLINGS, RecordPart};
+use featuregrid_protocol::plan::{FieldRules, NULL_SPELLINGS, RecordPart};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::InferenceOptions;
 use crate::column::{ColumnType, TimeNotation, TypedColumn};
 use crate::names::identifier;
 use crate::sample::{EventSample, SampledColumn};
+
+const MEANS_MAX: usize = 5;
 
 pub(crate) struct InferredField {
     pub(crate) name: String,
@@ -50,6 +51,18 @@ pub(crate) struct InferredSource {
     /// The labels of the columns that can be no field.
     pub(crate) left_out: Vec<String>,
     pub(crate) warnings: Vec<String>,
+}
+
+impl InferredSource {
+    /// The fields of which the view has a mean.
+    pub(crate) fn measures(&self) -> impl Iterator<Item = &InferredField> {
+        let is_measure = |InferredField { name, column, is_key }: &&InferredField| {
+            // pandas writes its index as a first column without a name.
+            let is_index = ["column_1", "unnamed_0", "index", "__index_level_0__"].contains(&name.as_str());
+            matches!(column.of, ColumnType::Number(..)) && !is_key && !is_index && column.sampled.last_word() != "id"
+        };
+        self.fields.iter().filter(is_measure).take(MEANS_MAX)
+    }
 }
 
 pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> anyhow::Result<InferredSource> {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::retry::RetryPolicy;
+use featuregrid_protocol::wire::v1::activity_client::ActivityClient;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::sinks_client::SinksClient;
@@ -24,6 +25,10 @@ const REPLY_BYTES_MAX: usize = 64 << 20;
 /// Like [`connect`], for the admin service.
 pub async fn admin(address: &str, timeout: Duration) -> anyhow::Result<AdminClient<NodeChannel>> {
     Ok(AdminClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
+}
+
+pub async fn activity(address: &str) -> anyhow::Result<ActivityClient<NodeChannel>> {
+    Ok(ActivityClient::new(channel(address, Duration::ZERO).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
 pub async fn sinks(address: &str) -> anyhow::Result<SinksClient<NodeChannel>> {

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 
 use featuregrid_access::AccessSettings;
 use featuregrid_base::memory::parse_size;
+use featuregrid_files::definition_file::DefinitionInput;
 use featuregrid_files::schemas::RegistrySettings;
 use featuregrid_kafka::{GroupName, KafkaSettings};
 use featuregrid_object_store::prices::PriceList;
@@ -70,8 +71,8 @@ pub enum DiskBudget {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeConfig {
-    /// `node.definitions`
-    pub definitions: Option<PathBuf>,
+    /// `node.definitions`, with `node.var`, `node.vars` and `node.only`.
+    pub definitions: Option<DefinitionInput>,
     /// `node.data`
     pub data: Option<PathBuf>,
     /// `node.ranges`
@@ -160,8 +161,14 @@ impl NodeConfig {
         let kafka = effective.kafka().filter_map(|(name, layer)| Some((name.to_owned(), layer.value.clone()?)));
         // Feast's clients present no certificate, so TLS alone cannot protect their port.
         let is_unprotected = text("tls.ca").is_some() && text("access.file").is_none();
+        let lines = |name| effective.get(name).unwrap_or_default().lines();
         let mut config = Self {
-            definitions: text("node.definitions").map(PathBuf::from),
+            definitions: text("node.definitions").map(|path| DefinitionInput {
+                paths: vec![path.into()],
+                assignments: lines("node.var").map(String::from).collect(),
+                variable_files: lines("node.vars").map(PathBuf::from).collect(),
+                is_only: effective.get("node.only") == Some("true"),
+            }),
             data: text("node.data").map(PathBuf::from),
             ranges: ranges.ok_or_else(|| missing("node.ranges"))?,
             has_explicit_ranges: effective.origin("node.ranges") != SettingOrigin::Default,

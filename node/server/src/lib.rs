@@ -19,6 +19,7 @@
 //! | `past` | passes on the records of imports, of the event history and of intervals of the log |
 //! | [`history`] | writes the event history |
 //! | [`health`] | samples served values, and compares their distributions |
+//! | `usage` | records when features are read, and by whom |
 //! | `joins` | reads of joined views, and of views with different keys |
 //! | [`services`] | what every feature uses of a node |
 //! | [`cluster`] | gossip, peers, ownership, replicas, snapshots |
@@ -54,3 +55,4 @@ pub mod store;
 pub mod tables;
 pub mod telemetry;
 pub mod tls;
+mod usage;

@@ -21,6 +21,7 @@ use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::record::RecordError;
 use featuregrid_object_store::settings::S3Options;
+use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, common, offsets};
 use featuregrid_protocol::range::RangeId;
@@ -46,6 +47,7 @@ use crate::state::recovery::RecoveryTracker;
 use crate::store::RestorableError;
 use crate::tables::NodeTables;
 use crate::telemetry::freshness::FreshnessTracker;
+use crate::usage::UsageTracker;
 
 /// Default interval between two snapshots of a range.
 pub const SNAPSHOT_INTERVAL: Span = Span::seconds(60);
@@ -59,10 +61,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct NodeSettings {
     /// `None` for a single node.
     pub cluster_members: Option<Arc<ClusterMembers>>,
-    /// Text of the definitions.
-    pub definitions: String,
-    /// Name of the definitions file in error messages.
-    pub file: String,
+    pub definitions: DefinitionSet,
     /// Opens the log once the sources are known.
     pub log: Arc<OpenLog>,
     pub outage_policy: OutagePolicy,
@@ -109,8 +108,7 @@ impl NodeSettings {
     pub fn new(definitions: impl Into<String>, file: &str, log: Box<OpenLog>, data: Arc<DataDir>, ranges: u32) -> Self {
         Self {
             cluster_members: None,
-            definitions: definitions.into(),
-            file: file.to_owned(),
+            definitions: DefinitionSet::of_text(definitions, file),
             log: Arc::from(log),
             outage_policy: OutagePolicy::Fail,
             outage: None,
@@ -194,6 +192,7 @@ pub struct Node {
     pub tables: Arc<NodeTables>,
     pub sinks: Arc<NodeSinks>,
     pub health: Arc<HealthMonitor>,
+    pub(crate) usage: Arc<UsageTracker>,
     /// `None` if the event history is disabled.
     pub history_writer: Option<HistoryWriter>,
     /// Takes its place then, for tables alone.
@@ -378,7 +377,7 @@ impl Node {
         }
         self.sinks.flush().await;
         if may_write {
-            self.health.flush().await;
+            tokio::join!(self.health.flush(), self.usage.flush());
             // In a rolling restart, no other node may know when these events were applied.
             wait_for_stop(|| {
                 !self.history_writer.iter().chain(&self.table_history).any(HistoryWriter::is_handing_over)

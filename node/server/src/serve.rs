@@ -2,8 +2,9 @@
 //!
 //! Parts: the feature service (name resolution, reads, pushes, response encoding), the admin service (entity
 //! inspection, explanations, health, definitions changes, backfills, imports, members and ranges), the Feast server, the console, `monitoring` with metrics and probes,
-//! and the protection of their ports.
+//! recent `activity`, and the protection of their ports.
 
+mod activity;
 mod actor;
 mod admin;
 mod append;
@@ -26,6 +27,7 @@ mod resolved;
 mod reexamine;
 mod replay;
 mod response;
+mod rights;
 mod security;
 mod service;
 mod sinks;
@@ -33,6 +35,7 @@ mod split;
 mod requested;
 mod tables;
 mod upgrade;
+mod usage;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,6 +47,7 @@ pub use feast::FeastServer;
 use featuregrid_access::{CallRefusal, ClientApi};
 pub use featuregrid_console::ConsoleChannel;
 use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
+use featuregrid_protocol::wire::v1::activity_server::ActivityServer;
 use featuregrid_protocol::wire::v1::admin_server::AdminServer;
 use featuregrid_protocol::wire::v1::feature_grid_server::{FeatureGridServer, SERVICE_NAME};
 use featuregrid_protocol::wire::v1::sinks_server::SinksServer;
@@ -105,6 +109,7 @@ impl GrpcServer {
             .map_err(|error| ServeError::Reflection(error.to_string()))?;
         let routes = Routes::new(health_service)
             .add_service(reflection)
+            .add_service(ActivityServer::new(activity::ActivityService::start(Arc::clone(&node))))
             .add_service(TablesServer::new(tables::TableService(Arc::clone(&node))))
             .add_service(SinksServer::new(sinks::SinkService(Arc::clone(&node))))
             .add_service(
@@ -115,6 +120,10 @@ impl GrpcServer {
                 FeatureGridServer::new(FeatureGridService::new(Arc::clone(&node)))
                     .max_decoding_message_size(GRPC_REQUEST_BYTES_MAX),
             );
+        if let Some(access) = &security.access {
+            let plans = Arc::clone(&node.plans);
+            access.watch_names(move || plans.latest());
+        }
         let read = read::handler(Arc::clone(&node));
         let routes = routes.prepare().into_axum_router().route(GET_FEATURES, read_route(Arc::clone(&read)));
         let routes = security.guard(ClientApi::Grpc, routes, CallRefusal::as_grpc);

@@ -67,7 +67,7 @@ pub struct NodeServices {
 }
 
 impl NodeServices {
-    /// Activates a change that was checked against the plan of entry `after`. It waits for other proposals of this node.
+    /// Activates a change that was checked against revision `after`. It waits for other proposals of this node.
     pub async fn activate(
         &self,
         change: &ControlChange,

@@ -30,6 +30,6 @@ pub mod traces;
 pub(crate) mod watchdog;
 
 pub use clients::ClientLibrary;
-pub use histogram::AtomicHistogram;
+pub use histogram::{AtomicHistogram, HistogramCounts};
 pub use ingested::{PartitionMeter, PollTally};
 pub use metrics::{BackpressureCause, NodeMetrics, PipelineStage, RequestOutcome};

@@ -13,7 +13,8 @@ use featuregrid_server::client;
 use serde_json::json;
 
 use super::errors::needing;
-use super::output::{OutputFormat, table};
+use super::output::{OutputFormat, print_warnings, table};
+use super::variables::VariableArguments;
 
 /// `featuregrid access`
 #[derive(Debug, Subcommand)]
@@ -29,6 +30,11 @@ pub(super) enum AccessCommand {
     Check {
         /// The access file.
         file: PathBuf,
+        /// Warn about names under `only` that these definitions lack; may be repeated.
+        #[arg(long, value_name = "PATH")]
+        definitions: Vec<PathBuf>,
+        #[command(flatten)]
+        variables: VariableArguments,
     },
     /// Print who you are for a node, and your roles.
     ///
@@ -51,17 +57,28 @@ pub(super) async fn run(command: AccessCommand) -> anyhow::Result<ExitCode> {
             remark!("add this below `tokens:` in the access file, and a grant to 'token:{name}':");
             remark!("  {name}: {{ sha256: ['{hash}'] }}");
         }
-        AccessCommand::Check { file } => {
-            let rows: Vec<_> = AccessRules::read(&file)?.describe().into_iter().map(Vec::from).collect();
+        AccessCommand::Check { file, definitions, variables } => {
+            let rules = AccessRules::read(&file)?;
+            let rows: Vec<_> = rules.describe().into_iter().map(Vec::from).collect();
             table(&["to", "may"], &rows);
+            if !definitions.is_empty() {
+                print_warnings(&rules.unmatched_names(&variables.input(definitions).plan()?));
+            }
             say!("{} is valid", file.display());
         }
         AccessCommand::Whoami { address, output } => {
             let reply = client::connect(&address, Duration::ZERO).await?.get_identity(GetIdentityRequest {}).await;
             let reply = reply.map_err(needing("access control"))?;
-            let GetIdentityResponse { identity, roles } = reply.into_inner();
+            let GetIdentityResponse { identity, roles, only } = reply.into_inner();
+            let mut report = json!({ "identity": identity, "roles": roles });
+            if !only.is_empty() {
+                report["only"] = json!(only);
+            }
+            let limited =
+                |role: &String| only.get(role).map_or_else(|| role.clone(), |scope| format!("{role} (only {scope})"));
+            let roles: Vec<String> = roles.iter().map(limited).collect();
             match output {
-                OutputFormat::Json => say!("{}", json!({ "identity": identity, "roles": roles })),
+                OutputFormat::Json => say!("{report}"),
                 OutputFormat::Table if roles.is_empty() => say!("{} has no role", escaped(&identity)),
                 OutputFormat::Table => say!("{} may {}", escaped(&identity), roles.join(", ")),
             }

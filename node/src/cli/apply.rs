@@ -2,14 +2,15 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_base::say;
-use featuregrid_files::definition_file;
+use featuregrid_base::{remark, say};
+use featuregrid_protocol::wire::v1::{ApplyRequest, ApplyResponse, GetBackfillRequest, GetDefinitionsRequest};
+use tonic::Code;
+
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
-use featuregrid_protocol::wire::v1::{ApplyRequest, GetBackfillRequest, GetDefinitionsRequest};
 use featuregrid_server::client;
 use featuregrid_server::client::NodeChannel;
 use featuregrid_server::services::ACTIVATION_TIMEOUT;
@@ -17,15 +18,17 @@ use serde_json::json;
 
 use super::backfill::{ChangeArguments, WaitArguments, offsets_json, show_changes};
 use super::confirm::ConfirmArguments;
-use super::output::OutputFormat;
-use super::output::print_warnings;
+use super::output::{OutputFormat, print_warnings};
+use super::variables::OwnerArguments;
 
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]
 pub(super) struct ApplyArguments {
-    /// Definitions file (YAML); `featuregrid plan` shows beforehand what it changes.
+    /// Definitions: YAML files, or folders of them; `featuregrid plan` shows beforehand what they change.
     #[arg(required_unless_present = "cancel")]
-    definitions: Option<PathBuf>,
+    definitions: Vec<PathBuf>,
+    #[command(flatten)]
+    owner: OwnerArguments,
     /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
@@ -36,7 +39,7 @@ pub(super) struct ApplyArguments {
     #[command(flatten)]
     confirm: ConfirmArguments,
     /// End the running backfill or import; the definitions stay as they are.
-    #[arg(long, conflicts_with_all = ["definitions", "from_now", "rebuild", "allow_gap", "detach"])]
+    #[arg(long, conflicts_with_all = ["definitions", "from_now", "rebuild", "allow_gap", "detach", "only"])]
     cancel: bool,
     /// Exit with 4 if the cluster refuses the change [env: FEATUREGRID_DETAILED_EXIT_CODE=true].
     #[arg(long)]
@@ -68,9 +71,8 @@ pub(super) struct DefinitionsArguments {
 
 /// The exit code is 0 only if the definitions became active, or if the command was to detach.
 pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
-    let ApplyArguments { definitions, address, change, waiting, confirm, cancel, output, .. } = arguments;
-    let file =
-        definitions.map(|path| anyhow::Ok((definition_file::text(&path)?, path.display().to_string()))).transpose()?;
+    let ApplyArguments { definitions, owner, address, change, waiting, confirm, cancel, output, .. } = arguments;
+    let definitions = (!cancel).then(|| owner.input(definitions).load_and_warn()).transpose()?;
     let mut client = client::admin(&address, Duration::ZERO).await?;
     let level = client
         .get_definitions(GetDefinitionsRequest {})
@@ -79,15 +81,16 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         .into_inner()
         .format_level;
     let level = FormatLevel(level).max(FormatLevel::ONE);
-    let request = match file {
-        Some((text, file)) => change.request(text, file, level)?,
+    let request = match &definitions {
+        Some(definitions) => change.request(definitions, level)?,
         None => level
             .require(FormatLevel::THREE, "a backfill")
             .map(|()| ApplyRequest { cancel, ..ApplyRequest::default() })?,
     };
     let mut backfills = false;
-    // Only a node that reports imports has a dry run for `--from-now`.
-    let is_planned = request.backfill || !cancel && confirm.would_ask() && is_importing(&mut client).await;
+    // Below level 4, only a node that reports imports has a dry run for `--from-now`.
+    let is_planned = request.backfill
+        || !cancel && confirm.would_ask() && (level >= FormatLevel::FOUR || is_importing(&mut client).await);
     let mut shown = Vec::new();
     if is_planned {
         let planned = client
@@ -106,12 +109,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         backfills = planned.backfills;
         shown = planned.warnings;
     }
-    let mut request = tonic::Request::new(request);
-    // With a backfill, --wait counts from its beginning.
-    if !backfills {
-        request.set_timeout(waiting.wait.unwrap_or(ACTIVATION_TIMEOUT));
-    }
-    let begun = client.apply(request).await.map_err(ClassifiedError::from)?.into_inner();
+    let begun = begin(&mut client, request, backfills, waiting.wait).await?;
     if output == OutputFormat::Table || begun.needs_confirmation {
         print_warnings(&begun.warnings.iter().filter(|it| !shown.contains(it)).cloned().collect::<Vec<_>>());
     }
@@ -119,6 +117,31 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         say!("the backfill is cancelled");
     }
     waiting.finish(&mut client, begun, output, json!({})).await
+}
+
+/// With `--only`, waits for the changes of other owners.
+async fn begin(
+    client: &mut AdminClient<NodeChannel>,
+    request: ApplyRequest,
+    backfills: bool,
+    wait: Option<Duration>,
+) -> Result<ApplyResponse, ClassifiedError> {
+    let began = Instant::now();
+    loop {
+        let mut call = tonic::Request::new(request.clone());
+        // With a backfill, --wait counts from its beginning.
+        if !backfills {
+            call.set_timeout(wait.unwrap_or(ACTIVATION_TIMEOUT));
+        }
+        match client.apply(call).await {
+            Err(status)
+                if request.only && status.code() == Code::Aborted && wait.is_none_or(|it| began.elapsed() < it) =>
+            {
+                remark!("waiting for a change of another owner; `featuregrid status` shows its progress");
+            }
+            reply => return Ok(reply?.into_inner()),
+        }
+    }
 }
 
 async fn is_importing(client: &mut AdminClient<NodeChannel>) -> bool {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use featuregrid_base::say;
 use featuregrid_base::terminal::{escaped, thousands};
+use featuregrid_files::definition_file::LoadedDefinitions;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
@@ -16,8 +17,7 @@ use featuregrid_protocol::wire::v1::{
 use featuregrid_server::client::NodeChannel;
 use serde_json::{Value, json};
 
-use super::output::print_warnings;
-use super::output::{OutputFormat, table};
+use super::output::{OutputFormat, print_warnings, table};
 use super::progress::ProgressLine;
 
 /// The exit code if `--wait` ends before the backfill does.
@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 const BAR_WIDTH: u64 = 24;
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct ChangeArguments {
     /// Read no past events: new features begin empty.
     #[arg(long, conflicts_with_all = ["rebuild", "allow_gap"])]
@@ -43,25 +43,16 @@ pub(super) struct ChangeArguments {
 
 impl ChangeArguments {
     /// The request for a cluster at `level`. Below level 3, a node may be one that ignores the fields for backfills.
-    pub(super) fn request(
-        &self,
-        definitions: String,
-        file: String,
-        level: FormatLevel,
-    ) -> anyhow::Result<ApplyRequest> {
+    pub(super) fn request(&self, definitions: &LoadedDefinitions, level: FormatLevel) -> anyhow::Result<ApplyRequest> {
+        if definitions.set.owner().is_some() {
+            level.require(FormatLevel::FOUR, "--only")?;
+        }
         if !self.rebuild.is_empty() {
             level.require(FormatLevel::THREE, "--rebuild")?;
         }
         let backfill = level >= FormatLevel::THREE && !self.from_now;
         let allow_gap = backfill && self.allow_gap;
-        Ok(ApplyRequest {
-            definitions,
-            file,
-            backfill,
-            rebuild: self.rebuild.clone(),
-            allow_gap,
-            ..ApplyRequest::default()
-        })
+        Ok(ApplyRequest { backfill, rebuild: self.rebuild.clone(), allow_gap, ..definitions.request() })
     }
 }
 
@@ -98,7 +89,7 @@ impl WaitArguments {
             backfill = Some(status);
         }
         let is_running = backfill.as_ref().is_some_and(|status| status.state == "running");
-        let ApplyResponse { control_index, at, paused_micros, changes, partial_features, warnings, .. } = begun;
+        let ApplyResponse { control_index, at, paused_micros, changes, partial_features, warnings, usage, .. } = begun;
         let paused_ms = paused_micros as f64 / 1000.0;
         if output == OutputFormat::Json {
             report["control_index"] = control_index.into();
@@ -106,6 +97,7 @@ impl WaitArguments {
             report["at"] = offsets_json(&at);
             report["changes"] = changes_json(&changes);
             report["partial_features"] = partial_as_json(&partial_features);
+            report["usage"] = super::usage::as_json(&usage);
             report["warnings"] = warnings.into();
             report["backfill"] = backfill.as_ref().map(status_json).into();
             say!("{report}");
@@ -234,7 +226,7 @@ pub(super) fn changes_json(changes: &[DefinitionsChange]) -> Value {
     changes.iter().map(change).collect()
 }
 
-/// Prints the changes, the features that will be partial, and the warnings.
+/// Prints the changes, the features that will be partial, the last reads, and the warnings.
 pub(super) fn show_changes(planned: &ApplyResponse) {
     let row = |it: &DefinitionsChange| vec![it.change.clone(), it.subject.clone(), it.description.clone()];
     match planned.changes.is_empty() {
@@ -243,6 +235,10 @@ pub(super) fn show_changes(planned: &ApplyResponse) {
         false => table(&["change", "what", "effect"], &planned.changes.iter().map(row).collect::<Vec<_>>()),
     }
     show_partial(&planned.partial_features);
+    if !planned.usage.is_empty() {
+        say!("");
+        super::usage::show("removed or redefined", &planned.usage);
+    }
     print_warnings(&planned.warnings);
     say!("");
 }

@@ -9,7 +9,6 @@ use anyhow::{Context, ensure};
 use clap::ValueEnum as _;
 use featuregrid_base::terminal::{escaped, thousands};
 use featuregrid_base::{remark, say};
-use featuregrid_files::definition_file;
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_lab::chaos::node_faults::{FaultFiles, NodeFaults};
@@ -20,8 +19,7 @@ use featuregrid_lab::load::workload::SimulatedWorkload;
 use featuregrid_lab::processes::local_cluster::{RANGES, REPLICAS};
 use featuregrid_lab::processes::{exit_with_parent, is_launched};
 use featuregrid_object_store::settings::StoreSettings;
-use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_server::config::{EffectiveSettings, FlagValue, NodeConfig, SettingOrigin, effective};
 use featuregrid_server::disk::WorkFolder;
 use featuregrid_simulations::cli::parse_ranges;
@@ -31,6 +29,7 @@ use super::huge_pages::HugePages;
 use super::output::{OutputFormat, print_warnings, table};
 use super::produce::rate;
 use super::serve::{self, ServeArguments};
+use super::variables::VariableArguments;
 use super::{duration, find_mutation, millis, shutdown_signal};
 
 const BAD_INPUT: u8 = 2;
@@ -52,8 +51,10 @@ const NODE_SETTINGS: [&str; 10] = [
 /// `featuregrid chaos`
 #[derive(Debug, clap::Args)]
 pub(super) struct ChaosArguments {
-    /// Definitions file (YAML) [default: that of the fraud demo].
+    /// Definitions: a YAML file, or a folder of them [default: that of the fraud demo].
     definitions: Option<PathBuf>,
+    #[command(flatten)]
+    variables: VariableArguments,
     /// JSON lines or files of the event history, for each source and table.
     #[arg(long, value_name = "SOURCE=FILE", num_args = 1..)]
     events: Vec<String>,
@@ -176,11 +177,11 @@ impl ChaosArguments {
         let variables = node_settings.iter().cloned();
         let config = NodeConfig::of(&EffectiveSettings::resolve(None, variables, &self.server_flags())?)?;
         let plan = self.plan(&effective)?;
-        let (text, file) = match &plan.definitions {
-            Some(path) => (definition_file::text(path)?, path.display().to_string()),
-            None => (SimulatedWorkload::Payments.definitions().to_owned(), "the fraud demo".to_owned()),
+        let definitions = match &plan.definitions {
+            Some(path) => self.variables.input(vec![path.clone()]).read()?,
+            None => DefinitionSet::of_text(SimulatedWorkload::Payments.definitions(), "the fraud demo"),
         };
-        let compiled = Arc::new(definition::compile(&text, &file, None, ControlIndex(0))?);
+        let compiled = Arc::new(definitions.plan()?);
         let registry = config.schema_registry.map(RegistryClient::new).transpose()?;
         let mut events = plan.events.clone();
         if events.is_empty() && plan.definitions.is_none() {
@@ -205,7 +206,7 @@ impl ChaosArguments {
         let Self { reads, deadline, recover, max_failed_reads, max_recovery, .. } = *self;
         let settings = ChaosSettings {
             plan,
-            definitions: text,
+            definitions: definitions.text().to_owned(),
             brokers,
             store,
             registry,

@@ -1,37 +1,37 @@
-//! `featuregrid validate`, `plan` and `schema`: check definitions and report their memory cost.
+//! `featuregrid validate` and `schema`: check definitions and report their memory cost. `plan` compares two versions,
 //! `largest_entity` prints the size bound of an entity, and `preflight` checks a deployment.
 
 mod largest_entity;
+pub(super) mod plan;
 mod preflight;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::{remark, say};
-use featuregrid_files::definition_file;
-use featuregrid_protocol::backfill::BackfillRequest;
-use featuregrid_protocol::definition::{self, ChangeRefusal};
+use featuregrid_lab::load::definitions::ServedDefinitions;
+use featuregrid_protocol::definition::{self};
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
-use featuregrid_protocol::wire::v1::{ApplyRequest, ApplyResponse};
 use featuregrid_protocol::wire::v1::{Description, GetDefinitionsRequest};
 use featuregrid_server::client;
 use serde_json::json;
 
-use super::backfill::{ChangeArguments, changes_json, partial_as_json, show_changes};
 use super::errors::at;
 use super::output::{OutputFormat, table};
+use super::variables::OwnerArguments;
 
 /// `featuregrid validate`
 #[derive(Debug, clap::Args)]
 pub(super) struct ValidateArguments {
-    /// Definitions file (YAML).
-    definitions: PathBuf,
+    /// Definitions: YAML files, or folders of them.
+    #[arg(required = true)]
+    definitions: Vec<PathBuf>,
+    #[command(flatten)]
+    owner: OwnerArguments,
     /// Check a deployment, with the cluster at this address [env: FEATUREGRID_PREFLIGHT].
     ///
     /// Also checks the settings in FEATUREGRID_CONFIG and the environment, and fails if the cluster would refuse the
@@ -43,126 +43,27 @@ pub(super) struct ValidateArguments {
     output: OutputFormat,
 }
 
-/// `featuregrid plan`
-#[derive(Debug, clap::Args)]
-pub(super) struct PlanArguments {
-    /// Definitions file in use (YAML); or, without NEW, the new file, which is compared with the running cluster.
-    #[arg(value_name = "FILE")]
-    first: PathBuf,
-    /// New definitions file.
-    new: Option<PathBuf>,
-    /// Address of any node of the cluster.
-    #[arg(long, default_value = super::ADDRESS, conflicts_with = "new")]
-    address: String,
-    #[command(flatten)]
-    change: ChangeArguments,
-    /// Output format.
-    #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
-    output: OutputFormat,
-}
-
 /// Exit code 0 only if the definitions can be used.
 pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode> {
+    let input = arguments.owner.input(arguments.definitions.clone());
     if let Some(address) = arguments.preflight.clone().or_else(|| std::env::var("FEATUREGRID_PREFLIGHT").ok()) {
-        return super::block_on(async {
-            preflight::run(&arguments.definitions, &address).await.map(|()| ExitCode::SUCCESS)
-        });
+        return super::block_on(async { preflight::run(&input, &address).await.map(|()| ExitCode::SUCCESS) });
     }
-    match compile(&arguments.definitions)? {
-        Ok(plan) => match arguments.output {
-            OutputFormat::Json => say!("{}", as_json(&plan)),
+    match input.read().and_then(|files| Ok((files.plan()?, files))) {
+        Ok((plan, files)) => match arguments.output {
+            OutputFormat::Json => {
+                let mut report = as_json(&plan);
+                report["definitions"] = files.text().into();
+                say!("{report}");
+            }
             OutputFormat::Table => {
                 show(&plan);
                 for warning in definition::warnings(&plan) {
-                    remark!("{}: warning: {warning}", arguments.definitions.display());
+                    remark!("{}: warning: {warning}", input.name());
                 }
             }
         },
-        Err(mistakes) => return Ok(print_errors(&mistakes, "valid", arguments.output)),
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Exit code 0 only if the change is possible.
-pub(super) async fn plan(arguments: PlanArguments) -> anyhow::Result<ExitCode> {
-    let path = arguments.new.as_ref().unwrap_or(&arguments.first);
-    let text = definition_file::text(path)?;
-    let (old, level) = match arguments.new {
-        None => running(&arguments.address).await?,
-        Some(_) => match compile(&arguments.first)? {
-            Ok(plan) => (plan, FormatLevel::NEWEST),
-            Err(mistakes) => return Ok(print_errors(&mistakes, "possible", arguments.output)),
-        },
-    };
-    let file = path.display().to_string();
-    let request = arguments.change.request(text, file, level)?;
-    let asks_cluster = request.backfill && arguments.new.is_none();
-    let next = ControlIndex(old.index.0 + 1);
-    let compiled = if asks_cluster {
-        let definitions = request.definitions.clone();
-        let rebuild = request.rebuild.iter().cloned().collect();
-        definition::compile_backfill(
-            &BackfillRequest { definitions, rebuild, ..BackfillRequest::default() },
-            &request.file,
-            &old,
-            next,
-        )
-    } else if request.backfill {
-        definition::compile(&request.definitions, &request.file, Some(&old), next)
-    } else {
-        let compiled = definition::compile_change(&request.definitions, &request.file, &old, level);
-        compiled.map_err(|(ChangeRefusal::Invalid(mistakes) | ChangeRefusal::NewSource(mistakes))| mistakes)
-    };
-    let new = match compiled {
-        Ok(plan) => plan,
-        Err(mistakes) => return Ok(print_errors(&mistakes, "possible", arguments.output)),
-    };
-    let planned = if asks_cluster {
-        let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-        match client.apply(ApplyRequest { dry_run: true, ..request }).await.map_err(ClassifiedError::from) {
-            Ok(reply) => reply.into_inner(),
-            Err(error) if arguments.output == OutputFormat::Json && error.is_permanent() => {
-                say!("{}", json!({"possible": false, "mistakes": [], "refusal": error.to_string()}));
-                return Ok(ExitCode::FAILURE);
-            }
-            Err(error) => return Err(error.into()),
-        }
-    } else {
-        ApplyResponse {
-            changes: definition::changes(&old, &new).iter().map(Into::into).collect(),
-            warnings: definition::side_effects(&old, &new),
-            ..ApplyResponse::default()
-        }
-    };
-    let memory = memory(&old, &new);
-    match arguments.output {
-        OutputFormat::Json => {
-            let memory = memory.iter().map(|(view, before, after)| {
-                json!({
-                    "view": view, "largest_entity_bytes_before": before, "largest_entity_bytes_after": after,
-                    "largest_entity": new.view(view).map(|view| largest_entity::as_json(&new, view)),
-                })
-            });
-
-            let memory: Vec<_> = memory.collect();
-            say!(
-                "{}",
-                json!({
-                    "possible": true, "changes": changes_json(&planned.changes), "memory": memory,
-                    "partial_features": partial_as_json(&planned.partial_features), "warnings": planned.warnings,
-                })
-            );
-        }
-        OutputFormat::Table => {
-            show_changes(&planned);
-            let rows = memory.iter().map(|(view, before, after)| {
-                let bytes = |bytes: &Option<u64>| bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
-                vec![(*view).to_owned(), bytes(before), bytes(after)]
-            });
-            table(&["view", "largest entity before (bytes)", "after"], &rows.collect::<Vec<_>>());
-            say!("");
-            largest_entity::show(&new);
-        }
+        Err(error) => return Ok(print_errors(&error.downcast()?, "valid", arguments.output)),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -173,17 +74,14 @@ pub(super) fn schema() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn compile(path: &Path) -> anyhow::Result<Result<Plan, DefinitionErrors>> {
-    let text = definition_file::text(path)?;
-    Ok(definition::compile(&text, &path.display().to_string(), None, ControlIndex(0)))
+/// The plan and format level of a cluster.
+pub(super) async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)> {
+    served(address).await.map(|served| (served.plan, served.level))
 }
 
-/// The plan and format level of a cluster. The plan depends on all earlier versions, not only on the last text.
-pub(super) async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)> {
+async fn served(address: &str) -> anyhow::Result<ServedDefinitions> {
     let mut client = client::admin(address, Duration::ZERO).await?;
-    let reply = client.get_definitions(GetDefinitionsRequest {}).await.map_err(at(address))?.into_inner();
-    let history = featuregrid_lab::load::definitions::history(&reply.versions)?;
-    Ok((Plan::clone(&history.latest().plan), FormatLevel(reply.format_level).max(FormatLevel::ONE)))
+    ServedDefinitions::of(client.get_definitions(GetDefinitionsRequest {}).await.map_err(at(address))?.get_ref())
 }
 
 fn print_errors(mistakes: &DefinitionErrors, result_key: &str, output: OutputFormat) -> ExitCode {
@@ -193,7 +91,7 @@ fn print_errors(mistakes: &DefinitionErrors, result_key: &str, output: OutputFor
             let list = mistakes
                 .list
                 .iter()
-                .map(|mistake| json!({"line": mistake.line, "column": mistake.column, "message": mistake.message}));
+                .map(|it| json!({"file": it.file, "line": it.line, "column": it.column, "message": it.message}));
             let list: Vec<_> = list.collect();
             say!("{}", json!({result_key: false, "file": mistakes.file, "mistakes": list, "more": mistakes.more}));
         }
@@ -264,6 +162,8 @@ fn show(plan: &Plan) {
 
 #[cfg(test)]
 mod tests {
+    use featuregrid_protocol::ids::ControlIndex;
+
     use super::*;
 
     const FRAUD: &str = include_str!("../../../docs/examples/fraud.yaml");

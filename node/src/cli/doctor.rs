@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::say;
-use featuregrid_files::definition_file;
 use featuregrid_kafka::{KafkaCluster, check_topics, missing_topics};
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::selftest;
@@ -97,11 +96,18 @@ pub(super) async fn run(arguments: DoctorArguments) -> anyhow::Result<ExitCode> 
 
 fn definitions(config: &NodeConfig) -> (Finding, Option<Plan>) {
     const WHAT: &str = "definitions";
-    let Some(path) = &config.definitions else {
+    let Some(input) = &config.definitions else {
         return (finding(WHAT, Verdict::Bad, "missing; set --definitions FILE"), None);
     };
-    match definition_file::text_and_plan(path) {
-        Ok((_, plan)) => {
+    let files = match input.read() {
+        Ok(files) => files,
+        Err(error) => return (finding(WHAT, Verdict::Bad, format!("{error:#}")), None),
+    };
+    match files.plan() {
+        Err(errors) if input.is_only => {
+            (finding(WHAT, Verdict::Doubtful, format!("not valid without those of the cluster: {errors}")), None)
+        }
+        Ok(plan) => {
             let found = format!("{} views, sources: {}", plan.views.len(), plan.source_names());
             (finding(WHAT, Verdict::Good, found), Some(plan))
         }

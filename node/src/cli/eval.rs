@@ -9,7 +9,6 @@ use std::sync::Arc;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_base::remark;
 use featuregrid_base::terminal::write_text;
-use featuregrid_files::definition_file;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_training::spine::Spine;
 use featuregrid_training::{evaluate, output};
@@ -17,12 +16,15 @@ use featuregrid_training::{evaluate, output};
 use super::bucket_files::BucketFiles;
 use super::event_files::EventFileArguments;
 use super::output::print_warnings;
+use super::selection::SelectionArguments;
+use super::variables::VariableArguments;
 
 /// `featuregrid eval`
 #[derive(Debug, clap::Args)]
 pub(super) struct EvalArguments {
-    /// The definitions (YAML).
-    definitions: PathBuf,
+    /// Definitions: files (YAML) or folders.
+    #[arg(required = true)]
+    definitions: Vec<PathBuf>,
     /// Events: a file (JSON, CSV or Parquet) or a folder, local or s3://BUCKET/KEY; with several sources SOURCE=FILE. May
     /// be repeated.
     #[arg(long, required = true)]
@@ -32,15 +34,20 @@ pub(super) struct EvalArguments {
     #[arg(long)]
     spine: PathBuf,
     #[command(flatten)]
+    selection: SelectionArguments,
+    #[command(flatten)]
+    variables: VariableArguments,
+    #[command(flatten)]
     files: EventFileArguments,
 }
 
 pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
-    let plan = Arc::new(definition_file::plan(&arguments.definitions)?);
+    let plan = Arc::new(arguments.variables.input(arguments.definitions.clone()).plan()?);
     let options = arguments.files.options(&plan, TrainingMode::AsHappened)?;
     let set = BucketFiles::with(|files| {
         let spine = files.download(&arguments.spine, "--spine")?;
-        let mut spine = Spine::read_without_cutoffs(&spine, &plan, options.memory, &options.notation)?;
+        let spine = Spine::read_without_cutoffs(&spine, &plan, options.memory, &options.notation)?;
+        let mut spine = spine.select(&plan, arguments.selection.or_views(&[]))?;
         spine.added.has_full_names = arguments.files.full_names;
         let events = arguments.events.iter().map(|given| files.download_events(given));
         let mut set = evaluate(&plan, spine, &events.collect::<Result<Vec<_>, _>>()?, options)?;

@@ -1,32 +1,41 @@
 //! `featuregrid get`: the features of one entity, from a running node.
 
-use std::collections::BTreeMap;
+mod target;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use featuregrid_base::{remark, say};
+use featuregrid_base::say;
 use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::QualifiedName;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
-    DescribeRequest, Description, EntityKey, FeatureColumn, GetFeaturesRequest, GetFeaturesResponse, RequestColumn,
-    ViewColumn,
+    DescribeRequest, Description, FeatureColumn, GetFeaturesRequest, GetFeaturesResponse, RequestColumn, ViewColumn,
 };
 use featuregrid_server::client;
 use featuregrid_server::telemetry::traceparent::HEADER;
 use serde_json::json;
 
+use self::target::ReadTarget;
 use super::errors::at;
-use super::output::{DisplayedFeature, OutputFormat, first_entity, table, with_values};
+use super::output::{
+    DisplayedFeature, FeatureOrder, OutputFormat, first_entity, print_deprecations, table, with_values,
+};
+use super::selection::SelectionArguments;
 use super::{duration, millis};
 
 /// `featuregrid get`
 #[derive(Debug, clap::Args)]
 pub(super) struct GetArguments {
-    /// Feature view or joined view.
-    view: String,
+    /// Feature view, joined view, or VIEW:FEATURE. Leave it out with --service or --features.
+    #[arg(required_unless_present_any = ["service", "features"])]
+    view: Option<String>,
     /// Entity: KEY=VALUE for each join key, if the view has any.
     keys: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionArguments,
     /// Request value for on-demand features; may be repeated. A list or a vector is JSON.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
@@ -65,28 +74,20 @@ pub(super) fn request_values(pairs: &[String]) -> anyhow::Result<Vec<RequestColu
 }
 
 pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
-    let pairs: Option<Vec<(&str, &str)>> = arguments.keys.iter().map(|pair| pair.split_once('=')).collect();
-    let Some(pairs) = pairs else { bail!("write the entity as KEY=VALUE, for example user_id=u1") };
+    let words: Vec<&str> = arguments.view.iter().chain(&arguments.keys).map(String::as_str).collect();
+    let mut target = ReadTarget::parse(&words, &arguments.selection)?;
     let request = request_values(&arguments.request)?;
     let as_of = arguments.as_of.as_deref().map(Timestamp::parse).transpose()?;
     let mut client = client::connect(&arguments.address, Duration::ZERO).await?;
     // Nodes of the first release have no description. Any other failure shows in the read.
     let description = client.describe(DescribeRequest {}).await.ok().and_then(|reply| reply.into_inner().description);
     let description = description.unwrap_or_default();
-    let stored = description.views.iter().map(|view| (&view.name, &view.join_keys));
-    let joined = description.joined_views.iter().map(|view| (&view.name, &view.join_keys));
-    let described = stored.chain(joined).find(|(name, _)| **name == arguments.view);
-    if let Some((name, join_keys)) = described.filter(|(_, join_keys)| pairs.is_empty() && !join_keys.is_empty()) {
-        bail!("`{name}` needs an entity; add {}=VALUE", join_keys.join("=VALUE "));
-    }
-    let parts = key_parts(&pairs, described);
+    target.match_keys(&description)?;
     let request = GetFeaturesRequest {
-        entities: vec![EntityKey { parts: parts.clone(), as_of_micros: None }],
-        views: vec![arguments.view.clone()],
         as_of_micros: as_of.map(|at| at.0),
         request,
         max_staleness_micros: arguments.max_staleness.map(|max| max.as_micros() as i64),
-        ..GetFeaturesRequest::default()
+        ..target.request()
     };
     let mut request = tonic::Request::new(request);
     if let Some(deadline) = arguments.deadline {
@@ -96,19 +97,31 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
         request.metadata_mut().insert(HEADER, caller.parse().context("--traceparent")?);
     }
     let response = client.get_features(request).await.map_err(at(&arguments.address))?.into_inner();
-    let view = response.views.iter().find(|view| view.view == arguments.view).context("the reply is empty")?;
+    print_deprecations(&response.deprecations);
+    let names: Vec<_> =
+        response.features.iter().map(|it| QualifiedName { view: &it.view, feature: &it.feature }).collect();
+    let is_requested =
+        |view: &&ViewColumn| target.view() == Some(&view.view) || names.iter().any(|it| it.view == view.view);
+    let views = response.views.iter().filter(is_requested);
+    let view = views.clone().max_by_key(|view| view.effective_instants_micros.first()).context("the reply is empty")?;
     let evaluation_time =
         Timestamp(*view.effective_instants_micros.first().context("the reply has no evaluation time")?);
+    let staleness = views.filter_map(|view| view.staleness_micros.first()).max();
     // `i64::MAX` means unknown.
-    let staleness_ms = view.staleness_micros.first().filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
-    let features = first_entity(&response);
+    let staleness_ms = staleness.filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
+    let mut seen = BTreeSet::new();
+    if let Some(twice) = names.iter().find(|name| !seen.insert((name.view, name.feature))) {
+        bail!("`{}` is listed twice; remove one of them", twice.feature);
+    }
+    let names = QualifiedName::column_names(&names, false);
+    let mut features = first_entity(&response);
+    features.iter_mut().zip(&names).for_each(|(shown, name)| shown.feature = name);
     match arguments.output {
         OutputFormat::Table => {
-            let keys = featuregrid_base::terminal::escaped(&arguments.keys.join(" "));
-            let keys = if pairs.is_empty() { &*arguments.view } else { &*keys };
+            let title = featuregrid_base::terminal::escaped(&target.title);
             let index = response.control_index;
             let age = staleness_ms.map_or_else(String::new, |ms| format!(", from state at most {ms} ms old"));
-            say!("{keys} at {evaluation_time}, control index {index}{age}");
+            say!("{title} at {evaluation_time}, control index {index}{age}");
             let row = |DisplayedFeature { feature, value, status, flags }: DisplayedFeature<'_>| {
                 vec![feature.to_owned(), value, status.as_str_name().to_owned(), flags_text(flags)]
             };
@@ -128,30 +141,17 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
                 "staleness_ms": staleness_ms,
             });
             // With the keys and the request values, the line is a row of a spine.
-            let given = pairs.iter().map(|(name, _)| *name).collect();
-            let names: Vec<&str> = described.map_or(given, |(_, names)| names.iter().map(String::as_str).collect());
             let sent = arguments.request.iter().filter_map(|pair| pair.split_once('='));
-            for (name, value) in names.into_iter().zip(parts.iter().map(String::as_str)).chain(sent) {
+            for (name, value) in target.keys.iter().map(|key| (&*key.name, key.value)).chain(sent) {
                 if report.get(name).is_none() {
                     report[name] = value.into();
                 }
             }
-            say!("{}", with_values(&report, &[("features", &features)])?);
+            let order = if target.view().is_some() { FeatureOrder::Name } else { FeatureOrder::Reply };
+            say!("{}", with_values(&report, &[("features", &features)], order)?);
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// The values in the order of the view's join keys. With other names, they stay in the order of the arguments.
-fn key_parts(pairs: &[(&str, &str)], view: Option<(&String, &Vec<String>)>) -> Vec<String> {
-    if let Some((name, join_keys)) = view.filter(|(_, join_keys)| join_keys.len() == pairs.len()) {
-        let value = |key: &String| pairs.iter().find(|(name, _)| name == key).map(|(_, value)| (*value).to_owned());
-        if let Some(parts) = join_keys.iter().map(value).collect() {
-            return parts;
-        }
-        remark!("warning: `{name}` has the join keys {}; the values are taken in this order", join_keys.join(", "));
-    }
-    pairs.iter().map(|(_, value)| (*value).to_owned()).collect()
 }
 
 /// A token that covers all reads of the reply.

@@ -7,8 +7,8 @@ use clap::Command;
 /// Each title with its commands in order.
 pub(super) const GROUPS: [(&str, &[&str]); 5] = [
     ("First steps", &["demo", "init", "serve", "push", "get", "completions"]),
-    ("Definitions", &["validate", "plan", "apply", "definitions", "import", "eval", "schema", "ops", "feast"]),
-    ("Reading", &["training-set", "explain", "health", "console"]),
+    ("Definitions", &["validate", "test", "plan", "apply", "definitions", "import", "eval", "schema", "ops", "feast"]),
+    ("Reading", &["training-set", "explain", "events", "health", "usage", "console"]),
     (
         "Operating",
         &[

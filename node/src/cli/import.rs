@@ -11,10 +11,12 @@ use featuregrid_base::{clock, say};
 use featuregrid_files::import::{ImportCounts, ImportOptions, PreparedImport, find_source};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::import::{ImportId, ImportedPast};
+use featuregrid_protocol::import::ImportId;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
-use featuregrid_protocol::wire::v1::{ImportRequest, ImportResponse, PutImportFileRequest};
+use featuregrid_protocol::wire::v1::{
+    GetStatusRequest, ImportRequest, ImportResponse, ImportedInterval, PutImportFileRequest,
+};
 use featuregrid_server::client;
 use featuregrid_server::client::NodeChannel;
 use featuregrid_server::machine::memory_budget;
@@ -24,8 +26,7 @@ use super::backfill::{WaitArguments, changes_json, show_changes};
 use super::bucket_files::BucketFiles;
 use super::confirm::ConfirmArguments;
 use super::event_files::FileFormatArguments;
-use super::output::OutputFormat;
-use super::output::print_warnings;
+use super::output::{OutputFormat, print_warnings};
 use super::progress::ProgressLine;
 
 /// A script may import directly after `featuregrid serve &`, before the node listens.
@@ -147,13 +148,15 @@ struct PreparedFiles {
 /// Reads and sorts the files, after the checks that need none.
 async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let until = end_of_interval(arguments).map_err(ClassifiedError::invalid)?;
-    client::admin(&arguments.address, STARTUP_WAIT).await?;
+    let mut client = client::admin(&arguments.address, STARTUP_WAIT).await?;
     let (plan, level) = super::definitions::running(&arguments.address).await?;
     let source = find_source(&plan, level, &arguments.source)?;
     let declared = &plan.sources[usize::from(source.0)];
     let allowed_lateness = declared.allowed_lateness;
-    let from =
-        start_of_interval(arguments, level, declared.past.import.as_ref(), until).map_err(ClassifiedError::refused)?;
+    // With limited rights, the plan has no imports.
+    let mut earlier = client.get_status(GetStatusRequest {}).await.map_err(ClassifiedError::from)?.into_inner().imports;
+    earlier.retain(|interval| interval.source == arguments.source);
+    let from = start_of_interval(arguments, level, &earlier, until).map_err(ClassifiedError::refused)?;
     let options = ImportOptions {
         from,
         until,
@@ -193,27 +196,29 @@ fn end_of_interval(arguments: &ImportArguments) -> anyhow::Result<Timestamp> {
 fn start_of_interval(
     arguments: &ImportArguments,
     level: FormatLevel,
-    earlier: Option<&ImportedPast>,
+    earlier: &[ImportedInterval],
     until: Timestamp,
 ) -> anyhow::Result<Timestamp> {
     if arguments.append || arguments.from.is_some() {
         level.require(FormatLevel::FOUR, "an import with --append or --from")?;
     }
-    let from = match (&arguments.from, earlier) {
-        (Some(text), _) => Timestamp::parse(text).context("--from")?,
-        (None, Some(earlier)) if arguments.append => start_of_append(earlier, until)?,
-        (None, _) => Timestamp::MIN,
+    let from = match &arguments.from {
+        Some(text) => Timestamp::parse(text).context("--from")?,
+        None if arguments.append => start_of_append(earlier, until)?,
+        None => Timestamp::MIN,
     };
     ensure!(from < until, "--from {from} is not before --until {until}");
     Ok(from)
 }
 
 /// A scheduler may repeat an append that has succeeded. That one begins where it did, so that the node recognizes it.
-fn start_of_append(earlier: &ImportedPast, until: Timestamp) -> anyhow::Result<Timestamp> {
-    let end = earlier.until();
-    match earlier.interval_at(until - Span::TICK) {
+fn start_of_append(earlier: &[ImportedInterval], until: Timestamp) -> anyhow::Result<Timestamp> {
+    let end = earlier.last().map_or(Timestamp::MIN, |last| Timestamp(last.until_micros));
+    match earlier.iter().find(|interval| until.0 <= interval.until_micros) {
         None => Ok(end),
-        Some(interval) if interval.until == until => Ok(interval.from),
+        Some(interval) if interval.until_micros == until.0 => {
+            Ok(interval.from_micros.map_or(Timestamp::MIN, Timestamp))
+        }
         Some(_) => bail!(
             "the import reaches {end} already; set a later --until, or replace a time with --from instead of --append"
         ),

@@ -2,13 +2,12 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use featuregrid_base::terminal::escaped;
-use featuregrid_base::{clock, remark, say};
-use featuregrid_files::definition_file;
+use featuregrid_base::{clock, remark, say, text_file};
 use featuregrid_init::{InferenceOptions, InferredDefinitions, InferredView, NewestEvent};
 use featuregrid_kafka::{KafkaCluster, KafkaSettings};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -30,6 +29,8 @@ pub(super) struct InitArguments {
     #[arg(value_name = "FILE|TOPIC")]
     input: String,
     /// File to write, which must not exist; `-` is stdout.
+    ///
+    /// A first test case goes beside NAME.yaml, into NAME.test.yaml, unless that exists.
     #[arg(short, long, default_value = "definitions.yaml")]
     output: PathBuf,
     /// Columns of the join keys, with commas [default: the only one named like user_id whose values repeat].
@@ -84,7 +85,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         records: arguments.sample as usize,
         notation: arguments.format.notation(),
         registry: arguments.format.any_registry()?,
-        schema: arguments.schema.as_deref().map(definition_file::text).transpose()?,
+        schema: arguments.schema.as_deref().map(text_file::read).transpose()?,
         message: arguments.message.clone(),
         columns: arguments.columns.clone(),
     };
@@ -106,9 +107,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
     };
     print_warnings(&inferred.warnings);
     if !to_stdout {
-        let mut file = File::create_new(output).with_context(|| output.display().to_string())?;
-        let written = file.write_all(inferred.text.as_bytes()).inspect_err(|_| _ = std::fs::remove_file(output));
-        written.with_context(|| output.display().to_string())?;
+        write_new(output, &inferred.text)?;
     }
     match report {
         ReportFormat::Json => {
@@ -116,7 +115,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             say!(
                 r#"{{"records":{},"warnings":{},"definitions":{definitions}}}"#,
                 inferred.records,
-                Value::from(inferred.warnings)
+                Value::from(inferred.warnings.as_slice())
             );
         }
         ReportFormat::Text if to_stdout => say!("{}", inferred.text.trim_end()),
@@ -134,7 +133,26 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             }
         }
     }
+    if !to_stdout {
+        write_first_case(output, &inferred);
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
+    let mut file = File::create_new(path).with_context(|| path.display().to_string())?;
+    let written = file.write_all(text.as_bytes()).inspect_err(|_| _ = std::fs::remove_file(path));
+    written.with_context(|| path.display().to_string())
+}
+
+/// Definitions are of use without a case, so this changes neither stdout nor the exit code.
+fn write_first_case(definitions: &Path, inferred: &InferredDefinitions) {
+    let path = featuregrid_cases::file_beside(definitions);
+    let command = format!("featuregrid test {}", shell_word(&definitions.to_string_lossy()));
+    match featuregrid_init::first_case(inferred).and_then(|text| write_new(&path, &text)) {
+        Ok(()) => remark!("wrote {} with a first case for `{command}`", path.display()),
+        Err(why) => remark!("wrote no case for `{command}`: {why:#}"),
+    }
 }
 
 fn next_commands(

@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use featuregrid_base::log::OpenLog;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::memory;
-use featuregrid_files::definition_file;
+use featuregrid_files::definition_file::DefinitionInput;
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_kafka::{KafkaCluster, KafkaLog, check_topics, probe_brokers, unknown_topics, wait_for_topics};
 use featuregrid_lab::chaos::node_faults::NodeFaults;
@@ -16,8 +16,7 @@ use featuregrid_object_store::open::open;
 use featuregrid_object_store::selftest;
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_object_store::snapshot_cache::SnapshotCache;
-use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_server::cluster::gossip::ClusterKeyring;
@@ -65,10 +64,10 @@ impl NodeArguments {
 /// so a configuration error leaves nothing behind.
 pub(super) struct PreparedNode<'c> {
     config: &'c NodeConfig,
-    /// The name of the definitions file.
+    /// The name of the file or folder of definitions.
     file: String,
-    /// Its text and plan. Only a node of a cluster gets this far with an error.
-    definitions: anyhow::Result<(String, Plan)>,
+    /// Only a node of a cluster gets this far with an error.
+    definitions: anyhow::Result<DefinitionSet>,
     /// `None` with the embedded log.
     cluster: Option<KafkaCluster>,
     pub(super) tls: Option<Arc<TlsContext>>,
@@ -86,8 +85,8 @@ impl<'c> PreparedNode<'c> {
             let [limit_mib, smallest] = [memory::limit(), memory::LIMIT_MIN].map(|bytes| bytes >> 20);
             tracing::warn!(limit_mib, "the node may run out of memory; the smallest supported limit is {smallest}MiB");
         }
-        let file = definitions.display().to_string();
-        let definitions = match definition_file::text_and_plan(definitions) {
+        let file = definitions.name();
+        let definitions = match read_definitions(definitions) {
             Err(error) if config.grid.is_none() => return Err(error),
             read => read,
         };
@@ -112,6 +111,10 @@ impl<'c> PreparedNode<'c> {
         let Self { config, file, definitions, cluster, tls, faults } = self;
         let schema_registry = config.schema_registry.clone().map(RegistryClient::new).transpose()?;
         let store = config.store(data);
+        let definitions = match definitions {
+            Ok(files) => StartDefinitions::new(files, &store).await,
+            Err(error) => Err(error),
+        };
         let cluster_members = match &config.grid {
             None => None,
             Some(grid) => {
@@ -124,12 +127,12 @@ impl<'c> PreparedNode<'c> {
             }
         };
         let outage = match cluster.as_ref().filter(|_| outage_policy == OutagePolicy::Wait) {
-            Some(cluster) => find_outage(config, cluster, definitions.as_ref().ok().map(|it| &it.1), &store).await?,
+            Some(cluster) => find_outage(config, cluster, definitions.as_ref().ok().map(|it| &it.plan), &store).await?,
             None => None,
         };
         // After an outage, the node makes these requests itself.
         let brokers = cluster.as_ref().filter(|_| outage.is_none());
-        let (text, plan) = match &cluster_members {
+        let StartDefinitions { files, plan } = match &cluster_members {
             Some(members) if cluster.is_some() => {
                 usable_definitions(&file, definitions, members, brokers, &store).await?
             }
@@ -178,8 +181,7 @@ impl<'c> PreparedNode<'c> {
         }
         let settings = NodeSettings {
             cluster_members,
-            definitions: text,
-            file,
+            definitions: files,
             log: Arc::from(log),
             outage_policy,
             outage,
@@ -215,6 +217,40 @@ impl<'c> PreparedNode<'c> {
     }
 }
 
+/// The files of a node, and the plan whose topics it waits for.
+struct StartDefinitions {
+    files: DefinitionSet,
+    plan: Plan,
+}
+
+impl StartDefinitions {
+    async fn new(files: DefinitionSet, store: &StoreSettings) -> anyhow::Result<Self> {
+        // The objects of one owner are applied after the start.
+        let stored = match files.owner().is_some() && may_exist(store) {
+            true => stored_definitions(&*open(store).await?).await?,
+            false => None,
+        };
+        let plan = stored
+            .map_or_else(|| files.plan(), |text| DefinitionSet::of_text(text, "definitions of the cluster").plan())?;
+        Ok(Self { files, plan })
+    }
+}
+
+/// Also compiles them, unless that may need the definitions of the cluster.
+fn read_definitions(input: &DefinitionInput) -> anyhow::Result<DefinitionSet> {
+    let loaded = input.load()?;
+    loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    if !input.is_only {
+        loaded.set.plan()?;
+    }
+    Ok(loaded.set)
+}
+
+/// Opening a folder would create it.
+fn may_exist(store: &StoreSettings) -> bool {
+    !matches!(&store.location, StoreLocation::Folder(path) if !path.exists())
+}
+
 /// `None` if the brokers answer, and for a new cluster, which has nothing to serve and waits for them.
 async fn find_outage(
     config: &NodeConfig,
@@ -227,8 +263,7 @@ async fn find_outage(
     let Err(error) = OutagePolicy::Fail.spawn_request(move || probe_brokers(&probed, &topic)).await else {
         return Ok(None);
     };
-    let may_exist = !matches!(&store.location, StoreLocation::Folder(path) if !path.exists());
-    if !may_exist || !has_cluster(&*open(store).await?).await? {
+    if !may_exist(store) || !has_cluster(&*open(store).await?).await? {
         return Ok(None);
     }
     tracing::warn!(%error, "the node starts from its snapshots, and reads the log when the brokers answer");
@@ -239,13 +274,13 @@ async fn find_outage(
 /// topic. The node would ignore the file in any case.
 async fn usable_definitions(
     file: &str,
-    read: anyhow::Result<(String, Plan)>,
+    read: anyhow::Result<StartDefinitions>,
     members: &ClusterMembers,
     brokers: Option<&KafkaCluster>,
     store: &StoreSettings,
-) -> anyhow::Result<(String, Plan)> {
+) -> anyhow::Result<StartDefinitions> {
     let reason = match &read {
-        Ok((_, plan)) => {
+        Ok(StartDefinitions { plan, .. }) => {
             let Some(cluster) = brokers.cloned() else { return read };
             let topics = source_topics(plan);
             match OutagePolicy::Wait.spawn_request(move || unknown_topics(&cluster, &topics)).await?.first() {
@@ -259,11 +294,12 @@ async fn usable_definitions(
         return read;
     }
     let stored = stored_definitions(&*open(store).await?).await?;
-    let Some(text) = stored.filter(|stored| !read.as_ref().is_ok_and(|(text, _)| text == stored)) else { return read };
+    let Some(text) = stored.filter(|stored| !read.as_ref().is_ok_and(|read| read.files.is_in(stored))) else {
+        return read;
+    };
     let advice = "correct the file before all nodes restart";
     tracing::warn!(file, reason, advice, "cannot use the definitions file; this node uses those of the cluster");
-    let plan = definition::compile(&text, "the definitions of the cluster", None, ControlIndex(0))?;
-    Ok((text, plan))
+    StartDefinitions::new(DefinitionSet::of_text(text, file), store).await
 }
 
 /// The disk budget in bytes.

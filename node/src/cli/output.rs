@@ -1,6 +1,6 @@
 //! Prints command results as tables, text and JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
 use featuregrid_base::terminal::{TerminalStyle, escaped_line, print_styled};
@@ -39,11 +39,19 @@ pub(super) fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<DisplayedFeat
     shown.collect()
 }
 
+/// The order of the features in a JSON object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FeatureOrder {
+    Name,
+    Reply,
+}
+
 /// The object `report` with a further member for each list of feature values. These do not pass through
 /// [`serde_json::Value`], which would round large numbers to doubles.
 pub(super) fn with_values(
     report: &serde_json::Value,
     members: &[(&str, &[DisplayedFeature<'_>])],
+    order: FeatureOrder,
 ) -> serde_json::Result<String> {
     let mut object = BTreeMap::new();
     for (name, value) in report.as_object().into_iter().flatten() {
@@ -51,10 +59,13 @@ pub(super) fn with_values(
     }
     for (name, features) in members {
         let mut values = BTreeMap::new();
-        for DisplayedFeature { feature, value, .. } in *features {
-            values.insert(feature, RawValue::from_string(value.clone()).or_else(|_| to_raw_value(value))?);
+        for (at, DisplayedFeature { feature, value, .. }) in features.iter().enumerate() {
+            let value = RawValue::from_string(value.clone()).or_else(|_| to_raw_value(value))?;
+            let position = (order == FeatureOrder::Reply).then_some(at);
+            values.insert((position, feature), format!("{}:{value}", to_raw_value(feature)?));
         }
-        object.insert(name, to_raw_value(&values)?);
+        let values: Vec<String> = values.into_values().collect();
+        object.insert(name, RawValue::from_string(format!("{{{}}}", values.join(",")))?);
     }
     serde_json::to_string(&object)
 }
@@ -107,6 +118,13 @@ fn lines(heading: &[&str], rows: &[Vec<String>]) -> Vec<String> {
 pub(super) fn print_warnings(warnings: &[String]) {
     for warning in warnings {
         remark!("warning: {warning}");
+    }
+}
+
+/// Prints each of the `deprecations` of some replies one time.
+pub(super) fn print_deprecations<'r>(sentences: impl IntoIterator<Item = &'r String>) {
+    for sentence in BTreeSet::from_iter(sentences) {
+        remark!("warning: {}", escaped_line(sentence));
     }
 }
 

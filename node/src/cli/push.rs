@@ -20,7 +20,9 @@ use tonic::{Code, Status};
 
 use super::errors::at;
 use super::get::request_values;
-use super::output::{DisplayedFeature, OutputFormat, first_entity, table, with_values};
+use super::output::{
+    DisplayedFeature, FeatureOrder, OutputFormat, first_entity, print_deprecations, table, with_values,
+};
 
 /// A script may push directly after `featuregrid serve &`, before the node listens.
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
@@ -122,13 +124,14 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     }
     let before = reply.before.unwrap_or_default();
     let after = reply.after.unwrap_or_default();
+    print_deprecations(reply.deprecations.iter().chain(&before.deprecations).chain(&after.deprecations));
     let before = first_entity(&before);
     let after = first_entity(&after);
     match arguments.output {
         OutputFormat::Json => {
             let event_time = Timestamp(reply.event_micros).to_string();
             let report = json!({"partition": reply.partition, "offset": reply.offset, "event_time": event_time, "late": reply.late});
-            say!("{}", with_values(&report, &[("before", &before), ("after", &after)])?);
+            say!("{}", with_values(&report, &[("before", &before), ("after", &after)], FeatureOrder::Name)?);
         }
         OutputFormat::Table if reply.token.is_none() => {
             let advice = format!("`featuregrid tables sync {}` waits until it is served", arguments.source);

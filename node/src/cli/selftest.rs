@@ -13,6 +13,7 @@ use featuregrid_object_store::selftest::{RoundTally, SelftestSettings, run};
 use serde_json::json;
 
 use super::store::StoreArguments;
+use super::variables::OwnerArguments;
 use super::{ADDRESS, ReportFormat, duration, exit_code, millis};
 
 /// `featuregrid selftest`
@@ -63,9 +64,11 @@ pub(super) struct ClusterSelftestArguments {
     /// Its entity is called `selftest`. Other consumers of the topic get the record too.
     #[arg(long, value_name = "SOURCE")]
     push: Option<String>,
-    /// Also check that the definitions in force are those of this file [env: FEATUREGRID_EXPECTED_DEFINITIONS].
+    /// Also check that this file or folder has the definitions in force [env: FEATUREGRID_EXPECTED_DEFINITIONS].
     #[arg(long, value_name = "FILE")]
     definitions: Option<PathBuf>,
+    #[command(flatten)]
+    owner: OwnerArguments,
     /// How long to wait for a node that is starting.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
@@ -90,10 +93,11 @@ pub(super) struct TlsSelftestArguments {
 
 pub(super) async fn perform(command: SelftestCommand) -> anyhow::Result<ExitCode> {
     match command {
-        SelftestCommand::Cluster(ClusterSelftestArguments { address, push, definitions, wait }) => {
+        SelftestCommand::Cluster(ClusterSelftestArguments { address, push, definitions, owner, wait }) => {
             let definitions =
                 definitions.or_else(|| std::env::var_os("FEATUREGRID_EXPECTED_DEFINITIONS").map(PathBuf::from));
-            cluster::run(&address, push.as_deref(), definitions.as_deref(), wait).await.map(|()| ExitCode::SUCCESS)
+            let files = definitions.map(|path| owner.input(vec![path]).read()).transpose()?;
+            cluster::run(&address, push.as_deref(), files.as_ref(), wait).await.map(|()| ExitCode::SUCCESS)
         }
         SelftestCommand::Store(arguments) => check_store(arguments).await,
         SelftestCommand::Tls(arguments) => check_tls(arguments).await,

@@ -35,7 +35,9 @@ fn argument(setting: &SettingSpec, flag: SettingFlag) -> Arg {
     let argument = Arg::new(id(flag)).long(id(flag)).help(help).long_help(long_help);
     match setting.kind {
         SettingKind::Switch => argument.num_args(0).default_missing_value("true").action(ArgAction::Set),
-        SettingKind::KafkaSettings => argument.value_name(flag.value_name).action(ArgAction::Append),
+        SettingKind::KafkaSettings | SettingKind::Lines => {
+            argument.value_name(flag.value_name).action(ArgAction::Append)
+        }
         _ => argument.value_name(flag.value_name),
     }
 }

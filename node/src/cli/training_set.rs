@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_base::{remark, say};
-use featuregrid_files::definition_file;
+use featuregrid_files::definition_file::{DefinitionInput, files_below};
 use featuregrid_files::past::HistoryReader;
 use featuregrid_object_store::settings::strip_s3_scheme;
 use featuregrid_protocol::plan::Plan;
@@ -32,13 +32,16 @@ use self::steps::StepArguments;
 use super::bucket_files::{BucketFiles, PendingUpload, has_plain_files};
 use super::event_files::EventFileArguments;
 use super::output::print_warnings;
+use super::selection::SelectionArguments;
+use super::variables::VariableArguments;
 use super::{ReportFormat, duration};
 
 /// `featuregrid training-set`
 #[derive(Debug, clap::Args)]
 pub(super) struct TrainingSetArguments {
-    /// Definitions file (YAML).
-    definitions: PathBuf,
+    /// Definitions: files (YAML) or folders.
+    #[arg(required = true)]
+    definitions: Vec<PathBuf>,
     /// Event files (JSON, CSV or Parquet) or folders, or the object store of a cluster with its event history.
     ///
     /// With several sources write SOURCE=FILE. Files are local or s3://BUCKET/KEY. An object store is s3://BUCKET/PREFIX or file:///FOLDER and has the
@@ -58,8 +61,12 @@ pub(super) struct TrainingSetArguments {
     #[arg(short, long)]
     output: PathBuf,
     /// Feature views to compute, with commas [default: all whose join keys the spine has].
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',', conflicts_with_all = ["service", "features"])]
     views: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionArguments,
+    #[command(flatten)]
+    variables: VariableArguments,
     /// Leave out the statuses and the flags, so that only values follow the columns of the spine.
     #[arg(long)]
     no_status: bool,
@@ -113,7 +120,8 @@ pub(super) fn run(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> 
 
 fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> {
     let progress = arguments.parent.start()?;
-    let plan = Arc::new(definition_file::plan(&arguments.definitions)?);
+    let definitions = arguments.variables.input(arguments.definitions.clone());
+    let plan = Arc::new(definitions.plan()?);
     let known = match arguments.known {
         KnownArgument::AsKnown => TrainingMode::AsKnown,
         KnownArgument::AsHappened => TrainingMode::AsHappened,
@@ -128,7 +136,8 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         let spine = &*files.download(&arguments.spine, "--spine")?;
         let mut rows = arguments.read_spine(&plan, &options, spine, output)?;
         let events = arguments.events(Some(files))?;
-        let inputs = [&arguments.definitions].into_iter().chain(&arguments.compare).map(PathBuf::as_path);
+        let written = definition_files(&definitions)?;
+        let inputs = written.iter().chain(&arguments.compare).map(PathBuf::as_path);
         output::check_is_no_input(output, inputs.chain([spine]).chain(events.iter().filter_map(|it| it.path(&plan))))?;
         let mut findings = arguments.checks().find(&plan, &rows, &events, known)?;
         print_warnings(&arguments.checks().judge(&findings, &events)?);
@@ -150,6 +159,15 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
     std::mem::forget(set);
     let holds = found.is_none_or(|found| found.differing == 0);
     Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// With those of the variables and the cases. No output may replace one.
+pub(super) fn definition_files(input: &DefinitionInput) -> anyhow::Result<Vec<PathBuf>> {
+    let mut files = input.variable_files.clone();
+    for path in &input.paths {
+        files.extend(files_below(path)?);
+    }
+    Ok(files)
 }
 
 fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: TrainingOptions) -> anyhow::Result<ExitCode> {
@@ -197,7 +215,8 @@ enum ListForm {
 
 impl TrainingSetArguments {
     fn read_spine(&self, plan: &Plan, options: &TrainingOptions, path: &Path, output: &Path) -> anyhow::Result<Spine> {
-        let mut spine = Spine::read(path, plan, options.memory, &options.notation)?.with_views(plan, &self.views)?;
+        let spine = Spine::read(path, plan, options.memory, &options.notation)?;
+        let mut spine = spine.select(plan, self.selection.or_views(&self.views))?;
         spine.added = AddedColumns {
             has_full_names: self.files.full_names,
             has_only_values: self.no_status,

@@ -73,7 +73,7 @@ impl<'a> SpineJoins<'a> {
             }
             results.arrange([*read]);
         }
-        results.drop_joins();
+        results.retain_outputs();
         Ok(())
     }
 

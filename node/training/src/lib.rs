@@ -1,11 +1,12 @@
 //! Builds training sets from files: takes a spine and events, and returns the spine with feature values. The values are
 //! computed by `actors`, with the code that serves reads.
 //!
-//! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, `queries` lists what is computed,
-//! `joins` adds joined views, [`output`] writes the output, [`compare`] checks it against served values. [`checks`]
-//! compares the spine with the event history, by means of [`completeness`], `versions`, [`served_imports`] and
-//! `table_loads`. [`progress`] counts the work, `parallel` spreads it, and `spill` holds what memory cannot. [`report`],
-//! [`summary`] and `warnings` describe the input. [`steps`] splits the same work into tasks for Spark.
+//! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, [`selection`] and `queries` list
+//! what is computed, `joins` adds joined views, [`output`] writes the output, [`compare`] checks it against served
+//! values. [`checks`] compares the spine with the event history, by means of [`completeness`], `versions`,
+//! [`served_imports`] and `table_loads`. [`progress`] counts the work, `parallel` spreads it, and `spill` holds what
+//! memory cannot. [`report`], [`summary`] and `warnings` describe the input. [`steps`] splits the same work into tasks
+//! for Spark.
 
 pub mod checks;
 pub mod compare;
@@ -18,6 +19,7 @@ pub mod progress;
 mod queries;
 pub mod report;
 pub mod results;
+pub mod selection;
 pub mod served_imports;
 mod spill;
 pub mod spine;

@@ -10,7 +10,7 @@ use anyhow::bail;
 use featuregrid_base::convert::encode;
 use featuregrid_files::arrow::unfit_int;
 use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::plan::{self, Plan};
+use featuregrid_protocol::plan::{self, Plan, QualifiedName};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, PackedKind, PackedSlice, Value, ValueStatus};
 use featuregrid_protocol::wire::v1::FeatureColumn;
@@ -28,7 +28,7 @@ const TEXT_ITEM_BYTES: usize = 16;
 /// One result of one view.
 #[derive(Debug)]
 pub struct TrainingColumn {
-    /// As [`Plan::result_names`] has it.
+    /// As [`TrainingResults::names`] has it.
     pub name: String,
     /// Whether a joined view of the training set reads its view.
     pub(crate) is_joined: bool,
@@ -109,12 +109,12 @@ impl StatusAndFlags {
 /// Every result, view by view.
 #[derive(Debug)]
 pub struct TrainingResults {
-    /// In the order of the plan. Until [`Self::drop_joins`], the columns that only joined views need follow.
+    /// Those of the output. Until [`Self::retain_outputs`], all results of every view that is read.
     pub columns: Vec<TrainingColumn>,
     /// By read index.
     views: BTreeMap<usize, RequestedView>,
-    /// The number of columns of the output.
-    outputs: usize,
+    /// The indexes of the columns of the output, in its order.
+    outputs: Vec<usize>,
     rows: usize,
 }
 
@@ -135,7 +135,10 @@ impl TrainingResults {
     /// The names of the results that a spine asks for.
     #[must_use]
     pub fn names(plan: &Plan, spine: &Spine) -> Vec<String> {
-        plan.result_names(&spine.outputs(plan), spine.added.has_full_names).concat()
+        let results = spine.results(plan).into_iter();
+        let names =
+            results.map(|it| QualifiedName { view: plan.readable(it.view).name(), feature: plan.result_name(it) });
+        QualifiedName::column_names(&names.collect::<Vec<_>>(), spine.added.has_full_names)
     }
 
     /// Bytes that the answers to a spine will take.
@@ -157,24 +160,26 @@ impl TrainingResults {
 
     fn of_rows(plan: &Plan, spine: &Spine, rows: usize) -> Self {
         let shown = spine.outputs(plan);
-        let names = plan.result_names(&shown, spine.added.has_full_names);
-        let outputs = names.iter().map(Vec::len).sum();
         let hidden = spine.reads(plan).into_keys().filter(|read| !shown.contains(read));
-        let hidden = hidden.map(|read| (read, plan.readable(read).results().map(str::to_owned).collect()));
         let joins: Vec<usize> =
             spine.joined_views(plan).iter().flat_map(|(_, view)| &view.joins).map(|join| join.read).collect();
         let mut columns = Vec::new();
         let mut views = BTreeMap::new();
-        for (read, names) in shown.iter().copied().zip(names).chain(hidden) {
+        for read in shown.iter().copied().chain(hidden) {
             let first = columns.len();
-            columns.extend(names.into_iter().enumerate().map(|(at, name)| TrainingColumn {
-                name,
+            columns.extend(plan.readable(read).results().enumerate().map(|(at, name)| TrainingColumn {
+                name: name.to_owned(),
                 is_joined: joins.contains(&read),
                 values: empty(plan.readable(read).result_type(at), rows),
                 marks: Vec::with_capacity(rows),
                 unfit: BTreeMap::new(),
             }));
             views.insert(read, RequestedView { columns: first..columns.len(), rows: Some(Vec::with_capacity(rows)) });
+        }
+        let outputs: Vec<usize> =
+            spine.results(plan).iter().map(|it| views[&it.view].columns.start + it.result).collect();
+        for (column, name) in outputs.iter().zip(Self::names(plan, spine)) {
+            columns[*column].name = name;
         }
         Self { columns, views, outputs, rows }
     }
@@ -184,7 +189,7 @@ impl TrainingResults {
         self.rows
     }
 
-    /// Empty if the spine lacks the join keys of the view.
+    /// Empty if the spine lacks the join keys of the view, or if a selection has removed or moved its columns.
     #[must_use]
     pub fn of_view(&self, view: usize) -> &[TrainingColumn] {
         self.views.get(&view).map_or(&[], |requested| &self.columns[requested.columns.clone()])
@@ -253,9 +258,11 @@ impl TrainingResults {
         }
     }
 
-    pub(crate) fn drop_joins(&mut self) {
-        self.columns.truncate(self.outputs);
-        self.views.retain(|_, requested| requested.columns.end <= self.outputs);
+    /// Leaves only the columns of the output, in its order.
+    pub(crate) fn retain_outputs(&mut self) {
+        let mut all: Vec<_> = self.columns.drain(..).map(Some).collect();
+        self.columns = self.outputs.iter().filter_map(|column| all[*column].take()).collect();
+        self.views.retain(|_, view| view.columns.clone().all(|column| self.outputs.get(column) == Some(&column)));
     }
 
     /// Fails with the first value that does not fit its column.

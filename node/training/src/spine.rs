@@ -12,10 +12,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 pub use cells::{SpineCells, SpineColumn};
 use featuregrid_actors::training::VisibilityCutoff;
+use featuregrid_base::terminal::escaped_line;
 use featuregrid_files::input::{TableNotation, names};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
-use featuregrid_protocol::plan::{JoinedViewPlan, Plan, ReadableView, RequestValue, ViewPlan};
+use featuregrid_protocol::plan::{JoinedViewPlan, Plan, RequestValue, ServiceResult, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;
@@ -23,6 +24,7 @@ use serde_json::Value as Json;
 pub use tokens::ServedView;
 
 use self::load::SpineOrigin;
+use crate::selection::{FeatureSelection, SelectedResults};
 
 /// The column of the evaluation time. Either of the next two columns defines the events that were visible.
 pub const AS_OF: &str = SinkPlan::AS_OF;
@@ -101,8 +103,7 @@ pub struct Spine {
     origin: SpineOrigin,
     /// That of times without one.
     zone: Option<String>,
-    /// The read indexes of the views to compute; if empty, all whose join keys are columns.
-    selected: Vec<usize>,
+    pub(crate) selected: SelectedResults,
     pub added: AddedColumns,
     /// In file order.
     pub columns: Vec<SpineColumn>,
@@ -148,7 +149,7 @@ impl Spine {
             path: path.to_owned(),
             bytes: 0,
             origin,
-            selected: Vec::new(),
+            selected: SelectedResults::default(),
             added: AddedColumns::default(),
             columns,
             rows: Vec::new(),
@@ -198,22 +199,27 @@ impl Spine {
         Ok(spine)
     }
 
-    /// Restricts the training set to the named views, unless there are none.
+    /// Restricts the training set to some features. Its report warns of those that are deprecated.
     ///
     /// # Errors
-    /// A view does not exist, or the spine lacks one of its join keys.
-    pub fn with_views(mut self, plan: &Plan, views: &[String]) -> anyhow::Result<Self> {
-        for name in views {
-            let Some(view) = plan.readable_index(name) else {
-                let known: Vec<&str> = plan.readable_views().map(ReadableView::name).collect();
-                bail!("there is no feature view `{name}`; available: {}", known.join(", "));
-            };
-            if let Some(key) = plan.readable(view).join_keys().into_iter().find(|key| self.column(key).is_none()) {
-                bail!("{}: add the column `{key}`, a join key of `{name}`", self.path.display());
+    /// A name is unknown, or the spine lacks a join key.
+    pub fn select(mut self, plan: &Plan, selection: FeatureSelection<'_>) -> anyhow::Result<Self> {
+        self.selected = selection.resolve(plan)?;
+        for view in self.selected.views.iter().map(|view| plan.readable(*view)) {
+            if let Some(key) = view.join_keys().into_iter().find(|key| self.column(key).is_none()) {
+                bail!("{}: add the column `{key}`, a join key of `{}`", self.path.display(), view.name());
             }
-            self.selected.push(view);
         }
+        let service = if let FeatureSelection::Service(name) = selection { name } else { "" };
+        let deprecations = plan.deprecations(&self.results(plan), service);
+        self.origin.warnings.extend(deprecations.iter().map(|sentence| escaped_line(sentence)));
         Ok(self)
+    }
+
+    /// The results of the output, in its order.
+    pub(crate) fn results(&self, plan: &Plan) -> Vec<ServiceResult> {
+        let of_views = || self.outputs(plan).into_iter().flat_map(|view| plan.results_of_view(view)).collect();
+        self.selected.ordered.clone().unwrap_or_else(of_views)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -267,9 +273,9 @@ impl Spine {
         })
     }
 
-    /// The views that are not computed although no `--views` excludes them, with the join keys that the spine lacks.
+    /// The views that are not computed although no selection excludes them, with the join keys that the spine lacks.
     pub(crate) fn left_out(&self, plan: &Plan) -> Vec<(String, Vec<String>)> {
-        let views = plan.readable_views().filter(|_| self.selected.is_empty()).map(|view| {
+        let views = plan.readable_views().filter(|_| self.selected.views.is_empty()).map(|view| {
             let missing = view.join_keys().into_iter().filter(|key| self.column(key).is_none());
             (view.name().to_owned(), missing.map(str::to_owned).collect::<Vec<_>>())
         });
@@ -278,8 +284,8 @@ impl Spine {
 
     /// The read indexes of the selected views whose join keys are columns. The output has their results.
     pub(crate) fn outputs(&self, plan: &Plan) -> Vec<usize> {
-        let own =
-            plan.readable_views().enumerate().filter(|(at, _)| self.selected.is_empty() || self.selected.contains(at));
+        let selected = &self.selected.views;
+        let own = plan.readable_views().enumerate().filter(|(at, _)| selected.is_empty() || selected.contains(at));
         own.filter(|(_, view)| view.join_keys().iter().all(|name| self.column(name).is_some()))
             .map(|(at, _)| at)
             .collect()
@@ -319,7 +325,7 @@ impl Spine {
 
     /// The request values of a row for a read index, from the columns with the declared names.
     pub(crate) fn request_values(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
-        let sent = request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.written(row)))
+        let sent = request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.cell(row).into()))
             .with_context(|| self.location(row))?;
         let Some(zone) = &self.zone else { return Ok(sent) };
         let values = plan.readable(view).request().iter().enumerate().map(|(at, declared)| {

@@ -152,7 +152,8 @@ impl SummaryBuilder {
             self.results = other.results;
             self.left_out = other.left_out;
         }
-        if self.warnings.is_empty() {
+        // Each part of a spine has the warnings about deprecated features.
+        if self.warnings.len() < other.warnings.len() {
             self.warnings = other.warnings;
         }
         for (read, other) in other.reads {

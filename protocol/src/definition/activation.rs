@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::compile::prepared_id;
+use super::owned::CLUSTER_FILE;
 use crate::backfill::{BackfillEnd, BackfillRequest, PartitionBackfill};
 use crate::control::{ActivationPoint, ControlChange, ControlEntry};
 use crate::diagnostics::errors::DefinitionErrors;
@@ -13,8 +14,6 @@ use crate::import::{ImportScope, ImportedPast, LogCutover};
 use crate::plan::{
     BackfillPlan, EarlierTimeRules, FeaturePlan, LadderPlan, Plan, SourcePast, SourcePlan, ViewBackfill, ViewPlan,
 };
-
-const FILE: &str = "definitions of the cluster";
 
 /// The plan from `entry` on, which was activated at `at` and `level`.
 ///
@@ -35,7 +34,7 @@ pub fn next_plan(
             Some(backfill) if *end == BackfillEnd::Switched => switch(served, backfill, index, at),
             _ => Plan { index, backfills: served.backfills.after_end(false), ..served.clone() },
         },
-        (change, _) => super::compile(change.definitions(), FILE, previous, index)?,
+        (change, _) => super::compile(change.definitions(), CLUSTER_FILE, previous, index)?,
     };
     if let ControlChange::TruncatedGenesis { newest_deleted, .. } = &entry.change {
         for (id, source) in (0..).map(SourceId).zip(&mut plan.sources) {
@@ -62,7 +61,7 @@ fn begin(
     level: FormatLevel,
     at: &ActivationPoint,
 ) -> Result<Plan, DefinitionErrors> {
-    let mut target = super::compile_backfill(&request, FILE, served, index)?;
+    let mut target = super::compile_backfill(&request, CLUSTER_FILE, served, index)?;
     target.sources.iter_mut().for_each(|source| source.level = level);
     if let Some(import) = request.import.as_ref().filter(|_| level >= FormatLevel::FOUR) {
         let past = &mut target.sources[usize::from(import.source.0)].past;

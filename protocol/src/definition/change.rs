@@ -1,12 +1,14 @@
 //! Compares two consecutive plans and describes how each difference affects feature values.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::expression::canonical;
 use crate::ids::{ColumnId, ControlIndex};
 use crate::plan::sink::SinkPlan;
 use crate::plan::{
-    ExponentialDecay, FeaturePlan, FormulaInput, JoinedViewPlan, Plan, ServiceResult, SourcePlan, ViewPlan, Window,
+    ExponentialDecay, FeaturePlan, FormulaInput, JoinedViewPlan, ObjectKind, Plan, ServiceResult, SourcePlan, ViewPlan,
+    Window,
 };
 use crate::time::Timestamp;
 
@@ -113,6 +115,7 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     found.joined_views(old, new);
     found.services(old, new);
     found.sinks(old, new);
+    found.metadata(old, new);
     found.0
 }
 
@@ -268,6 +271,28 @@ impl ChangeCollector {
         }
     }
 
+    /// Of the objects and results that both plans have.
+    fn metadata(&mut self, old: &Plan, new: &Plan) {
+        for kind in ObjectKind::ALL {
+            let [before, now] = [old, new].map(|plan| BTreeSet::from_iter(plan.object_names(kind)));
+            for name in before.intersection(&now).filter(|name| kind != ObjectKind::Source || !new.has_table(name)) {
+                let [were, are] = [old, new].map(|plan| {
+                    let view = plan.readable_index(name).filter(|_| kind == ObjectKind::View);
+                    BTreeSet::from_iter(view.into_iter().flat_map(|view| plan.readable(view).results()))
+                });
+                let differs =
+                    |result: &&str| old.metadata.of_result(name, result) != new.metadata.of_result(name, result);
+                if old.metadata.of(kind, name) != new.metadata.of(kind, name) || were.intersection(&are).any(differs) {
+                    self.add(
+                        ChangeKind::Changed,
+                        format!("metadata of {} {name}", kind.name()),
+                        ChangeEffect::Immediate,
+                    );
+                }
+            }
+        }
+    }
+
     fn tables(&mut self, old: &Plan, new: &Plan) {
         for table in new.tables() {
             let subject = format!("table {}", table.name);
@@ -308,11 +333,7 @@ impl ChangeCollector {
 
     fn services(&mut self, old: &Plan, new: &Plan) {
         let names = |plan: &Plan, results: &[ServiceResult]| -> Vec<String> {
-            let name = |result: &ServiceResult| {
-                let view = plan.readable(result.view);
-                format!("{}:{}", view.name(), view.results().nth(result.result).unwrap_or_default())
-            };
-            results.iter().map(name).collect()
+            results.iter().map(|result| plan.feature_reference(*result)).collect()
         };
         for service in &new.services {
             let subject = format!("service {}", service.name);

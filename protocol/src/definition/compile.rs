@@ -23,6 +23,7 @@ mod wide;
 pub(super) use self::canonical::prepared_id;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use self::fields::FieldResolver;
 use super::draft::{DefinitionsDraft, SourceDraft, ViewDraft};
@@ -98,6 +99,7 @@ pub(super) fn plan(
         coverage,
         sinks: Vec::new(),
         backfills,
+        metadata: Arc::default(),
     };
     plan.services = draft.services.iter().map(|service| service::resolve(service, &plan, errors)).collect();
     // A view or sink with an error is missing, and each use of it would be another error.

@@ -3,14 +3,26 @@
 use std::collections::BTreeMap;
 
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::diagnostics::location::{LocatedText, SourceText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::limits;
 use crate::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
 
+const VARIABLE_ADVICE: &str =
+    "; inside braces or brackets, a value with a variable needs quotes, as in `{ topic: '${ENV}.payments' }`";
+
 /// The root of the document, or `None` after an error that leaves nothing to check.
 pub(super) fn parse(text: &str, errors: &mut ErrorCollector) -> Option<YamlNode> {
-    let file = YamlFile::parse(text);
+    let root = parse_after(text, 0, errors);
+    if root.is_none() && errors.is_empty() {
+        errors.add(TextLocation::START, "the file is empty; begin with `project: NAME`");
+    }
+    root
+}
+
+/// Like [`parse`], for a file that follows `lines` lines of others. It may be empty.
+pub(super) fn parse_after(text: &str, lines: usize, errors: &mut ErrorCollector) -> Option<YamlNode> {
+    let file = YamlFile::parse_after(text, lines);
     if let Some(at) = file.separating_tab {
         errors.require_level(FormatLevel::THREE, at, "a tab after a colon");
     }
@@ -20,11 +32,10 @@ pub(super) fn parse(text: &str, errors: &mut ErrorCollector) -> Option<YamlNode>
         remove_duplicates(root, problem.map(|problem| problem.at), errors);
     }
     if let Some(problem) = problem {
-        errors.add(problem.at, message(&problem.value));
+        let line = SourceText::new(text).line(problem.at.line - lines);
+        let advice = if line.contains("${") { VARIABLE_ADVICE } else { "" };
+        errors.add(problem.at, message(&problem.value) + advice);
         return None;
-    }
-    if root.is_none() {
-        errors.add(TextLocation::START, "the file is empty; begin with `project: NAME`");
     }
     root
 }
@@ -62,8 +73,7 @@ fn remove_duplicates(node: &mut YamlNode, end: Option<TextLocation>, errors: &mu
                     continue;
                 }
                 if let Some(first) = seen.get(&key.value) {
-                    let name = quoted(&key.value);
-                    errors.add(key.at, format!("{name} is defined twice, first in line {}; remove one", first.line));
+                    report_duplicate(&key, *first, errors);
                 } else {
                     seen.insert(key.value.clone(), key.at);
                     entries.push((key, value));
@@ -71,6 +81,11 @@ fn remove_duplicates(node: &mut YamlNode, end: Option<TextLocation>, errors: &mu
             }
         }
     }
+}
+
+pub(super) fn report_duplicate(key: &LocatedText, first: TextLocation, errors: &mut ErrorCollector) {
+    let first = errors.line_name(first);
+    errors.add(key.at, format!("{} is defined twice, first in {first}; remove one", quoted(&key.value)));
 }
 
 /// Inside braces YAML splits `decimal(38, 2)` at the comma, and takes `2)` for the next key. Joins the two again, so

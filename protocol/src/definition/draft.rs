@@ -11,7 +11,7 @@ pub(super) mod table;
 mod view;
 mod window;
 
-use super::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, reject};
+use super::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::{self, ExpressionText, SyntaxTree, field_name};
@@ -195,7 +195,18 @@ pub(super) struct ServiceDraft {
 }
 
 const FILE: SectionKeys = SectionKeys {
-    known: &["project", "entities", "sources", "feature_views", "tables", "joined_views", "feature_services", "sinks"],
+    known: &[
+        "project",
+        "entities",
+        "sources",
+        "feature_views",
+        "tables",
+        "joined_views",
+        "feature_services",
+        "sinks",
+        "variables",
+        "owner",
+    ],
     unsupported: &[
         ("reference_tables", "is not a key; write `tables`"),
         ("outputs", "is not a key; write `sinks`"),
@@ -205,13 +216,16 @@ const FILE: SectionKeys = SectionKeys {
     ],
 };
 
-const ENTITY: SectionKeys = SectionKeys { known: &["join_keys"], unsupported: &[] };
+const ENTITY: SectionKeys = SectionKeys { known: with_metadata!["join_keys"], unsupported: &[] };
+
+const SERVICE: SectionKeys = SectionKeys { known: with_metadata!["features"], unsupported: &[] };
 
 /// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
-pub(super) const SECTIONS: [(&str, &SectionKeys); 31] = [
+pub(super) const SECTIONS: [(&str, &SectionKeys); 32] = [
     ("file", &FILE),
     ("entity", &ENTITY),
+    ("service", &SERVICE),
     ("source", &source::SOURCE),
     ("kafka", &source::KAFKA),
     ("csv", &format::CSV),
@@ -243,19 +257,32 @@ pub(super) const SECTIONS: [(&str, &SectionKeys); 31] = [
     ("sink_parquet", &sink::PARQUET),
 ];
 
-/// Parses the file and reports all malformed parts.
-pub(super) fn read(root: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollector) -> DefinitionsDraft {
+/// Parses the file and reports all malformed parts. With `is_part`, any section may be missing.
+pub(super) fn read(
+    root: &YamlNode,
+    text: &SourceText<'_>,
+    is_part: bool,
+    errors: &mut ErrorCollector,
+) -> DefinitionsDraft {
     let Some(file) = YamlSection::with_keys(root, root.at, "the file", &FILE, errors) else {
         return DefinitionsDraft::default();
     };
+    // Merging resolves these two.
+    for (key, _) in file.entries.iter().filter(|(key, _)| ["variables", "owner"].contains(&&*key.value)) {
+        errors
+            .add(key.at, format!("stored definitions have no `{}`; give this file to `featuregrid apply`", key.value));
+    }
     let project = file.require("project", "project: payments", errors).and_then(|node| node.word("`project`", errors));
     let project = project.filter(|word| check_name(word, "a project", errors));
-    let entities = file.require("entities", "entities: { user: { join_keys: [user_id] } }", errors);
+    let entities = match is_part {
+        true => file.get("entities"),
+        false => file.require("entities", "entities: { user: { join_keys: [user_id] } }", errors),
+    };
     let entities = entities.and_then(|node| section(node, "entities", "an entity", errors, entity));
     // Tables need neither.
-    let mut unless_tables = |key, example| match file.get("tables") {
-        Some(_) => file.get(key),
-        None => file.require(key, example, errors),
+    let mut unless_tables = |key, example| match is_part || file.get("tables").is_some() {
+        true => file.get(key),
+        false => file.require(key, example, errors),
     };
     let sources = unless_tables("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }");
     let views = unless_tables("feature_views", "feature_views: { user_spend: { entity: user, ... } }");
@@ -273,7 +300,8 @@ pub(super) fn read(root: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCol
             let names = sources.iter().flatten().map(|it| &it.name).chain(views.iter().flatten().map(|it| &it.name));
             match names.into_iter().find(|other| other.value == name.value) {
                 Some(other) => {
-                    let message = format!("the name {} is used in line {} too", quoted(&name.value), other.at.line);
+                    let message =
+                        format!("the name {} is used in {} too", quoted(&name.value), errors.line_name(other.at));
                     reject(errors, name.at, format!("{message}; rename one of them"))
                 }
                 None => table::read(name, node, text, errors),
@@ -375,6 +403,14 @@ fn entity(name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector) -> Op
 
 fn service(name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector) -> Option<ServiceDraft> {
     let owner = format!("feature service {}", quoted(&name.value));
+    let node = match &node.value {
+        YamlValue::Map(_) => {
+            errors.require_level(FormatLevel::FOUR, node.at, "a feature service as a map");
+            let section = YamlSection::with_keys(node, name.at, &owner, &SERVICE, errors)?;
+            section.require("features", "features: [user_spend]", errors)?
+        }
+        _ => node,
+    };
     let entries = words(node, &owner, "[user_spend, card:count_1h]", limits::SERVICE_ENTRIES_MAX, errors)?;
     Some(ServiceDraft { entries, name })
 }

@@ -1,54 +1,37 @@
-//! The check of new definitions for a running cluster. `apply` and `plan` share it, so both refuse the same files.
+//! What a running cluster cannot do without a backfill. `apply` and `plan` share it, so both refuse the same files.
 
-use thiserror::Error;
-
-use super::{document, draft};
-use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
-use crate::diagnostics::location::SourceText;
+use super::objects;
+use crate::diagnostics::errors::ErrorCollector;
 use crate::format_level::FormatLevel;
-use crate::ids::ControlIndex;
-use crate::plan::Plan;
-use crate::plan::ViewPlan;
+use crate::plan::{ObjectKind, Plan, ViewPlan};
+use crate::yaml::YamlNode;
 
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum ChangeRefusal {
-    #[error(transparent)]
-    Invalid(#[from] DefinitionErrors),
-    /// The file is valid, but needs a backfill, or a restart of all nodes.
-    #[error(transparent)]
-    NewSource(DefinitionErrors),
-}
+const ADVICE: &str = "use `featuregrid apply` of this release, without --from-now";
 
-/// Compiles `text` as the next definitions of a cluster that runs `active` at `level`, without a backfill.
-pub fn compile_change(text: &str, file: &str, active: &Plan, level: FormatLevel) -> Result<Plan, ChangeRefusal> {
-    let plan = super::compile_at_level(text, file, Some(active), ControlIndex(active.index.0 + 1), level)?;
-    let is_empty = |table: &&ViewPlan| table.ladders[0].columns[0].since == plan.index;
-    let tables: Vec<&str> = plan.tables().filter(is_empty).map(|table| table.name.as_str()).collect();
-    if plan.sources.len() == active.sources.len() && tables.is_empty() {
-        return Ok(plan);
-    }
-    // A plan has no locations, so the new sources are looked up in the draft.
-    let mut errors = ErrorCollector::default();
-    let source_text = SourceText::new(text);
-    let draft = document::parse(text, &mut errors).map(|root| draft::read(&root, &source_text, &mut errors));
-    let names = draft.and_then(|draft| draft.sources).into_iter().flatten().map(|source| source.name);
-    for name in names.filter(|name| active.source_id(&name.value).is_none() || tables.contains(&name.value.as_str())) {
-        if tables.contains(&name.value.as_str()) {
-            let advice = "use `featuregrid apply` of this release, without --from-now";
-            errors.add(name.at, format!("table `{}` is new or changed, and would lack its rows; {advice}", name.value));
-            continue;
+/// Reports the new sources of `plan`, and its tables that would be empty. `root` is its tree.
+pub(super) fn check_new_sources(
+    served: &Plan,
+    plan: &Plan,
+    level: FormatLevel,
+    root: &YamlNode,
+    errors: &mut ErrorCollector,
+) {
+    let is_empty = |table: &ViewPlan| table.ladders[0].columns[0].since == plan.index;
+    let advice = match level < FormatLevel::THREE {
+        true => "stop all nodes, then start them with this file; or run `featuregrid upgrade` first",
+        false => ADVICE,
+    };
+    for source in objects::all(root).filter(|object| object.is(ObjectKind::Source)) {
+        let name = &source.name.value;
+        if plan.tables().any(|table| table.name == *name && is_empty(table)) {
+            errors.add(source.name.at, format!("table `{name}` is new or changed, and would lack its rows; {ADVICE}"));
+        } else if served.source_id(name).is_none() {
+            errors.add(
+                source.name.at,
+                format!(
+                    "source `{name}` is new, and a running cluster cannot add a source without a backfill; {advice}"
+                ),
+            );
         }
-        let advice = match level < FormatLevel::THREE {
-            true => "stop all nodes, then start them with this file; or run `featuregrid upgrade` first",
-            false => "use `featuregrid apply` of this release, without --from-now",
-        };
-        errors.add(
-            name.at,
-            format!(
-                "source `{}` is new, and a running cluster cannot add a source without a backfill; {advice}",
-                name.value
-            ),
-        );
     }
-    Err(ChangeRefusal::NewSource(errors.finish(file, &source_text)))
 }

@@ -37,6 +37,21 @@ pub const RESERVED: [&str; 21] = [
 /// The message for keys that are planned but not implemented.
 pub(super) const NOT_SUPPORTED: &str = "is not supported yet; remove it";
 
+/// The known keys of an object or a feature: its own, and those of its metadata.
+macro_rules! with_metadata {
+    ($($key:literal),* $(,)?) => {
+        &[$($key,)* "description", "owner", "tags", "protected", "deprecated"]
+    };
+}
+pub(super) use with_metadata;
+
+pub(super) const METADATA_KEYS: &[&str] = with_metadata![];
+
+/// The members of an object or a feature that say what it is.
+pub(super) fn without_metadata(node: &YamlNode) -> impl Iterator<Item = (&str, &YamlNode)> {
+    node.members().filter(|(key, _)| !METADATA_KEYS.contains(key))
+}
+
 /// The keys of one kind of section.
 pub(super) struct SectionKeys {
     pub(super) known: &'static [&'static str],

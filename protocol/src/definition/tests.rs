@@ -9,9 +9,11 @@ mod properties;
 mod rows_and_widths;
 mod schema;
 mod sinks;
+mod teams;
 mod plan_evolution;
 
 use super::*;
+use crate::limits;
 
 const FRAUD: &str = include_str!("../../../docs/examples/fraud.yaml");
 

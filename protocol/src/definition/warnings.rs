@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::expression::ValueType;
-use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral};
-use crate::plan::ErrorPolicy;
-use crate::plan::RecordPart;
+use crate::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType};
 use crate::plan::sink::SinkDestination;
-use crate::plan::{ConstantValue, FeaturePlan, MissingPolicy, Operator};
-use crate::plan::{FieldPlan, FieldSlot, JoinKey, PathStep, Plan, SourcePlan, ViewPlan};
+use crate::plan::{
+    ConstantValue, ErrorPolicy, FeaturePlan, FieldPlan, FieldSlot, JoinKey, MissingPolicy, ObjectKind, Operator,
+    PathStep, Plan, RecordPart, ServiceResult, SourcePlan, ViewPlan,
+};
 
 /// One sentence for each doubtful field or sink.
 #[must_use]
@@ -30,6 +29,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             }
         }
     }
+    found.extend(deprecated_uses(plan));
     found.extend(plan.tables().filter_map(|table| undeletable(plan.source_of(table), table)));
     for source in &plan.sources {
         for field in source.slots() {
@@ -135,6 +135,33 @@ fn truth_for_snapshot(condition: &Expression, op: FieldSlot) -> Option<bool> {
 /// The line that declares an untyped field with a type.
 pub(super) fn typed_declaration(field: &FieldPlan, kind: &str) -> String {
     format!("`{}: {{ {}, type: {kind}{} }}`", field.name, field.place_settings(), field.rules.settings())
+}
+
+/// One sentence for each use of something deprecated by another object.
+#[must_use]
+pub fn deprecated_uses(plan: &Plan) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut add = |kind: ObjectKind, name: &str, deprecations: Vec<String>| {
+        if plan.metadata.deprecation(kind, name).is_none() {
+            found.extend(deprecations.iter().map(|sentence| format!("{} `{name}`: {sentence}", kind.name())));
+        }
+    };
+    for view in &plan.views {
+        let source = plan.metadata.deprecation(ObjectKind::Source, &plan.source_of(view).name);
+        let entity = plan.metadata.deprecation(ObjectKind::Entity, &view.entity);
+        add(ObjectKind::View, &view.name, source.into_iter().chain(entity).collect());
+    }
+    for view in &plan.joined_views {
+        let inputs = view.inputs.iter().map(|it| ServiceResult { view: view.joins[it.join].view, result: it.result });
+        add(ObjectKind::View, &view.name, plan.deprecations(&inputs.collect::<Vec<_>>(), ""));
+    }
+    for service in &plan.services {
+        add(ObjectKind::Service, &service.name, plan.deprecations(&service.results, ""));
+    }
+    for sink in &plan.sinks {
+        add(ObjectKind::Sink, &sink.name, plan.deprecations(&sink.results().collect::<Vec<_>>(), ""));
+    }
+    found
 }
 
 /// Whether a view of `new` no longer uses a field in a way in which it could reject a row under `old`.

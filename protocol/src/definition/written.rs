@@ -1,5 +1,6 @@
 //! Features as their author wrote them, for people to read. A plan has only their compiled form.
 
+use super::shape::without_metadata;
 use crate::plan::Operator;
 use crate::yaml::{YamlFile, YamlNode, YamlValue};
 
@@ -16,12 +17,12 @@ impl WrittenDefinitions {
     /// A result on one line, such as `sum: amount, window: 1h`. Empty if there is no such result.
     #[must_use]
     pub fn result(&self, view: &str, result: &str) -> String {
-        let sections = ["features", "derived", "fields"].map(|section| member(self.view(view)?, section));
+        let sections = ["features", "derived", "fields"].map(|section| self.view(view)?.member(section));
         // The name of a result is that of its feature, and with `windows` also that of its window.
-        let candidates = sections.into_iter().flatten().flat_map(members).filter_map(|(name, node)| {
+        let candidates = sections.into_iter().flatten().flat_map(YamlNode::members).filter_map(|(name, node)| {
             let result = without_field(result, node)?;
             let window = if name == result { "" } else { result.strip_prefix(name)?.strip_prefix('_')? };
-            let windows = member(node, "windows").map(|windows| &windows.value);
+            let windows = node.member("windows").map(|windows| &windows.value);
             let is_listed = matches!(windows, Some(YamlValue::List(all)) if all.iter().any(|it| inline(it) == window));
             (window.is_empty() == windows.is_none()).then_some((is_listed, name, window, node))
         });
@@ -32,7 +33,12 @@ impl WrittenDefinitions {
                     "windows" if is_listed => format!("window: {window}"),
                     _ => format!("{key}: {}", inline(value)),
                 };
-                members(node).map(entry).collect::<Vec<_>>().join(", ")
+                let members: Vec<_> = without_metadata(node).collect();
+                match members[..] {
+                    // Metadata needs the long form, which must not count as another definition.
+                    [("expr" | "path", short)] if node.entries().len() > 1 => inline(short),
+                    _ => members.into_iter().map(entry).collect::<Vec<_>>().join(", "),
+                }
             }
             other => other.map_or_else(String::new, |(.., node)| inline(node)),
         }
@@ -41,19 +47,19 @@ impl WrittenDefinitions {
     /// What a view says about all of its results.
     #[must_use]
     pub fn scope(&self, view: &str) -> String {
-        let parts = ["entity", "source", "where", "joins"].map(|key| Some(inline(member(self.view(view)?, key)?)));
+        let parts = ["entity", "source", "where", "joins"].map(|key| Some(inline(self.view(view)?.member(key)?)));
         parts.map(Option::unwrap_or_default).join("; ")
     }
 
     fn view(&self, name: &str) -> Option<&YamlNode> {
         let sections = ["feature_views", "tables", "joined_views"];
-        sections.into_iter().find_map(|section| member(member(self.0.as_ref()?, section)?, name))
+        sections.into_iter().find_map(|section| self.0.as_ref()?.member(section)?.member(name))
     }
 }
 
 /// The name of a result without that of its field, if `feature` is a sequence. `None` if it has no such field.
 fn without_field<'r>(result: &'r str, feature: &YamlNode) -> Option<&'r str> {
-    let argument = Operator::ALL.into_iter().find_map(|operator| member(feature, operator.name()));
+    let argument = Operator::ALL.into_iter().find_map(|operator| feature.member(operator.name()));
     let Some(YamlValue::List(fields)) = argument.map(|it| &it.value) else { return Some(result) };
     fields
         .iter()
@@ -61,21 +67,12 @@ fn without_field<'r>(result: &'r str, feature: &YamlNode) -> Option<&'r str> {
         .min_by_key(|rest| rest.len())
 }
 
-fn members(node: &YamlNode) -> impl Iterator<Item = (&str, &YamlNode)> {
-    let entries = if let YamlValue::Map(entries) = &node.value { entries.as_slice() } else { &[] };
-    entries.iter().map(|(key, value)| (key.value.as_str(), value))
-}
-
-fn member<'n>(node: &'n YamlNode, name: &str) -> Option<&'n YamlNode> {
-    members(node).find(|(key, _)| *key == name).map(|(_, value)| value)
-}
-
-fn inline(node: &YamlNode) -> String {
+pub(super) fn inline(node: &YamlNode) -> String {
     match &node.value {
         YamlValue::Scalar(scalar) => scalar.text.trim().replace('\n', " "),
         YamlValue::List(items) => format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", ")),
         YamlValue::Map(_) => {
-            let entries: Vec<_> = members(node).map(|(key, value)| format!("{key}: {}", inline(value))).collect();
+            let entries: Vec<_> = node.members().map(|(key, value)| format!("{key}: {}", inline(value))).collect();
             format!("{{ {} }}", entries.join(", "))
         }
     }

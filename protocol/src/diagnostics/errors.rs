@@ -16,6 +16,7 @@ const QUOTED_CHARS: usize = 60;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DefinitionError {
+    pub file: String,
     /// 1-based.
     pub line: usize,
     /// 1-based, in characters.
@@ -29,7 +30,7 @@ pub struct DefinitionError {
 /// All errors in a file; never empty.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub struct DefinitionErrors {
-    /// The file's name, as given.
+    /// The name of the file or folder, as given.
     pub file: String,
     /// Sorted by location.
     pub list: Vec<DefinitionError>,
@@ -44,7 +45,7 @@ impl fmt::Display for DefinitionErrors {
             let (snippet, caret) = &mistake.snippet;
             let number = mistake.line.to_string();
             let gap = if at == 0 { "" } else { "\n" };
-            writeln!(f, "{gap}{}:{}:{}: {}", self.file, mistake.line, mistake.column, mistake.message)?;
+            writeln!(f, "{gap}{}:{}:{}: {}", mistake.file, mistake.line, mistake.column, mistake.message)?;
             writeln!(f, "  {number} | {snippet}")?;
             write!(f, "  {:>width$} | {:>caret$}", "", "^", width = number.len(), caret = caret + 1)?;
         }
@@ -62,6 +63,15 @@ pub(crate) struct ErrorCollector {
     more: usize,
     /// The level of the cluster that the file is meant for. Without one, everything is allowed.
     level: Option<FormatLevel>,
+    /// Empty unless the text consists of several files.
+    pub(crate) files: Vec<FileStart>,
+}
+
+/// The place of a file in a text that has several.
+#[derive(Clone, Debug)]
+pub(crate) struct FileStart {
+    pub(crate) name: String,
+    pub(crate) lines_before: usize,
 }
 
 impl ErrorCollector {
@@ -99,6 +109,27 @@ impl ErrorCollector {
         }
     }
 
+    /// How a message names another line than its own.
+    pub(crate) fn line_name(&self, at: TextLocation) -> String {
+        match self.file_of(at) {
+            Some(file) => format!("{}:{}", file.name, at.line - file.lines_before),
+            None => format!("line {}", at.line),
+        }
+    }
+
+    /// Drops the errors in one file. If there are no others, `message` stands for them.
+    pub(crate) fn conceal(&mut self, file: &str, message: &str) {
+        let all = std::mem::take(&mut self.list);
+        self.list = all.iter().filter(|(at, _)| self.file_of(*at).is_none_or(|it| it.name != file)).cloned().collect();
+        if self.list.is_empty() && !all.is_empty() {
+            self.add(TextLocation::START, message);
+        }
+    }
+
+    fn file_of(&self, at: TextLocation) -> Option<&FileStart> {
+        self.files.iter().rfind(|file| file.lines_before < at.line)
+    }
+
     /// Number of errors, including omitted ones.
     pub(crate) fn len(&self) -> usize {
         self.list.len() + self.more
@@ -111,20 +142,24 @@ impl ErrorCollector {
     /// Sorts the errors and attaches their source lines.
     pub(crate) fn finish(mut self, file: &str, source: &SourceText<'_>) -> DefinitionErrors {
         self.list.sort_by_key(|(at, _)| *at);
-        let list = self.list.into_iter().map(|(at, message)| DefinitionError {
-            line: at.line,
-            column: at.column,
-            message: with_lookalike(message, at.line, source),
-            snippet: snippet(source.line(at.line), at.column),
+        let list = std::mem::take(&mut self.list).into_iter().map(|(at, message)| {
+            let lines_before = self.file_of(at).map_or(0, |start| start.lines_before);
+            DefinitionError {
+                file: self.file_of(at).map_or(file, |start| &start.name).to_owned(),
+                line: at.line - lines_before,
+                column: at.column,
+                message: with_lookalike(message, at.line - lines_before, |line| source.line(lines_before + line)),
+                snippet: snippet(source.line(at.line), at.column),
+            }
         });
         DefinitionErrors { file: file.to_owned(), list: list.collect(), more: self.more }
     }
 }
 
 /// Adds a likely cause that the reader cannot see. YAML notices a broken key only in the next line.
-fn with_lookalike(message: String, line: usize, source: &SourceText<'_>) -> String {
-    let previous = (1..line).rev().find(|number| !source.line(*number).trim_ascii().is_empty());
-    match [line].into_iter().chain(previous).find_map(|number| lookalikes::describe(number, source.line(number))) {
+fn with_lookalike<'t>(message: String, line: usize, text: impl Fn(usize) -> &'t str) -> String {
+    let previous = (1..line).rev().find(|number| !text(*number).trim_ascii().is_empty());
+    match [line].into_iter().chain(previous).find_map(|number| lookalikes::describe(number, text(number))) {
         Some(cause) => format!("{message}; {cause}"),
         None => message,
     }

@@ -62,6 +62,10 @@ impl<'t> SourceText<'t> {
         Self { text, lines, strides }
     }
 
+    pub(crate) fn line_count(&self) -> usize {
+        self.lines.len()
+    }
+
     /// A line without its terminator; empty past the last line.
     pub(crate) fn line(&self, line: usize) -> &'t str {
         let Some((start, _)) = self.lines.get(line.wrapping_sub(1)) else { return "" };

@@ -11,7 +11,7 @@ const LISTED_MAX: usize = 12;
 const COMPARED_CHARS_MAX: usize = 64;
 
 /// "did you mean ...", or the available names if none is similar.
-pub(crate) fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> String {
+pub fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> String {
     let known: Vec<&str> = known.into_iter().take(COMPARED_MAX).collect();
     match closest(given, known.iter().copied()) {
         Some(name) => format!("did you mean {}?", quoted(name)),

@@ -184,6 +184,7 @@ impl BackfillPlan {
             sinks: Vec::new(),
             joined_views: Vec::new(),
             backfills: BackfillLog::default(),
+            metadata: Arc::default(),
         }
     }
 }

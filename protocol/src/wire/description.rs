@@ -4,28 +4,50 @@ use serde::ser::{Serialize, SerializeStruct, Serializer};
 
 use super::v1::data_type::{Kind, Shape};
 use super::v1::{
-    DataType, Description, JoinDescription, JoinedViewDescription, ServiceDescription, SourceDescription, SourceField,
-    TypedName, ViewDescription,
+    DataType, Description, JoinDescription, JoinedViewDescription, Metadata, NamedMetadata, ServiceDescription,
+    SourceDescription, SourceField, TypedName, ViewDescription,
 };
 use crate::expression::ValueType;
 use crate::plan::{
-    FieldPlan, JoinPlan, JoinedViewPlan, PathStep, Plan, ReadableView, RecordPart, RequestValue, ResultType,
-    ServicePlan, ServiceResult, SourcePlan, ViewPlan,
+    DeclaredMetadata, FieldPlan, JoinPlan, JoinedViewPlan, ObjectKind, PathStep, Plan, ReadableView, RecordPart,
+    RequestValue, ResultType, ServicePlan, SourcePlan, ViewPlan,
 };
 
 impl From<&Plan> for Description {
     fn from(plan: &Plan) -> Self {
         Self {
             project: plan.project.clone(),
-            sources: (0..).zip(&plan.sources).map(|(id, source)| describe_source(id, source)).collect(),
+            sources: (0..).zip(&plan.sources).map(|(id, source)| describe_source(plan, id, source)).collect(),
             views: plan.views.iter().map(|view| describe_view(plan, view)).collect(),
             joined_views: plan.joined_views.iter().map(|view| describe_joined_view(plan, view)).collect(),
             services: plan.services.iter().map(|service| describe_service(plan, service)).collect(),
+            entities: describe_named(plan, ObjectKind::Entity),
+            sinks: describe_named(plan, ObjectKind::Sink),
         }
     }
 }
 
-fn describe_source(id: u32, source: &SourcePlan) -> SourceDescription {
+impl From<&DeclaredMetadata> for Metadata {
+    fn from(declared: &DeclaredMetadata) -> Self {
+        let DeclaredMetadata { description, owner, tags, is_protected, deprecated } = declared.clone();
+        Self { description, owner, tags, is_protected, deprecated }
+    }
+}
+
+fn describe_named(plan: &Plan, kind: ObjectKind) -> Vec<NamedMetadata> {
+    let objects = plan.metadata.of_kind(kind).iter();
+    objects.map(|(name, it)| NamedMetadata { name: name.clone(), metadata: Some((&it.own).into()) }).collect()
+}
+
+fn result_metadata(plan: &Plan, view: &str, result: &str) -> Option<Metadata> {
+    let mut metadata = plan.metadata.of_result(view, result).map(Metadata::from).unwrap_or_default();
+    if metadata.owner.is_empty() {
+        plan.metadata.owner(ObjectKind::View, view).clone_into(&mut metadata.owner);
+    }
+    (metadata != Metadata::default()).then_some(metadata)
+}
+
+fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescription {
     SourceDescription {
         id,
         name: source.name.clone(),
@@ -33,6 +55,7 @@ fn describe_source(id: u32, source: &SourcePlan) -> SourceDescription {
         event_timestamp: Some(describe_field(&source.event_timestamp)),
         event_id: source.event_id.as_ref().map(describe_field),
         is_table: source.table.is_some(),
+        metadata: plan.metadata.of(ObjectKind::Source, &source.name).map(Into::into),
     }
 }
 
@@ -55,8 +78,9 @@ fn describe_view(plan: &Plan, view: &ViewPlan) -> ViewDescription {
         source: plan.source_of(view).name.clone(),
         entity: view.entity.clone(),
         join_keys: view.keys.iter().map(|(name, _)| name.clone()).collect(),
-        features: describe_results(ReadableView::Stored(view)),
+        features: describe_results(plan, ReadableView::Stored(view)),
         request: describe_request(&view.request),
+        metadata: plan.metadata.of(ObjectKind::View, &view.name).map(Into::into),
     }
 }
 
@@ -70,15 +94,19 @@ fn describe_joined_view(plan: &Plan, view: &JoinedViewPlan) -> JoinedViewDescrip
         name: view.name.clone(),
         joins: view.joins.iter().map(describe).collect(),
         join_keys: view.keys.clone(),
-        features: describe_results(ReadableView::Joined(view)),
+        features: describe_results(plan, ReadableView::Joined(view)),
         request: describe_request(&view.request),
+        metadata: plan.metadata.of(ObjectKind::View, &view.name).map(Into::into),
     }
 }
 
-fn describe_results(view: ReadableView<'_>) -> Vec<TypedName> {
+fn describe_results(plan: &Plan, view: ReadableView<'_>) -> Vec<TypedName> {
     view.results()
         .enumerate()
-        .map(|(result, name)| typed(name, view.result_type(result), view.sequence_of(result)))
+        .map(|(result, name)| TypedName {
+            metadata: result_metadata(plan, view.name(), name),
+            ..typed(name, view.result_type(result), view.sequence_of(result))
+        })
         .collect()
 }
 
@@ -87,15 +115,18 @@ fn describe_request(values: &[RequestValue]) -> Vec<TypedName> {
 }
 
 fn typed(name: &str, of: ResultType, sequence: Option<&str>) -> TypedName {
-    TypedName { name: name.to_owned(), r#type: Some(of.into()), sequence: sequence.unwrap_or_default().to_owned() }
+    TypedName {
+        name: name.to_owned(),
+        r#type: Some(of.into()),
+        sequence: sequence.unwrap_or_default().to_owned(),
+        metadata: None,
+    }
 }
 
 fn describe_service(plan: &Plan, service: &ServicePlan) -> ServiceDescription {
-    let features = service.results.iter().filter_map(|ServiceResult { view, result }| {
-        let view = plan.readable(*view);
-        Some(format!("{}:{}", view.name(), view.results().nth(*result)?))
-    });
-    ServiceDescription { name: service.name.clone(), features: features.collect() }
+    let features = service.results.iter().map(|result| plan.feature_reference(*result));
+    let metadata = plan.metadata.of(ObjectKind::Service, &service.name).map(Into::into);
+    ServiceDescription { name: service.name.clone(), features: features.collect(), metadata }
 }
 
 impl From<ResultType> for DataType {

@@ -265,6 +265,7 @@ impl SimStore {
             | ObjectKey::FirstBacklog
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
+            | ObjectKey::Usage
             | ObjectKey::CopyRecord
             | ObjectKey::SinkResend(_)
             | ObjectKey::Bookmark(_) => WriteClass::Decision,

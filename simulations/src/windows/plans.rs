@@ -66,6 +66,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
         sinks: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
+        metadata: Default::default(),
     };
     let mut plans = Vec::new();
     for index in 0..3 {

@@ -128,6 +128,7 @@ impl SimWorld<'_, '_> {
             OwnershipEffect::Proposed { conclusion, .. } => observer.mark(match conclusion {
                 ProposalOutcome::Decided(ControlDecision::Aborted) => "aborted",
                 ProposalOutcome::Decided(_) => "activated",
+                ProposalOutcome::Amended => "amended",
                 ProposalOutcome::Superseded => "superseded",
                 ProposalOutcome::NotReady(_) => "not_ready",
             }),

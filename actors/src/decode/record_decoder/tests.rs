@@ -86,6 +86,7 @@ fn plan() -> Arc<Plan> {
         sinks: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
+        metadata: Default::default(),
     })
 }
 

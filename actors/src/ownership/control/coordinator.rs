@@ -273,7 +273,10 @@ impl ControlCoordinator {
             }
         }
         self.notify_participants(out);
-        Some(CoordinatorPhase::Collecting { since })
+        Some(match self.proposal.entry.change.is_amendment() {
+            true => CoordinatorPhase::Concluded(ProposalOutcome::Amended),
+            false => CoordinatorPhase::Collecting { since },
+        })
     }
 
     fn decision(&self, manifests: &BTreeMap<RangeId, Manifest>, joined: &BTreeSet<Incarnation>) -> ControlDecision {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -49,6 +50,13 @@ impl ActivationHistory {
             latest.at
         );
         self.activations.push(PlanActivation { index, at, plan });
+    }
+
+    /// Gives the latest plan the metadata of an amendment.
+    pub fn amend(&mut self, index: ControlIndex, definitions: &str) {
+        if let Some(latest) = self.activations.last_mut() {
+            latest.plan = Arc::new(definition::amended(&latest.plan, definitions, index));
+        }
     }
 
     /// The index in force for the record at `offset`.

@@ -40,6 +40,8 @@ pub struct ControlParticipant {
     /// The first entry without a known decision.
     next: ControlIndex,
     active: Option<(ControlIndex, ActivationPoint)>,
+    /// The latest entry that is active or an amendment.
+    revision: ControlIndex,
     level: FormatLevel,
     layout: Option<RangeLayout>,
     state: ParticipantState,
@@ -92,6 +94,7 @@ impl ControlParticipant {
             creating: None,
             next: ControlIndex(0),
             active: None,
+            revision: ControlIndex(0),
             level: FormatLevel::ONE,
             layout: None,
             state: ParticipantState::Watching,
@@ -123,6 +126,12 @@ impl ControlParticipant {
     #[must_use]
     pub fn active(&self) -> Option<&(ControlIndex, ActivationPoint)> {
         self.active.as_ref()
+    }
+
+    /// The latest entry that has changed the definitions, also if it is an amendment.
+    #[must_use]
+    pub fn revision(&self) -> ControlIndex {
+        self.revision
     }
 
     /// The format level in force.
@@ -328,6 +337,11 @@ impl ControlParticipant {
                 self.state = ParticipantState::Seen(entry);
                 self.apply_decision(now, decision, out);
             }
+            ControlChange::Amendment { .. } => {
+                self.revision = entry.index;
+                self.continue_after(now, entry.index);
+                out.push(OwnershipEffect::Amend { entry });
+            }
             _ => self.state = ParticipantState::Seen(entry),
         }
     }
@@ -350,19 +364,24 @@ impl ControlParticipant {
         }));
     }
 
+    fn continue_after(&mut self, now: MonotonicTime, index: ControlIndex) {
+        self.next = ControlIndex(index.0 + 1);
+        self.reading = None;
+        self.due = now;
+    }
+
     fn apply_decision(&mut self, now: MonotonicTime, decision: ControlDecision, out: &mut Vec<OwnershipEffect>) {
         let entry = match std::mem::replace(&mut self.state, ParticipantState::Watching) {
             ParticipantState::Seen(entry) => entry,
             ParticipantState::Holding(hold) => hold.entry,
             ParticipantState::Watching => return,
         };
-        self.next = ControlIndex(entry.index.0 + 1);
-        self.reading = None;
-        self.due = now;
+        self.continue_after(now, entry.index);
         match decision.activation() {
             None => out.push(OwnershipEffect::Abort { index: entry.index }),
             Some((level, at)) => {
                 self.level = level;
+                self.revision = entry.index;
                 self.active = Some((entry.index, at.clone()));
                 if let (ControlChange::Split { ranges, .. }, Some(layout)) = (&entry.change, &mut self.layout) {
                     layout.parent_bits = Some(RangeId::bits_of(layout.ranges as usize));

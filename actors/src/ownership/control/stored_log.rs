@@ -115,6 +115,11 @@ impl StoredControlLog {
         };
         let mut log = Self::begin(&genesis)?;
         while let Some(entry) = decode::<ControlEntry>(objects, &log.next_object)? {
+            if entry.change.is_amendment() {
+                log.history.amend(log.undecided, entry.change.definitions());
+                log.pass_entry();
+                continue;
+            }
             log.next_object = ObjectKey::Decision(log.undecided);
             let Some(decision) = decode(objects, &log.next_object)? else { break };
             log.decide(&entry, &decision)?;
@@ -189,9 +194,13 @@ impl StoredControlLog {
                 self.ranges = ranges;
             }
         }
-        self.undecided = ControlIndex(index.0 + 1);
-        self.next_object = ObjectKey::Control(self.undecided);
+        self.pass_entry();
         Ok(())
+    }
+
+    fn pass_entry(&mut self) {
+        self.undecided = ControlIndex(self.undecided.0 + 1);
+        self.next_object = ObjectKey::Control(self.undecided);
     }
 
     fn ends_before(&self, witness: &ObjectKey) -> ControlLogDamage {

@@ -303,9 +303,9 @@ impl OwnershipEngine {
     }
 
     fn coordinate(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
-        let index = self.index();
+        let revision = self.revision();
         if self.coordinator.is_none()
-            && let Some(proposed) = self.proposal.take_if(|proposed| proposed.after < index)
+            && let Some(proposed) = self.proposal.take_if(|proposed| proposed.after < revision)
         {
             // The proposal is based on outdated definitions.
             let index = ControlIndex(proposed.after.0 + 1);
@@ -326,6 +326,7 @@ impl OwnershipEngine {
         let is_upgrade = self.proposal.as_ref().is_some_and(|proposed| proposed.upgrade.is_some());
         match &conclusion {
             ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. })
+            | ProposalOutcome::Amended
             | ProposalOutcome::Superseded => self.proposal = None,
             ProposalOutcome::Decided(ControlDecision::Aborted) if is_upgrade => self.proposal = None,
             ProposalOutcome::Decided(ControlDecision::Aborted) | ProposalOutcome::NotReady(_) => {

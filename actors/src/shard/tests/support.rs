@@ -315,6 +315,7 @@ pub(super) fn plan(index: u64, source: SourcePlan, views: Vec<ViewPlan>) -> Arc<
         sinks: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
+        metadata: Default::default(),
     })
 }
 

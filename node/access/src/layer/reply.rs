@@ -8,19 +8,23 @@ use std::time::Instant;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
-use hyper::HeaderMap;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use hyper::{HeaderMap, StatusCode};
 use tonic::{Code, Status};
 
 use super::GuardedCall;
 use crate::audit::AuditLine;
 use crate::authenticator::CallerCredential;
+use crate::counts::AccessOutcome;
 use crate::refusal::CallRefusal;
 
 pub(super) async fn follow(mut call: GuardedCall, handler: impl Future<Output = Response>) -> Response {
     let response = handler.await;
     // An RPC that fails before its first message has its status in the headers.
-    if let Some(code) = grpc_code(response.headers()) {
+    let code = grpc_code(response.headers());
+    if code == Some(Code::PermissionDenied) || response.status() == StatusCode::FORBIDDEN {
+        call.record_denial(response.extensions().get());
+    } else if let Some(code) = code {
         call.finish(code);
     }
     if call.permit.is_none() && call.audited.is_none() {
@@ -34,6 +38,17 @@ fn grpc_code(headers: &HeaderMap) -> Option<Code> {
 }
 
 impl GuardedCall {
+    /// The handler has found an object that is outside of the caller's grants.
+    fn record_denial(&mut self, status: Option<&Status>) {
+        self.permit = None;
+        let why = status.map(|status| format!("{:.400}", status.message())).unwrap_or_default();
+        self.object = if self.object.is_empty() { why } else { format!("{}: {why}", self.object) };
+        let Some(line) = self.audited.take() else { return self.record_refusal(AccessOutcome::Denied, None) };
+        self.count(AccessOutcome::Denied);
+        let outcome = AccessOutcome::Denied.name().to_owned();
+        self.control.audit.write(AuditLine { outcome, object: self.object.clone(), ..line });
+    }
+
     /// Called before the last frame is sent, so that the caller's next call finds this one ended.
     fn finish(&mut self, code: Code) {
         self.permit = None;
@@ -52,7 +67,12 @@ impl GuardedCall {
         if matches!(self.credential, CallerCredential::Needless) {
             self.credential = CallerCredential::Missing;
         }
-        self.authorize(self.control.authenticator.identify_now(&rules, &self.credential)).map(drop)
+        let roles = self.audience.roles();
+        let before = self.identity.as_ref().and_then(|identity| identity.scope(roles));
+        match self.authorize(self.control.authenticator.identify_now(&rules, &self.credential))?.scope(roles) {
+            now if now.is_none() || now == before => Ok(()),
+            _ => Err(CallRefusal::new(Code::PermissionDenied, "the grants of the caller have changed; call again")),
+        }
     }
 }
 

@@ -1,17 +1,18 @@
 //! Reads the YAML of the access file. A mistake never quotes its line, where a token may have been pasted.
 
 use std::path::{Path, PathBuf};
-use std::sync::Once;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use featuregrid_base::http_client::HttpProxy;
 use featuregrid_base::memory::parse_size;
 use featuregrid_protocol::diagnostics::location::{LocatedText, TextLocation, YamlStyle};
 use featuregrid_protocol::diagnostics::suggest;
+use featuregrid_protocol::plan::{ObjectKind, ObjectScope};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
 
-use super::{AccessGrant, AccessRules, GrantSubject, KeySource, KnownToken, TrustedIssuer, trusted_url};
+use super::{AccessGrant, AccessRules, GrantSubject, GrantedName, KeySource, KnownToken, TrustedIssuer, trusted_url};
 use crate::api_token::{self, Sha256Digest};
 use crate::calls::ClientApi;
 use crate::limits::{GrantLimits, LimitRate};
@@ -46,13 +47,15 @@ pub(super) fn rules(text: &str, folder: &Path) -> Parsed<AccessRules> {
         }
     }
     for node in items(grants) {
-        let [to, may, limits] = keys(node, ["to", "may", "limits"])?;
+        let [to, may, limits, _] = keys(node, ["to", "may", "limits", "only"])?;
         let (to, subject) = scalar(required(to, node, "to")?, |to| Ok((to.to_owned(), subject(to, &rules)?)))?;
         let roles = items(Some(required(may, node, "may")?)).iter();
         let roles =
             roles.map(|role| one_of(role, "role", &AccessRole::ALL, AccessRole::name)).collect::<Parsed<_>>()?;
         let limits = limits.map(grant_limits).transpose()?.filter(|limits| *limits != GrantLimits::default());
-        rules.grants.push(AccessGrant { to, subject, roles, limits });
+        // An empty `only` must not pass for a missing one.
+        let scope = node.member("only").map(|only| scope(only, &mut rules.names)).transpose()?.map(Arc::new);
+        rules.grants.push(AccessGrant { to, subject, roles, scope, limits });
     }
     for port in items(open) {
         rules.open.push(one_of(port, "port", &ClientApi::ALL, ClientApi::name)?);
@@ -137,6 +140,29 @@ fn subject(to: &str, rules: &AccessRules) -> Result<GrantSubject, String> {
         }
         _ => Err(unknown("issuer", kind, rules.issuers.iter().map(|issuer| &*issuer.name).chain(KINDS))),
     }
+}
+
+fn scope(node: &YamlNode, all: &mut Vec<GrantedName>) -> Parsed<ObjectScope> {
+    let empty = || mistake(node.at, "`only` names nothing; write, for example, { owner: ads } or { views: [clicks] }");
+    if node.entries().is_empty() {
+        return Err(empty());
+    }
+    let [owners, views, services, sources] = keys(node, ["owner", "views", "services", "sources"])?;
+    let mut names = |list, kind| {
+        let name = |item: &YamlNode| {
+            let value = scalar(item, |text| Ok(text.to_owned()))?;
+            all.push(GrantedName { kind, name: LocatedText { at: item.at, value: value.clone() } });
+            Ok(value)
+        };
+        items(list).iter().map(name).collect::<Parsed<_>>()
+    };
+    let scope = ObjectScope {
+        owners: names(owners, None)?,
+        views: names(views, Some(ObjectKind::View))?,
+        services: names(services, Some(ObjectKind::Service))?,
+        sources: names(sources, Some(ObjectKind::Source))?,
+    };
+    if scope == ObjectScope::default() { Err(empty()) } else { Ok(scope) }
 }
 
 fn grant_limits(node: &YamlNode) -> Parsed<GrantLimits> {

@@ -100,6 +100,7 @@ task_kinds! {
     Sinks = "sinks", Normal, EndNode;
     /// Builds and stores the profiles of served values.
     Health = "health", Low, Restart;
+    Usage = "usage", Low, Restart;
 
     /// Accepts the connections of one port, which it owns.
     Server = "server", Normal, EndNode;
@@ -119,6 +120,8 @@ task_kinds! {
     HugePages = "huge_pages", Normal, Restart;
     /// Compares the clock with that of the store.
     Clock = "clock", Normal, Restart;
+    /// Samples reads and lag for the console.
+    Traffic = "traffic", Normal, Restart;
     /// Checks that the trace collector answers.
     TraceProbe = "trace_probe", Normal, Restart;
 }

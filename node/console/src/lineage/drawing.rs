@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 
-use super::{LineageBox, LineageGraph, LineageKind};
+use super::{LineageBox, LineageGraph};
+use crate::definitions::DefinitionKind;
+use crate::view::format;
 
 const BOX_WIDTH: usize = 156;
 const BOX_HEIGHT: usize = 46;
@@ -38,7 +40,7 @@ impl<'p> LineageGraph<'p> {
                         rect x=(left(column)) y=(top) width=(BOX_WIDTH) height=(BOX_HEIGHT) rx="7" {}
                         circle cx=(left(column) + 15) cy=(top + 14) r="3.5" {}
                         text.kind x=(left(column) + 24) y=(top + 18) { (it.kind.name()) }
-                        text x=(left(column) + 11) y=(top + 36) { (shortened(it.name)) }
+                        text x=(left(column) + 11) y=(top + 36) { (format::shortened(it.name, NAME_CHARS_MAX)) }
                     }
                 }
             }
@@ -52,11 +54,11 @@ impl<'p> LineageGraph<'p> {
     /// Greater than that of everything upstream.
     fn rank(&self, of: LineageBox<'p>) -> usize {
         match of.kind {
-            LineageKind::Source => 0,
-            LineageKind::View | LineageKind::Table => 1,
-            LineageKind::JoinedView => 2,
-            LineageKind::Service => 3,
-            LineageKind::Sink => self.upstream(of).map(|from| self.rank(from) + 1).fold(4, usize::max),
+            DefinitionKind::Source => 0,
+            DefinitionKind::View | DefinitionKind::Table => 1,
+            DefinitionKind::JoinedView => 2,
+            DefinitionKind::Service => 3,
+            DefinitionKind::Sink => self.upstream(of).map(|from| self.rank(from) + 1).fold(4, usize::max),
         }
     }
 
@@ -110,11 +112,4 @@ impl<'p> ColumnLayout<'p> {
 
 fn left(column: usize) -> usize {
     2 + column * (BOX_WIDTH + COLUMN_GAP)
-}
-
-fn shortened(name: &str) -> String {
-    match name.chars().count() > NAME_CHARS_MAX {
-        true => name.chars().take(NAME_CHARS_MAX - 1).chain(['…']).collect(),
-        false => name.to_owned(),
-    }
 }

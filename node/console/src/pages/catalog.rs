@@ -1,46 +1,56 @@
-//! Catalog: the lineage, the definition of the selected box, and the features with their health.
+//! Catalog: the lineage, the selected box with its definition, the `features`, and the entities with metadata.
 
-use std::collections::HashMap;
+mod features;
 
-use featuregrid_protocol::plan::{Plan, ReadableView};
-use featuregrid_protocol::wire::v1::FeatureHealth;
+use featuregrid_protocol::wire::v1::{FeatureUsage, NamedMetadata};
 use maud::{Markup, html};
 
 use super::PageResult;
 use crate::calls::NodeCalls;
-use crate::definitions::CurrentDefinitions;
+use crate::definitions::{CurrentDefinitions, DefinitionKind};
 use crate::error::PageError;
-use crate::lineage::{LineageBox, LineageGraph, LineageKind};
+use crate::lineage::{LineageBox, LineageGraph};
 use crate::query::{PageQuery, link};
-use crate::view::format;
 use crate::view::frame::ConsolePage;
-use crate::view::parts::{
-    badge, card, choice, code, count, feature_link, heading, missing_part, or_dash, separated, text,
-};
-use crate::view::table::TableColumn::{Left, Right};
+use crate::view::metadata;
+use crate::view::parts::{card, code, heading, missing_part, notes, separated, text};
+use crate::view::table::TableColumn::{Left, Wide};
 use crate::view::table::table;
 
 /// More boxes are only listed, until one is selected.
 const DRAWN_BOXES_MAX: usize = 60;
 
-/// A view, and the index and name of one of its results.
-type ListedFeature<'p> = (ReadableView<'p>, usize, &'p str);
-
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
-    let (definitions, health) = tokio::join!(CurrentDefinitions::fetch(calls), calls.health("", ""));
+    let (definitions, health, usage) =
+        tokio::join!(CurrentDefinitions::fetch(calls), calls.health("", ""), calls.usage());
     let definitions = definitions?;
     let all = LineageGraph::of(&definitions);
     let selected = selection(&definitions, &all, query)?;
     let graph = selected.map(|selected| all.through(selected)).unwrap_or(all);
-    let features = listed_features(&definitions.plan, &graph, selected);
+    let reads = usage.as_ref().map_or(&[][..], |it| &it.usage);
+    let mut features = features::all(&definitions, health.as_ref().map_or(&[], |it| &it.features), reads);
+    let service = selected.filter(|it| it.kind == DefinitionKind::Service);
+    let service =
+        service.and_then(|service| definitions.description.services.iter().find(|it| it.name == service.name));
+    features.retain(|it| match (service, selected) {
+        (Some(service), _) => service.features.contains(&it.name.to_string()),
+        (_, Some(selected)) if selected.kind.has_features() => selected.name == it.view.name,
+        _ => graph.boxes.contains(&LineageBox::of_view(it.view)),
+    });
+    let entities = &definitions.description.entities;
     let content = html! {
         (heading("Catalog", html! { a href="definitions" { "Text of the definitions" } }))
         (lineage(query, &graph, selected))
-        @if let Some(selected) = selected { (excerpt(&definitions, selected)) }
+        @if let Some(selected) = selected { (details(&definitions, selected, reads)) }
         div data-live {
             @if let Err(error) = &health { (missing_part("Feature health", error)) }
-            (feature_table(query, &definitions, features, health.as_ref().map_or(&[], |it| &it.features)))
+            @match &usage {
+                Ok(usage) => (notes(&usage.warnings)),
+                Err(error) => (missing_part("The last reads", error)),
+            }
+            (features::section(query, &definitions, features))
         }
+        @if selected.is_none() && !entities.is_empty() { (entity_table(query, entities)) }
     };
     Ok(ConsolePage::new("Catalog", content).refreshed_every(5))
 }
@@ -57,25 +67,6 @@ fn selection<'p>(
     let name = id.rsplit('.').next().unwrap_or(id);
     let found = graph.boxes.iter().find(|it| it.id() == id).copied();
     found.map(Some).ok_or_else(|| PageError::unknown("definition", name, graph.boxes.iter().map(|it| it.name)))
-}
-
-fn listed_features<'p>(
-    plan: &'p Plan,
-    graph: &LineageGraph<'p>,
-    selected: Option<LineageBox<'p>>,
-) -> Vec<ListedFeature<'p>> {
-    let service = selected.filter(|it| it.kind == LineageKind::Service).and_then(|it| plan.service(it.name));
-    let is_listed = |read: usize, view: ReadableView<'p>, result: usize| match (service, selected) {
-        (Some(service), _) => service.results.iter().any(|it| it.view == read && it.result == result),
-        (_, Some(selected)) if selected.kind.has_features() => selected.name == view.name(),
-        _ => graph.boxes.contains(&LineageBox::of_view(view)),
-    };
-    let mut features = Vec::new();
-    for (read, view) in plan.readable_views().enumerate() {
-        let results = view.results().enumerate().filter(|(result, _)| is_listed(read, view, *result));
-        features.extend(results.map(|(result, name)| (view, result, name)));
-    }
-    features
 }
 
 fn lineage(query: &PageQuery, graph: &LineageGraph<'_>, selected: Option<LineageBox<'_>>) -> Markup {
@@ -99,47 +90,34 @@ fn lineage(query: &PageQuery, graph: &LineageGraph<'_>, selected: Option<Lineage
     card("Lineage", note, content)
 }
 
-fn excerpt(definitions: &CurrentDefinitions, selected: LineageBox<'_>) -> Markup {
-    let (line, text) = definitions.excerpt(&[selected.kind.section(), selected.name]).unwrap_or_default();
+fn details(definitions: &CurrentDefinitions, selected: LineageBox<'_>, usage: &[FeatureUsage]) -> Markup {
+    let LineageBox { kind, name } = selected;
+    let excerpt = definitions.excerpt(&[kind.section(), name]);
     let links = html! {
-        @if selected.kind.has_features() {
-            a href=(link("entity", &[("view", selected.name)])) { "Look up an entity" } " · "
+        @if let Some((line, _)) = excerpt {
+            @if kind.has_features() { a href=(link("entity", &[("view", name)])) { "Look up an entity" } " · " }
+            @if matches!(kind, DefinitionKind::Source | DefinitionKind::Table) {
+                a href=(link("events", &[("source", name)])) { "Newest events" } " · "
+            }
+            a href={ "definitions#line-" (line) } { "Line " (line) }
         }
-        a href={ "definitions#line-" (line) } { "Line " (line) }
     };
-    card(&format!("Definition of the {}", selected.kind.name()), links, html! { pre.padded { (text) } })
+    let usage = usage.iter().find(|it| kind == DefinitionKind::Service && it.service == name);
+    let content = html! {
+        dl.facts {
+            @if let Some(it) = selected.metadata(definitions) { (metadata::facts(it)) }
+            @if let Some(it) = usage { (metadata::last_reads(&it.reads)) }
+        }
+        @if let Some((_, text)) = excerpt { pre.padded { (text) } }
+        @else { p.empty { "Your rights do not cover its definition." } }
+    };
+    card(&format!("Definition of the {}", kind.name()), links, content)
 }
 
-fn feature_table(
-    query: &PageQuery,
-    definitions: &CurrentDefinitions,
-    mut features: Vec<ListedFeature<'_>>,
-    health: &[FeatureHealth],
-) -> Markup {
-    let health: HashMap<_, _> = health.iter().map(|it| ((&*it.view, &*it.feature), it)).collect();
-    let has_drifted =
-        |(view, _, name): &ListedFeature<'_>| health.get(&(view.name(), *name)).is_some_and(|it| it.has_drifted);
-    let drifted = features.iter().filter(|it| has_drifted(it)).count();
-    let only_drifted = query.get("drifted").is_some();
-    let choices = html! {
-        (choice(&query.with("drifted", "").link(""), !only_drifted, format!("all {}", features.len())))
-        (choice(&query.with("drifted", "yes").link(""), only_drifted, format!("drifted {drifted}")))
-    };
-    features.retain(|it| !only_drifted || has_drifted(it));
-    let columns = [Left("Feature"), Left("Type"), Left("Definition"), Right("Served"), Right("Missing"), Right("PSI")];
-    let rows = table(query, "features", columns, &features, |&(view, result, name)| {
-        let health = health.get(&(view.name(), name));
-        let served = health.and_then(|it| it.served.as_ref());
-        let psi = health
-            .and_then(|it| Some(html! { @if it.has_drifted { (badge("drifted")) " " } (format!("{:.2}", it.psi?)) }));
-        [
-            feature_link(view.name(), name),
-            html! { span.quiet.unbroken { (format::result_type(view.result_type(result))) } },
-            code(definitions.written.result(view.name(), name)),
-            or_dash(served.map(|it| count(it.rows))),
-            or_dash(served.and_then(|it| it.missing_ratio).map(format::percent)),
-            or_dash(psi),
-        ]
+fn entity_table(query: &PageQuery, entities: &[NamedMetadata]) -> Markup {
+    let rows = table(query, "entities", [Left("Entity"), Left("Owner"), Wide("About")], entities, |it| {
+        let about = it.metadata.clone().unwrap_or_default();
+        [html! { span.name { (it.name) } }, metadata::owner(&about), metadata::summary(&about)]
     });
-    card("Features", choices, rows)
+    card("Entities", "", rows)
 }

@@ -64,7 +64,8 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let content = html! {
         div data-live {
             (heading("Cluster", html! {
-                (format::count(ranges.len() as u64)) " ranges · " a href="cluster?hot=yes" { "Show hot keys" }
+                (format::count(ranges.len() as u64)) " ranges"
+                @if !calls.is_limited("operate") { " · " a href="cluster?hot=yes" { "Show hot keys" } }
             }))
             @match &hot {
                 Some(Ok(ranges)) => (hot_keys(query, ranges)),

@@ -11,7 +11,7 @@ use crate::query::{PageQuery, link};
 use crate::view::format;
 use crate::view::frame::ConsolePage;
 use crate::view::parts::{badge, card, choice, code, command, heading, or_dash, sentence, text};
-use crate::view::table::TableColumn::{Left, Right};
+use crate::view::table::TableColumn::{Left, Right, Wide};
 use crate::view::table::table;
 
 /// The most that a node sorts by time.
@@ -104,10 +104,7 @@ fn of_sink(record: UndeliveredRecord) -> ListedRecord {
 }
 
 fn cut(bytes: &[u8]) -> String {
-    match bytes.get(..PAYLOAD_BYTES_MAX).filter(|start| start.len() < bytes.len()) {
-        Some(start) => format!("{}… ({} bytes)", String::from_utf8_lossy(start), format::count(bytes.len() as u64)),
-        None => String::from_utf8_lossy(bytes).into_owned(),
-    }
+    format::payload(&bytes[..bytes.len().min(PAYLOAD_BYTES_MAX)], bytes.len() as u64)
 }
 
 fn reasons(query: &PageQuery, records: &[ListedRecord]) -> Markup {
@@ -125,7 +122,7 @@ fn reasons(query: &PageQuery, records: &[ListedRecord]) -> Markup {
 }
 
 fn record_table(query: &PageQuery, records: &[ListedRecord]) -> Markup {
-    let columns = [Left("Partition"), Right("Offset"), Left("Time"), Left("Reason"), Left("Record")];
+    let columns = [Left("Partition"), Right("Offset"), Left("Time"), Left("Reason"), Wide("Record")];
     table(query, "records", columns, records, |it| {
         let record = html! {
             @if !it.explanation.is_empty() { p { (sentence(&it.explanation)) } }

@@ -1,5 +1,6 @@
 //! The text of one version of the definitions.
 
+use featuregrid_protocol::wire::v1::GetDefinitionsResponse;
 use maud::html;
 
 use super::PageResult;
@@ -11,7 +12,7 @@ use crate::view::parts::{card, choice, command, heading};
 use crate::view::table::paged;
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
-    let mut versions = calls.definitions().await?;
+    let GetDefinitionsResponse { mut versions, is_partial, .. } = calls.definitions().await?;
     versions.reverse();
     let current = versions.first().map_or(0, |it| it.control_index);
     let index = query.number("version")?.unwrap_or(current);
@@ -26,7 +27,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         }
     };
     let content = html! {
-        (heading("Definitions", ""))
+        (heading("Definitions", if is_partial { "Only the objects that your rights cover" } else { "" }))
         p.choices {
             span { "Control index" }
             @for it in listed {
@@ -36,7 +37,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         }
         (pager)
         (card(&format!("Version {index}"), if index == current { "In force" } else { "Replaced" }, lines))
-        (command("Change them", "featuregrid apply FILE"))
+        (command("Change them", if is_partial { "featuregrid apply --only FILE" } else { "featuregrid apply FILE" }))
     };
     Ok(ConsolePage::new("Definitions", content))
 }

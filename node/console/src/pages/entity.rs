@@ -1,17 +1,20 @@
-//! Entity: a form for the join keys, all values of a view, and the tiles of one feature with its windows.
+//! Entity: a form for the join keys, and `keys` to choose from; then the tiles of one feature, and all `values`.
 
-use featuregrid_protocol::plan::{ReadableView, ResultType};
+mod keys;
+mod values;
+
+use featuregrid_protocol::wire::v1::data_type::Shape;
 use featuregrid_protocol::wire::v1::{ExplainRequest, ExplainResponse, ExplainedWindow, Status};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 
+use self::values::ViewValues;
 use super::{PageResult, explain, tiles};
-use crate::calls::NodeCalls;
-use crate::definitions::{CurrentDefinitions, result_index};
+use crate::calls::{CALLS_AT_A_TIME, NodeCalls};
+use crate::definitions::{CurrentDefinitions, DescribedView, FeatureName};
 use crate::query::{PageQuery, link};
-use crate::view::format;
 use crate::view::frame::ConsolePage;
-use crate::view::parts::{StatusTone, card, choice, heading, notice, remarks};
+use crate::view::parts::{StatusTone, card, choice, heading, notice};
 use crate::view::table::paged;
 
 /// Each costs a call.
@@ -19,37 +22,37 @@ const WINDOWS_MAX: usize = 6;
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let definitions = CurrentDefinitions::fetch(calls).await?;
-    let first = definitions.plan.readable_views().next().map(ReadableView::name);
-    let view = definitions.view(query.get("view").or(first).unwrap_or_default())?;
-    let feature = query.get("feature").or(view.results().next()).unwrap_or_default();
-    let result = result_index(view, feature)?;
-    let query = &query.with("view", view.name()).with("feature", feature).with("events", "").with("tile", "");
+    let first = definitions.views().next().map(|it| it.name);
+    let Some(name) = query.get("view").or(first) else { return Ok(ConsolePage::without_rights("Entity", "view")) };
+    let view = definitions.view(name)?;
+    let feature = query.get("feature").or(view.features.first().map(|it| &*it.name)).unwrap_or_default();
+    view.feature(feature)?;
+    let query = &query.with("view", name).with("feature", feature).with("events", "").with("tile", "");
     let request = explain::request(query)?;
     let form = form(query, &definitions, view);
-    if request.keys.is_empty() && !view.join_keys().is_empty() {
-        let hint =
-            html! { p.card.empty { "Enter the join keys of an entity to see its values and what they are made of." } };
-        return Ok(ConsolePage::new("Entity", html! { (form) (hint) }));
+    if request.keys.is_empty() && !view.join_keys.is_empty() {
+        let keys = keys::section(calls, query, &definitions, view).await;
+        return Ok(ConsolePage::new("Entity", html! { (form) (keys) }));
     }
     let reply = calls.explain(request.clone()).await?;
-    let others = if reply.is_replayed { Vec::new() } else { other_windows(view, result) };
+    let compiled = definitions.compiled(FeatureName { view: name, feature }).filter(|_| !reply.is_replayed);
+    let others = compiled.map(|it| it.other_windows()).unwrap_or_default().into_iter().take(WINDOWS_MAX - 1);
     let mut windows = Vec::from_iter(reply.window.clone().map(|window| (feature, window)));
-    windows.extend(join_all(others.into_iter().map(|it| window(calls, &request, it))).await.into_iter().flatten());
+    windows.extend(join_all(others.map(|it| window(calls, &request, it))).await.into_iter().flatten());
     windows.sort_by_key(|(_, window)| window.start_micros);
-    let owner = owner(calls, &reply.range).await;
-    let content = html! { (form) div data-live { (state(query, &reply, owner, &windows)) } };
-    let page = ConsolePage::new("Entity", content);
-    // A past time may be answered by a scan.
-    Ok(if request.as_of_micros.is_some() { page } else { page.refreshed_every(2) })
-}
-
-/// The features that differ from this one only in their window.
-fn other_windows(view: ReadableView<'_>, result: usize) -> Vec<&str> {
-    let ReadableView::Stored(view) = view else { return Vec::new() };
-    let Some(own) = view.features.get(result) else { return Vec::new() };
-    let others = view.features.iter().filter(|it| it.name != own.name);
-    let others = others.filter(|it| (it.operator, it.ladder, it.column) == (own.operator, own.ladder, own.column));
-    others.map(|it| it.name.as_str()).take(WINDOWS_MAX - 1).collect()
+    let state = state(query, view, &reply, owner(calls, &reply.range).await, &windows);
+    if request.as_of_micros.is_some() {
+        let note = "For a past time only the selected view is shown, because each may need a scan of its events.";
+        return Ok(ConsolePage::new("Entity", html! { (form) (state) (notice(StatusTone::Neutral, note)) }));
+    }
+    let other_views = ViewValues::of_other_views(calls, query, &definitions, view).await;
+    let cards = other_views.iter().filter(|it| !it.is_refused()).map(ViewValues::card);
+    let page = ConsolePage::new("Entity", html! { (form) div data-live { (state) @for card in cards { (card) } } });
+    Ok(match other_views.iter().any(ViewValues::is_refused) {
+        // The node would audit the refusal again and again.
+        true => page,
+        false => page.refreshed_every(2 + (other_views.len() / CALLS_AT_A_TIME) as u32),
+    })
 }
 
 async fn window<'f>(
@@ -68,7 +71,7 @@ async fn owner(calls: &NodeCalls, range: &str) -> Option<String> {
     Some(range.owner).filter(|owner| !owner.is_empty())
 }
 
-fn form(query: &PageQuery, definitions: &CurrentDefinitions, view: ReadableView<'_>) -> Markup {
+fn form(query: &PageQuery, definitions: &CurrentDefinitions, view: DescribedView<'_>) -> Markup {
     let field = |name: &str, label: &str, hint: Option<&str>| {
         html! {
             label {
@@ -78,65 +81,53 @@ fn form(query: &PageQuery, definitions: &CurrentDefinitions, view: ReadableView<
             }
         }
     };
-    let views: Vec<_> = definitions.plan.readable_views().collect();
+    let views: Vec<_> = definitions.views().collect();
     let (views, pager) = paged(query, "views", &views);
     html! {
         (heading("Entity", "A lookup is no read, so it triggers no sink."))
         p.choices {
             span { "View" }
             @for other in views {
-                @let is_same_entity = other.join_keys() == view.join_keys();
-                @let target = match is_same_entity {
-                    true => explain::target(query, other.name(), "", &query.prefixed("key.")).link("entity"),
-                    false => link("entity", &[("view", other.name())]),
+                @let target = match other.has_same_keys(view) {
+                    true => explain::target(query, other.name, "", &query.prefixed("key.")).link("entity"),
+                    false => link("entity", &[("view", other.name)]),
                 };
-                (choice(&target, other.name() == view.name(), other.name()))
+                (choice(&target, other.name == view.name, other.name))
             }
         }
         (pager)
         form.lookup action="entity" {
-            input type="hidden" name="view" value=(view.name());
+            input type="hidden" name="view" value=(view.name);
             input type="hidden" name="feature" value=[query.get("feature")];
-            @for key in view.join_keys() { (field(&format!("key.{key}"), key, None)) }
-            @for it in view.request() {
+            @for key in view.join_keys { (field(&format!("key.{key}"), key, None)) }
+            @for it in view.request {
                 @let name = format!("request.{}", it.name);
-                (field(&name, &name, Some(if ResultType::from(it.kind).is_scalar() { "null" } else { "a JSON list" })))
+                @let is_scalar = it.r#type.unwrap_or_default().shape() == Shape::Scalar;
+                (field(&name, &name, Some(if is_scalar { "null" } else { "a JSON list" })))
             }
             (field("as_of", "As of", Some("now, or 2026-01-31T12:00:00Z")))
             button.button.primary { "Look up" }
+            @if !query.prefixed("key.").is_empty() {
+                a.button href=(link("entity", &[("view", view.name)])) { "Other keys" }
+            }
         }
     }
 }
 
 fn state(
     query: &PageQuery,
+    view: DescribedView<'_>,
     reply: &ExplainResponse,
     owner: Option<String>,
     windows: &[(&str, ExplainedWindow)],
 ) -> Markup {
     let feature = query.get("feature").unwrap_or_default();
-    let (values, pager) = paged(query, "page", &reply.values);
     let about = html! {
         (explain::entity_name(query))
         @if !reply.range.is_empty() { " · range " (reply.range) }
         @if let Some(owner) = owner { " on " (owner) }
-        @if let Some(newest) = reply.newest_event_micros { " · newest event " (format::ago(newest)) }
+        (values::age(view, reply))
         @if reply.is_replayed { " · replayed from past events" }
-    };
-    let grid = html! {
-        dl #values {
-            @for it in values {
-                @let query = query.with("feature", &it.feature);
-                div.chosen[it.feature == feature] {
-                    dt { a.name href=(query.link("entity")) title="Show its tiles" { (it.feature) } }
-                    dd {
-                        (remarks(it)) " "
-                        a href=(query.link("explain")) title="Explain this value" { (format::value(&it.value)) }
-                    }
-                }
-            }
-        }
-        (pager)
     };
     html! {
         @if !reply.values.is_empty() && reply.values.iter().all(|it| it.status() == Status::NotFound) {
@@ -146,6 +137,6 @@ fn state(
             (card(&format!("Tiles of {feature}"), "Select a tile to list its events.",
                 tiles::chart(query, &reply.tiles, windows)))
         }
-        (card("Values", about, grid))
+        (card(&format!("Values of {}", view.name), about, values::grid(query, reply)))
     }
 }

@@ -22,13 +22,14 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let view = query.require("view")?;
     let feature = query.require("feature")?;
     let reply = calls.explain(request(query)?).await?;
+    let tile = query.time_micros("tile")?.and_then(|time| tiles::containing(&reply.tiles, time));
     let value = reply.value.clone().unwrap_or_default();
-    let title = html! { span.name { (feature) } span.quiet { " = " } span #value { (format::value(&value.value)) } };
+    let title = html! { span.name { (feature) } span.quiet { " = " } span #value { (value.value) } };
     let remarks = html! { (badge(value.status().as_str_name())) @for flag in &value.flags { " " (badge(flag)) } };
     let content = html! {
         (heading(title, remarks))
         (facts(query, view, feature, &reply))
-        @if let Some(it) = &reply.check { (check(query, it)) }
+        @if let Some(it) = &reply.check { (check(query, it, tile)) }
         @if !reply.inputs.is_empty() { (inputs(query, &reply.inputs)) }
         @if reply.kind == "aggregate" { (tile_card(query, feature, &reply)) }
         @if reply.check.is_some() { (events(query, &reply)) }
@@ -41,7 +42,7 @@ pub(super) fn request(query: &PageQuery) -> Result<ExplainRequest, PageError> {
     let request = query.prefixed("request.").into_iter().map(|(name, value)| v1::RequestColumn::texts(name, [value]));
     Ok(ExplainRequest {
         view: query.require("view")?.to_owned(),
-        feature: query.require("feature")?.to_owned(),
+        feature: query.get("feature").unwrap_or_default().to_owned(),
         keys: query.prefixed("key."),
         as_of_micros: query.time_micros("as_of")?,
         request: request.collect(),
@@ -63,7 +64,7 @@ pub(super) fn entity_name(query: &PageQuery) -> Markup {
     key_list(&query.prefixed("key."))
 }
 
-fn key_list(keys: &HashMap<String, String>) -> Markup {
+pub(super) fn key_list(keys: &HashMap<String, String>) -> Markup {
     separated(sorted(keys).into_iter().map(|(name, value)| code(format!("{name}={value}"))))
 }
 
@@ -99,16 +100,21 @@ fn facts(query: &PageQuery, view: &str, feature: &str, reply: &ExplainResponse) 
             @if let Some(it) = &reply.baseline { (fact("Baseline", window(it))) }
             @if let Some(it) = &reply.version {
                 (fact("Version", html! {
-                    (badge(&it.state)) " since " (format::time(it.since_micros)) ", offset " (it.offset)
+                    (badge(&it.state)) " since "
+                    @if let Some(since) = format::dated(it.since_micros) { (format::time(since)) }
+                    @else { "the first load" }
+                    ", offset " (it.offset)
                 }))
             }
-            @if let Some(newest) = reply.newest_event_micros { (fact("Newest event", format::time(newest))) }
+            @if let Some(newest) = reply.newest_event_micros.and_then(format::dated) {
+                (fact("Newest event", format::time(newest)))
+            }
             @if !reply.offsets.is_empty() { (fact("Next offsets", html! { (reply.source) " " (separated(offsets)) })) }
         }
     }
 }
 
-fn check(query: &PageQuery, check: &ExplainCheck) -> Markup {
+fn check(query: &PageQuery, check: &ExplainCheck, tile: Option<&v1::ExplainedTile>) -> Markup {
     let tone = match check.verdict.as_str() {
         "equal" => StatusTone::Good,
         "incomplete" => StatusTone::Warning,
@@ -116,9 +122,11 @@ fn check(query: &PageQuery, check: &ExplainCheck) -> Markup {
         _ => StatusTone::Neutral,
     };
     let content = html! {
-        "The check is " b #verdict { (check.verdict) } ": "
+        "The check " @if let Some(tile) = tile { "of the tile " (tiles::interval(tile)) " " }
+        "is " b #verdict { (check.verdict) } ": "
         (format::count(check.events)) " events in " (format::count(check.records_read)) " records"
-        @if !check.value.is_empty() { " give " (format::value(&check.value)) } ". "
+        @if !check.value.is_empty() { " give " (check.value) } ". "
+        @if tile.is_some() { "The value above is that of the whole window. " }
         (sentence(&check.reason))
         @if tone == StatusTone::Warning && query.get("scan") != Some("all") {
             " " a href=(query.with("scan", "all").link("")) { "Scan all records" }
@@ -139,7 +147,7 @@ fn events(query: &PageQuery, reply: &ExplainResponse) -> Markup {
 }
 
 fn value(json: &str) -> Markup {
-    or_dash((!json.is_empty()).then(|| html! { span.value { (format::value(json)) } }))
+    or_dash((!json.is_empty()).then(|| html! { span.value { (json) } }))
 }
 
 fn inputs(query: &PageQuery, inputs: &[v1::ExplainedInput]) -> Markup {

@@ -1,71 +1,85 @@
-//! Feature: its definition, what it is computed from, what uses it, and the `health` of its served values.
+//! Feature: its definition, its inputs, what uses and who reads it, and the `health` of its served values.
 
 mod health;
 
-use featuregrid_protocol::plan::ReadableView;
+use featuregrid_protocol::wire::v1::GetUsageResponse;
 use maud::{Markup, html};
 
 use super::PageResult;
 use crate::calls::NodeCalls;
-use crate::definitions::{CurrentDefinitions, FeatureInput, result_index};
-use crate::lineage::{LineageBox, LineageKind};
+use crate::definitions::{CurrentDefinitions, DefinitionKind, FeatureInput, FeatureName};
+use crate::lineage::LineageBox;
 use crate::query::{PageQuery, link};
-use crate::view::format;
 use crate::view::frame::ConsolePage;
-use crate::view::parts::{code, fact, feature_link, heading, missing_part, or_dash, separated};
+use crate::view::parts::{code, fact, feature_link, heading, missing_part, notes, or_dash, separated};
+use crate::view::{format, metadata};
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
-    let name = query.require("view")?;
-    let feature = query.require("feature")?;
-    let (definitions, health) = tokio::join!(CurrentDefinitions::fetch(calls), calls.health(name, feature));
-    let definitions = definitions?;
-    let view = definitions.view(name)?;
-    let result = result_index(view, feature)?;
-    let inputs = definitions.inputs(view, result).into_iter().map(|input| match input {
-        FeatureInput::Field(field) => code(field),
-        FeatureInput::Request(value) => code(format!("request.{value}")),
-        FeatureInput::Feature { view, feature } => feature_link(view, feature),
-    });
-    let list = |items: Vec<Markup>| or_dash((!items.is_empty()).then(|| separated(items)));
-    let title = html! { a.name.quiet href=(LineageBox::of_view(view).link()) { (name) ":" } span.name { (feature) } };
-    let entity = link("entity", &[("view", name), ("feature", feature)]);
+    let name = FeatureName { view: query.require("view")?, feature: query.require("feature")? };
+    let definitions = CurrentDefinitions::fetch(calls).await?;
+    let view = definitions.view(name.view)?;
+    let feature = view.feature(name.feature)?;
+    let (health, usage) = tokio::join!(calls.health(name.view, name.feature), calls.usage());
+    let title = html! {
+        a.name.quiet href=(LineageBox::of_view(view).link()) { (name.view) ":" } span.name { (name.feature) }
+    };
+    let link = |page| link(page, &[("view", name.view), ("feature", name.feature)]);
+    let links = html! {
+        a href=(link("entity")) { "Look up an entity" } " · " a href=(link("sample")) { "Sample its values" }
+    };
+    let written = definitions.written.result(name.view, name.feature);
     let content = html! {
-        (heading(title, html! { a href=(entity) { "Look up an entity" } }))
-        dl.facts.card {
-            (fact("Definition", code(definitions.written.result(name, feature))))
-            (fact("Type", format::result_type(view.result_type(result))))
-            (fact("Computed from", list(inputs.collect())))
-            (fact("Used by", list(users(&definitions, view, result, feature))))
-        }
+        (heading(title, links))
         div data-live {
+            dl.facts.card {
+                (metadata::facts(&view.metadata_of(feature)))
+                @if !written.is_empty() { (fact("Definition", code(written))) }
+                (fact("Type", format::type_of(feature)))
+                @if let Some(compiled) = definitions.compiled(name) {
+                    (fact("Computed from", list(compiled.inputs().into_iter().map(input).collect())))
+                }
+                (fact("Used by", list(users(&definitions, name))))
+                @if let Ok(usage) = &usage { (last_reads(usage, name)) }
+            }
+            @match &usage {
+                Ok(usage) => (notes(&usage.warnings)),
+                Err(error) => (missing_part("The last reads", error)),
+            }
             @match &health {
                 Ok(health) => (health::section(query, health)),
                 Err(error) => (missing_part("Feature health", error)),
             }
         }
     };
-    Ok(ConsolePage::new(format!("{name}:{feature}"), content).refreshed_every(5))
+    let page = ConsolePage::new(name.to_string(), content);
+    // The node would audit the refusal again and again.
+    Ok(if health.is_err_and(|error| error.is_refusal()) { page } else { page.refreshed_every(5) })
+}
+
+fn list(items: Vec<Markup>) -> Markup {
+    or_dash((!items.is_empty()).then(|| separated(items)))
+}
+
+fn input(input: FeatureInput<'_>) -> Markup {
+    match input {
+        FeatureInput::Field(field) => code(field),
+        FeatureInput::Request(value) => code(format!("request.{value}")),
+        FeatureInput::Feature(name) => feature_link(name.view, name.feature),
+    }
 }
 
 /// The features, services and sinks that name the feature.
-fn users(definitions: &CurrentDefinitions, view: ReadableView<'_>, result: usize, feature: &str) -> Vec<Markup> {
-    let plan = &definitions.plan;
-    let input = FeatureInput::Feature { view: view.name(), feature };
-    let mut users = Vec::new();
-    for other in plan.readable_views().filter(|it| it.name() == view.name() || matches!(it, ReadableView::Joined(_))) {
-        let derived =
-            other.results().enumerate().filter(|(index, _)| definitions.inputs(other, *index).contains(&input));
-        users.extend(derived.map(|(_, name)| feature_link(other.name(), name)));
-    }
-    let is_view = |read: usize| plan.readable(read).name() == view.name();
-    let services =
-        plan.services.iter().filter(|it| it.results.iter().any(|it| is_view(it.view) && it.result == result));
-    let sinks = plan
-        .sinks
-        .iter()
-        .filter(|it| it.views.iter().any(|it| is_view(it.view) && it.current.results.contains(&result)));
-    let services = services.map(|it| LineageBox { kind: LineageKind::Service, name: &it.name });
-    let sinks = sinks.map(|it| LineageBox { kind: LineageKind::Sink, name: &it.name });
-    users.extend(services.chain(sinks).map(|it| html! { (it.kind.name()) " " a.name href=(it.link()) { (it.name) } }));
-    users
+fn users(definitions: &CurrentDefinitions, name: FeatureName<'_>) -> Vec<Markup> {
+    let compiled = definitions.compiled(name);
+    let features = compiled.iter().flat_map(|it| it.dependents()).map(|it| feature_link(it.view, it.feature));
+    let services = definitions.description.services.iter().filter(|it| it.features.contains(&name.to_string()));
+    let services = services.map(|it| LineageBox { kind: DefinitionKind::Service, name: &it.name });
+    let sinks = compiled.iter().flat_map(|it| it.sinks()).map(|name| LineageBox { kind: DefinitionKind::Sink, name });
+    let boxes = services.chain(sinks).map(|it| html! { (it.kind.name()) " " a.name href=(it.link()) { (it.name) } });
+    features.chain(boxes).collect()
+}
+
+fn last_reads(reply: &GetUsageResponse, name: FeatureName<'_>) -> Markup {
+    let usage = reply.usage.iter().find(|it| it.view == name.view && it.feature == name.feature);
+    usage.map(|it| metadata::last_reads(&it.reads)).unwrap_or_default()
 }

@@ -1,6 +1,7 @@
-//! Overview: the `problems` of all nodes, and then what `status` and `tables` print.
+//! Overview: the `problems` of all nodes, their `traffic`, and then what `status` and `tables` print.
 
 mod problems;
+mod traffic;
 
 use std::collections::BTreeSet;
 
@@ -23,18 +24,25 @@ use crate::view::table::table;
 type NamedStatus<'s> = (&'s str, Option<&'s GetStatusResponse>);
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
-    let (status, cluster, tables, sinks, health) =
-        tokio::join!(calls.status(), calls.other_statuses(), calls.tables(), calls.sinks(), calls.health("", ""));
+    let (status, cluster, tables, sinks, health, own_traffic) = tokio::join!(
+        calls.status(),
+        calls.other_statuses(),
+        calls.tables(),
+        calls.sinks(),
+        calls.health("", ""),
+        calls.traffic()
+    );
     let status = status?;
     let cluster = cluster?;
     let name = cluster.own.as_ref().map_or("this node", |own| &own.name);
-    let mut nodes: Vec<NamedStatus<'_>> =
-        cluster.others.iter().map(|(it, status)| (&*it.name, status.as_ref())).collect();
+    let mut nodes: Vec<NamedStatus<'_>> = cluster.others.iter().map(|it| (&*it.name, it.status.as_ref())).collect();
     nodes.push((name, Some(&status)));
     nodes.sort_by_key(|(name, _)| *name);
+    let traffic: Vec<_> = cluster.others.iter().filter_map(|it| it.traffic.as_ref()).chain(&own_traffic).collect();
+    let may_operate = calls.require("operate").is_ok();
 
     let mut problems = ProblemList::default();
-    problems.add_nodes(&nodes, calls.require("operate").is_ok());
+    problems.add_nodes(&nodes, may_operate);
     tables.iter().for_each(|tables| problems.add_tables(tables));
     sinks.iter().for_each(|sinks| problems.add_sinks(&sinks.sinks));
     health.iter().for_each(|health| problems.add_drift(&health.features));
@@ -48,14 +56,16 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
                 @if let Err(error) = &tables { (missing_part("Tables", error)) }
                 @if let Err(error) = &sinks { (missing_part("The state of sinks", error)) }
                 @if let Err(error) = &health { (missing_part("Drift", error)) }
+                @if let Err(error) = &own_traffic { (missing_part("The reads and the past lag", error)) }
             }
             (figures(&status))
+            @if !traffic.is_empty() { (traffic::section(query, &traffic, nodes.len())) }
             @if let Some(running) = status.backfill.as_ref().filter(|it| it.state == "running") {
                 (backfill(query, running))
             }
-            (partitions(query, &status.partitions))
+            (partitions(query, &status.partitions, may_operate))
             (input_problems(calls, query, &nodes))
-            .columns { (views(query, name, &status)) (node_table(query, &nodes)) }
+            .columns { (views(query, name, &status, may_operate)) (node_table(query, &nodes)) }
             @if let Some(tables) = tables.as_ref().ok().filter(|it| !it.is_empty()) { (table_states(query, tables)) }
             @if !status.imports.is_empty() { (imports(query, &status)) }
             @if !status.partial_features.is_empty() { (partial_coverage(query, &status)) }
@@ -115,7 +125,7 @@ fn backfill(query: &PageQuery, backfill: &BackfillStatus) -> Markup {
     card(&title, sentence("Past events are being read. `featuregrid apply --cancel` stops it."), nodes)
 }
 
-fn partitions(query: &PageQuery, partitions: &[PartitionStatus]) -> Markup {
+fn partitions(query: &PageQuery, partitions: &[PartitionStatus], may_operate: bool) -> Markup {
     let columns = [
         Left("Partition"),
         Right("Next"),
@@ -139,10 +149,10 @@ fn partitions(query: &PageQuery, partitions: &[PartitionStatus]) -> Markup {
             count(it.tombstones),
             count(it.late),
             count(it.dead_lettered),
-            or_dash(it.max_event_micros.map(format::ago)),
+            or_dash(it.max_event_micros.and_then(format::dated).map(format::ago)),
         ]
     });
-    card("Partitions", "", rows)
+    card("Partitions", html! { @if may_operate { a href="events" { "Newest events" } } }, rows)
 }
 
 /// They quote records, so they need the role `operate`.
@@ -160,14 +170,18 @@ fn input_problems(calls: &NodeCalls, query: &PageQuery, nodes: &[NamedStatus<'_>
     }
 }
 
-fn views(query: &PageQuery, node: &str, status: &GetStatusResponse) -> Markup {
+fn views(query: &PageQuery, node: &str, status: &GetStatusResponse, may_operate: bool) -> Markup {
     let columns = [Left("View"), Right("Rows"), Right("Applied"), Right("Duplicate"), Right("Rejected")];
     let rows = table(query, "views", columns, &status.views, |it| {
         let name = html! { a.name href=(link("catalog", &[("view", &it.name)])) { (it.name) } };
         [name, count(it.rows), count(it.applied), count(it.duplicate), count(it.rejected)]
     });
     let is_partial = status.held_ranges < status.ranges;
-    card("Views", html! { @if is_partial { "Applied and duplicate rows are those of " (node) "." } }, rows)
+    let note = html! {
+        @if is_partial { "Applied and duplicate rows are those of " (node) ". " }
+        @if may_operate { a href="entity" { "Recent keys" } }
+    };
+    card("Views", note, rows)
 }
 
 fn node_table(query: &PageQuery, nodes: &[NamedStatus<'_>]) -> Markup {

@@ -1,37 +1,105 @@
-//! Search: the names in the definitions that contain a text, or else the nearest one.
+//! Search: the objects and features whose name or metadata contains a text, and the entities that have it as their key.
+
+use std::collections::{BTreeMap, HashMap};
 
 use featuregrid_protocol::diagnostics::suggest::closest;
-use maud::html;
+use featuregrid_protocol::wire::v1::Metadata;
+use maud::{Markup, html};
 
-use super::PageResult;
+use super::{PageResult, explain};
 use crate::calls::NodeCalls;
 use crate::definitions::CurrentDefinitions;
 use crate::lineage::LineageGraph;
 use crate::query::{PageQuery, link};
 use crate::view::frame::ConsolePage;
-use crate::view::parts::{code, heading, text};
-use crate::view::table::TableColumn::Left;
+use crate::view::metadata;
+use crate::view::parts::{choice, code, heading, text};
+use crate::view::table::TableColumn::{Left, Wide};
 use crate::view::table::table;
+
+struct SearchEntry {
+    name: String,
+    kind: &'static str,
+    link: String,
+    metadata: Metadata,
+}
+
+impl SearchEntry {
+    /// `part` is in lower case.
+    fn contains(&self, part: &str) -> bool {
+        let has_part = |text: &String| text.to_lowercase().contains(part);
+        [&self.name, &self.metadata.description, &self.metadata.owner].into_iter().any(has_part)
+            || metadata::tag_texts(&self.metadata).any(|tag| has_part(&tag))
+    }
+}
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let definitions = CurrentDefinitions::fetch(calls).await?;
-    let wanted = query.get("q").unwrap_or_default().trim().to_lowercase();
-    let boxes = LineageGraph::of(&definitions).boxes;
-    let mut names: Vec<_> = boxes.iter().map(|it| (it.name.to_owned(), it.kind.name(), it.link())).collect();
-    for view in definitions.plan.readable_views() {
-        let link = |feature| link("feature", &[("view", view.name()), ("feature", feature)]);
-        names.extend(view.results().map(|it| (format!("{}:{it}", view.name()), "feature", link(it))));
-    }
-    let containing = |part: &str| names.iter().filter(|it| it.0.to_lowercase().contains(part)).collect::<Vec<_>>();
+    let typed = query.get("q").unwrap_or_default().trim();
+    let wanted = typed.to_lowercase();
+    let entries = entries(&definitions);
+    let containing = |part: &str| entries.iter().filter(|it| it.contains(part)).collect::<Vec<_>>();
     let found = containing(&wanted);
-    let nearest = closest(&wanted, names.iter().flat_map(|it| it.0.rsplit(':').next())).filter(|_| found.is_empty());
+    let names = entries.iter().flat_map(|it| it.name.rsplit(':').next());
+    let nearest = closest(&wanted, names).filter(|_| found.is_empty());
     let found = nearest.map_or(found, |nearest| containing(&nearest.to_lowercase()));
     let note = html! {
-        @if let Some(nearest) = nearest { "No name contains " (code(&wanted)) ". The nearest is " (code(nearest)) "." }
-        @else if !wanted.is_empty() { "Names that contain " (code(&wanted)) }
+        @if let Some(nearest) = nearest { "No name contains " (code(typed)) ". The nearest is " (code(nearest)) "." }
+        @else if !typed.is_empty() { "Names, descriptions, owners and tags that contain " (code(typed)) }
     };
-    let rows = table(query, "names", [Left("Name"), Left("Kind")], &found, |(name, kind, link)| {
-        [html! { a.name href=(link) { (name) } }, text(kind)]
+    let rows = table(query, "names", [Left("Name"), Left("Kind"), Left("Owner"), Wide("About")], &found, |it| {
+        let name = html! { a.name href=(it.link) { (it.name) } };
+        [name, text(it.kind), metadata::owner(&it.metadata), metadata::summary(&it.metadata)]
     });
-    Ok(ConsolePage::new("Search", html! { (heading("Search", note)) .card { (rows) } }))
+    let content = html! {
+        (heading("Search", note))
+        @if !typed.is_empty() && calls.require("operate").is_ok() { (lookups(&definitions, typed)) }
+        .card { (rows) }
+    };
+    Ok(ConsolePage::new("Search", content))
+}
+
+fn entries(definitions: &CurrentDefinitions) -> Vec<SearchEntry> {
+    let boxes = LineageGraph::of(definitions).boxes.into_iter().map(|it| SearchEntry {
+        name: it.name.to_owned(),
+        kind: it.kind.name(),
+        link: it.link(),
+        metadata: it.metadata(definitions).cloned().unwrap_or_default(),
+    });
+    let entities = definitions.description.entities.iter().map(|it| SearchEntry {
+        name: it.name.clone(),
+        kind: "entity",
+        link: "catalog#entities".to_owned(),
+        metadata: it.metadata.clone().unwrap_or_default(),
+    });
+    let features = definitions.views().flat_map(|view| {
+        view.features.iter().map(move |it| SearchEntry {
+            name: format!("{}:{}", view.name, it.name),
+            kind: "feature",
+            link: link("feature", &[("view", view.name), ("feature", &it.name)]),
+            metadata: view.metadata_of(it),
+        })
+    });
+    boxes.chain(entities).chain(features).collect()
+}
+
+/// A link for each join key that identifies an entity by itself.
+fn lookups(definitions: &CurrentDefinitions, value: &str) -> Markup {
+    let mut first_views = BTreeMap::new();
+    for view in definitions.views() {
+        if let [key] = view.join_keys {
+            first_views.entry(key).or_insert(view.name);
+        }
+    }
+    html! {
+        @if !first_views.is_empty() {
+            p #lookups.choices {
+                span { "Look it up as" }
+                @for (key, view) in first_views {
+                    @let keys = HashMap::from([(key.clone(), value.to_owned())]);
+                    (choice(&explain::target(&PageQuery::default(), view, "", &keys).link("entity"), false, key))
+                }
+            }
+        }
+    }
 }

@@ -4,7 +4,8 @@ use maud::html;
 
 use super::PageResult;
 use crate::calls::NodeCalls;
-use crate::lineage::{LineageBox, LineageKind};
+use crate::definitions::DefinitionKind;
+use crate::lineage::LineageBox;
 use crate::query::{PageQuery, link};
 use crate::view::format;
 use crate::view::frame::ConsolePage;
@@ -28,7 +29,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     ];
     let rows = table(query, "sinks", columns, &reply.sinks, |it| {
         [
-            html! { a.name href=(LineageBox { kind: LineageKind::Sink, name: &it.name }.link()) { (it.name) } },
+            html! { a.name href=(LineageBox { kind: DefinitionKind::Sink, name: &it.name }.link()) { (it.name) } },
             text(&it.destination),
             html! { (badge(&it.state)) @if it.resending_ranges > 0 { " " (badge("resending")) } },
             text(format::duration(it.lag_micros)),
@@ -53,7 +54,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
                     (notice(tone, html! { "Last error of " (code(&it.name)) ": " (sentence(&it.last_error)) }))
                 }
             }
-            @if reply.sinks.is_empty() { p.card.empty { "The definitions have no sinks." } } @else { .card { (rows) } }
+            @if reply.sinks.is_empty() { p.card.empty { "There is no sink to show." } } @else { .card { (rows) } }
         }
         (command("Print a record without sending it", "featuregrid sinks show SINK KEY=VALUE"))
     };

@@ -35,7 +35,7 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
                 width,
                 value: numbers.as_ref().map_or(tile.events as f64, |numbers| numbers[bars.len()]),
                 class: if tile.in_window { "" } else { "muted" },
-                title: format!("{}\nevents {}\n{}", interval(tile), tile.events, format::value(&tile.value)),
+                title: format!("{}\nevents {}\n{}", interval(tile), tile.events, tile.value),
                 link: Some(link(query, tile)),
             });
         }
@@ -74,6 +74,10 @@ fn kind(tile: &ExplainedTile) -> String {
         Some(start) => format!("{} tiles", Span(tile.end_micros.saturating_sub(start))),
         None => "lifetime".to_owned(),
     }
+}
+
+pub(super) fn containing(tiles: &[ExplainedTile], micros: i64) -> Option<&ExplainedTile> {
+    tiles.iter().find(|it| (it.start_micros.unwrap_or(i64::MIN)..it.end_micros).contains(&micros))
 }
 
 pub(super) fn interval(tile: &ExplainedTile) -> String {

@@ -2,23 +2,15 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::plan::ResultType;
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1::TypedName;
+use featuregrid_protocol::wire::v1::data_type::{Kind, Shape};
 
+/// Grouped by thousands. The value of a feature never is, because it may be an id or a year.
 pub(crate) fn count(number: u64) -> String {
-    value(&number.to_string())
-}
-
-/// A JSON value, with all its digits. Those of a plain number are grouped by thousands.
-pub(crate) fn value(json: &str) -> String {
-    let unsigned = json.strip_prefix('-').unwrap_or(json);
-    let mut text = json.to_owned();
-    if unsigned.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
-        let sign = json.len() - unsigned.len();
-        let digits = unsigned.find('.').unwrap_or(unsigned.len());
-        (1..digits).rev().filter(|at| (digits - at).is_multiple_of(3)).for_each(|at| text.insert(sign + at, ','));
-    }
+    let mut text = number.to_string();
+    let digits = text.len();
+    (1..digits).rev().filter(|at| (digits - at).is_multiple_of(3)).for_each(|at| text.insert(at, ','));
     text
 }
 
@@ -27,7 +19,7 @@ pub(crate) fn estimate(number: f64) -> String {
     match number.abs() {
         0.0 => "0".to_owned(),
         0.001..100.0 => format!("{number:.2e}").parse().unwrap_or(number).to_string(),
-        100.0..1e15 => value(&format!("{number:.0}")),
+        size @ 100.0..1e15 => format!("{}{}", if number < 0.0 { "-" } else { "" }, count(size.round() as u64)),
         _ => format!("{number:.2e}"),
     }
 }
@@ -61,6 +53,11 @@ pub(crate) fn now_micros() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
 }
 
+/// `None` for the time of a table's row that has none: such a row holds from 1970 on.
+pub(crate) fn dated(micros: i64) -> Option<i64> {
+    (micros != 0).then_some(micros)
+}
+
 pub(crate) fn ago(micros: i64) -> String {
     match now_micros().saturating_sub(micros) {
         age @ 0.. => format!("{} ago", duration(age)),
@@ -80,20 +77,31 @@ pub(crate) fn interval(start_micros: Option<i64>, end_micros: i64) -> String {
     format!("{start} to {}", end.strip_prefix(day).unwrap_or(&end))
 }
 
-pub(crate) fn result_type(of: ResultType) -> String {
-    let item = match of.item() {
-        ValueType::Bool => "bool".to_owned(),
-        ValueType::Int => "int".to_owned(),
-        ValueType::Float => "float".to_owned(),
-        ValueType::Timestamp => "timestamp".to_owned(),
-        other => other.to_string(),
+pub(crate) fn type_of(feature: &TypedName) -> String {
+    let of = feature.r#type.unwrap_or_default();
+    let item = match of.kind() {
+        Kind::Decimal => format!("decimal({})", of.scale),
+        other => other.as_str_name().to_lowercase(),
     };
-    match of {
-        ResultType::Scalar(_) => item,
-        ResultType::List(_) => format!("list of {item}"),
-        ResultType::Counts(_) => format!("counts of {item}"),
-        ResultType::Vector(dimension) => format!("vector({dimension})"),
+    match of.shape() {
+        Shape::Scalar => item,
+        Shape::List if of.dimension > 0 => format!("vector({})", of.dimension),
+        Shape::List => format!("list of {item}"),
+        Shape::Counts => format!("counts of {item}"),
     }
+}
+
+pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
+    match text.chars().count() > chars_max {
+        true => text.chars().take(chars_max - 1).chain(['…']).collect(),
+        false => text.to_owned(),
+    }
+}
+
+/// The start of a payload that has so many bytes in all.
+pub(crate) fn payload(start: &[u8], bytes: u64) -> String {
+    let text = String::from_utf8_lossy(start);
+    if bytes > start.len() as u64 { format!("{text}… ({} bytes)", count(bytes)) } else { text.into_owned() }
 }
 
 /// Quotes an argument of a command where a shell needs it.
@@ -109,15 +117,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_plain_numbers_are_grouped() {
-        let shown = ["0", "-123", "-1234.5678", "1234567", "1e21", "\"1234\"", "[1234]", ""].map(value);
-        assert_eq!(shown, ["0", "-123", "-1,234.5678", "1,234,567", "1e21", "\"1234\"", "[1234]", ""]);
+    fn counts_are_grouped() {
+        assert_eq!([0, 123, 1234, 1_234_567].map(count), ["0", "123", "1,234", "1,234,567"]);
     }
 
     #[test]
     fn estimates_have_about_three_digits() {
-        let shown = [0.0, 2.0, -0.012_34, 12.345, 12_345.6, 1e20].map(estimate);
-        assert_eq!(shown, ["0", "2", "-0.0123", "12.3", "12,346", "1.00e20"]);
+        let shown = [0.0, 2.0, -0.012_34, 12.345, 12_345.6, -1234.5678, 1e20].map(estimate);
+        assert_eq!(shown, ["0", "2", "-0.0123", "12.3", "12,346", "-1,235", "1.00e20"]);
     }
 
     #[test]

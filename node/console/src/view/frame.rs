@@ -2,14 +2,15 @@
 
 use maud::{DOCTYPE, Markup, html};
 
-use super::parts::sentence;
+use super::parts::{heading, sentence};
 use crate::error::PageError;
 
 /// The link and the label of each tab, and the pages that belong to it.
-const TABS: [(&str, &str, &[&str]); 6] = [
+const TABS: [(&str, &str, &[&str]); 7] = [
     ("./", "Overview", &[""]),
-    ("catalog", "Catalog", &["catalog", "feature", "definitions"]),
+    ("catalog", "Catalog", &["catalog", "feature", "sample", "definitions"]),
     ("entity", "Entity", &["entity", "explain"]),
+    ("events", "Events", &["events"]),
     ("cluster", "Cluster", &["cluster"]),
     ("dead-letters", "Dead letters", &["dead-letters"]),
     ("sinks", "Sinks", &["sinks"]),
@@ -24,6 +25,12 @@ pub(crate) struct ConsolePage {
 impl ConsolePage {
     pub(crate) fn new(title: impl Into<String>, content: Markup) -> Self {
         Self { title: title.into(), content, refresh_seconds: None }
+    }
+
+    /// For a caller who may see no object of the kind that the page is about.
+    pub(crate) fn without_rights(title: &str, kind: &str) -> Self {
+        let message = format!("Your rights cover no {kind}. `featuregrid access whoami` shows them.");
+        Self::new(title, html! { (heading(title, "")) p.card.empty { (sentence(&message)) } })
     }
 
     /// Lets the script update the elements with `data-live`. Not for a page that scans events or dead letters.
@@ -57,8 +64,8 @@ impl ConsolePage {
                             }
                         }
                         form action="search" role="search" {
-                            input #search type="search" name="q" placeholder="Search names  /"
-                                aria-label="Search names";
+                            input #search type="search" name="q" placeholder="Search names, keys  /"
+                                aria-label="Search names and keys";
                         }
                     }
                     p #banner role="status" hidden {}

@@ -19,12 +19,13 @@ pub(crate) enum StatusTone {
 impl StatusTone {
     fn of(state: &str) -> Self {
         match state {
-            "alive" | "running" | "ready" | "counted" | "equal" | "PRESENT" => Self::Good,
+            "alive" | "running" | "ready" | "counted" | "decoded" | "equal" | "PRESENT" => Self::Good,
             "down" | "stopped" | "refused" | "halted" | "different" | "drifted" | "OVERFLOW" => Self::Bad,
             "suspect" | "leaving" | "waiting" | "holding_ingest" | "incomplete" | "rejected" | "no answer" => {
                 Self::Warning
             }
             "OUT_OF_RANGE" | "OUTSIDE_MAX_AGE" | "partial_coverage" | "inexact_input" => Self::Warning,
+            "deprecated" | "missing" => Self::Warning,
             _ => Self::Neutral,
         }
     }
@@ -68,6 +69,11 @@ pub(crate) fn badge(state: &str) -> Markup {
 pub(crate) fn notice(tone: StatusTone, content: impl Render) -> Markup {
     let label = ["Problem", "Warning", "Note", "OK"][tone as usize];
     html! { p.notice.(tone.class()) { strong { (label) } " " span { (content) } } }
+}
+
+/// The warnings of a reply.
+pub(crate) fn notes(warnings: &[String]) -> Markup {
+    html! { @for warning in warnings { (notice(StatusTone::Neutral, sentence(warning))) } }
 }
 
 /// Stands in the place of a part that failed or was refused.

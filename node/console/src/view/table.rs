@@ -6,12 +6,31 @@ use super::format;
 use crate::query::PageQuery;
 
 const ROWS_PER_PAGE: usize = 100;
+/// On a narrow screen, the cells of a table with more columns are stacked, each with its heading.
+const NARROW_COLUMNS_MAX: usize = 3;
 
 /// The heading and the alignment of a column.
 #[derive(Clone, Copy)]
 pub(crate) enum TableColumn {
     Left(&'static str),
     Right(&'static str),
+    /// For long text. On a narrow screen it has a line of its own.
+    Wide(&'static str),
+}
+
+impl TableColumn {
+    fn heading(self) -> &'static str {
+        let (Self::Left(heading) | Self::Right(heading) | Self::Wide(heading)) = self;
+        heading
+    }
+
+    fn class(self) -> Option<&'static str> {
+        match self {
+            Self::Left(_) => None,
+            Self::Right(_) => Some("right"),
+            Self::Wide(_) => Some("wide"),
+        }
+    }
 }
 
 /// `id` is also the parameter that selects a page of it.
@@ -23,20 +42,15 @@ pub(crate) fn table<T, const COLUMNS: usize>(
     cells: impl Fn(&T) -> [Markup; COLUMNS],
 ) -> Markup {
     let (items, pager) = paged(query, id, items);
-    let is_right = |column| matches!(column, TableColumn::Right(_));
+    let stacks = COLUMNS > NARROW_COLUMNS_MAX || columns.iter().any(|it| matches!(it, TableColumn::Wide(_)));
     html! {
         .scrolls tabindex="0" role="group" aria-label=(id.replace('-', " ")) {
-            table id=(id) {
-                thead { tr {
-                    @for column in columns {
-                        @let (TableColumn::Left(heading) | TableColumn::Right(heading)) = column;
-                        th class=[is_right(column).then_some("right")] { (heading) }
-                    }
-                } }
+            table.stacks[stacks] id=(id) {
+                thead { tr { @for column in columns { th class=[column.class()] { (column.heading()) } } } }
                 tbody {
                     @for item in items { tr {
                         @for (column, cell) in columns.into_iter().zip(cells(item)) {
-                            td class=[is_right(column).then_some("right")] { (cell) }
+                            td class=[column.class()] data-label=[stacks.then(|| column.heading())] { (cell) }
                         }
                     } }
                 }

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 use arrow_array::cast::AsArray as _;
-use arrow_array::types as arrow;
-use arrow_array::{Array, downcast_dictionary_array};
+use arrow_array::{Array, downcast_dictionary_array, types as arrow};
 use arrow_schema::{DataType, TimeUnit};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use featuregrid_protocol::request::RawRequestValue;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -34,6 +34,21 @@ pub enum TableCell<'a> {
     Date(Timestamp),
     /// A list, struct or map as JSON.
     Nested(#[serde(borrow)] Cow<'a, str>),
+}
+
+/// Numbers keep their digits.
+impl<'a> From<TableCell<'a>> for RawRequestValue<'a> {
+    fn from(cell: TableCell<'a>) -> Self {
+        match cell {
+            TableCell::Null => Self::Null,
+            TableCell::Bool(truth) => Self::Bool(truth),
+            TableCell::Float(float) => Self::Number(float.to_string().into()),
+            number @ (TableCell::Int(_) | TableCell::Number(_)) => Self::Number(number.into_text()),
+            text @ (TableCell::Text(_) | TableCell::Bytes(_)) => Self::Text(text.into_text()),
+            TableCell::Time(time) | TableCell::Date(time) => Self::Timestamp(time),
+            nested @ TableCell::Nested(_) => Self::Composite(nested.into_text()),
+        }
+    }
 }
 
 impl<'a> TableCell<'a> {

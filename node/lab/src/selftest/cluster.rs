@@ -1,21 +1,21 @@
 //! `featuregrid selftest grid`: checks that all nodes of a running cluster respond and return the same values.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use featuregrid_base::{clock, say};
-use featuregrid_files::definition_file;
 use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::definition::DefinitionSet;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, Token};
+use featuregrid_protocol::wire::v1::{
+    EntityKey, GetDefinitionsRequest, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, Token,
+};
 use featuregrid_server::client::{self, all_ranges};
 
 use super::record::{key_of, record};
-use crate::load::definitions;
+use crate::load::definitions::ServedDefinitions;
 
 /// The evaluation time and minimum offsets of the read that is sent to every node.
 struct ProbeRead {
@@ -24,8 +24,13 @@ struct ProbeRead {
 }
 
 /// Fails at the first check that does not pass. With `push`, it also appends a record to that source and reads it back.
-/// With `file`, those definitions must be in force. It waits for at most `wait` for a node that is starting.
-pub async fn run(address: &str, push: Option<&str>, file: Option<&Path>, wait: Duration) -> anyhow::Result<()> {
+/// With `files`, those definitions must be in force. It waits for at most `wait` for a node that is starting.
+pub async fn run(
+    address: &str,
+    push: Option<&str>,
+    files: Option<&DefinitionSet>,
+    wait: Duration,
+) -> anyhow::Result<()> {
     let mut admin = client::admin(address, wait).await?;
     let members =
         admin.get_members(GetMembersRequest {}).await.context("cannot list the cluster members")?.into_inner().members;
@@ -38,10 +43,10 @@ pub async fn run(address: &str, push: Option<&str>, file: Option<&Path>, wait: D
     if let Some(range) = ranges.iter().find(|range| range.owner.is_empty()) {
         bail!("range {} has no owner; `featuregrid ranges` lists all", range.range);
     }
-    let plan = definitions::fetch(&client::dial()?, &[address.to_owned()]).await?.latest().plan.clone();
-    if let Some(file) = file {
-        check_definitions(&plan, file)?;
-    }
+    let reply = admin.get_definitions(GetDefinitionsRequest {}).await.context("cannot read the definitions")?;
+    let served = ServedDefinitions::of(reply.get_ref())?;
+    files.into_iter().try_for_each(|files| check_definitions(&served, files))?;
+    let plan = served.plan;
     let probe = match push {
         None => ProbeRead { as_of: clock::wall(), at_least: None },
         Some(source) => append(address, &plan, source).await?,
@@ -66,16 +71,22 @@ pub async fn run(address: &str, push: Option<&str>, file: Option<&Path>, wait: D
     Ok(())
 }
 
-fn check_definitions(served: &Plan, path: &Path) -> anyhow::Result<()> {
-    let text = definition_file::text(path)?;
-    let file = path.display().to_string();
-    if served.backfill().is_some_and(|backfill| backfill.request.definitions == text) {
+fn check_definitions(
+    ServedDefinitions { plan: served, text, is_partial, .. }: &ServedDefinitions,
+    files: &DefinitionSet,
+) -> anyhow::Result<()> {
+    let file = files.name();
+    if files.is_in(text) {
+        return Ok(());
+    }
+    if served.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions)) {
         say!("the definitions of {file} answer after their backfill; `featuregrid status` shows its progress");
         return Ok(());
     }
     let differ = || format!("the definitions in force differ from {file}");
+    ensure!(!is_partial, "{}; apply the file, or wait for its backfill", differ());
     let wanted =
-        definition::compile(&text, &file, Some(served), ControlIndex(served.index.0 + 1)).with_context(differ)?;
+        files.applied_to(text).and_then(|all| all.plan_after(served, FormatLevel::NEWEST)).with_context(differ)?;
     let subjects: Vec<String> = definition::changes(served, &wanted).into_iter().map(|it| it.subject).collect();
     ensure!(subjects.is_empty(), "{}, in {}; apply the file, or correct it", differ(), subjects.join(", "));
     Ok(())
@@ -121,6 +132,7 @@ async fn read_features(address: &str, plan: &Plan, probe: &ProbeRead) -> anyhow:
             views: vec![view.name.clone()],
             as_of_micros: Some(probe.as_of.0),
             at_least: probe.at_least.clone(),
+            is_probe: true,
             ..GetFeaturesRequest::default()
         };
         let reply = client.get_features(request).await;

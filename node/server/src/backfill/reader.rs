@@ -207,7 +207,7 @@ fn take(
     schemas: &SharedSchemas,
     sender: &mut FrameSender<'_>,
 ) -> anyhow::Result<ControlFlow<()>> {
-    if record.decode(&mut decoder.records, schemas, |_| {})? {
+    if record.decode(&mut decoder.records, schemas, |_| {})?.is_some() {
         sender.after_record(decoder)?;
     }
     Ok(ControlFlow::Continue(()))

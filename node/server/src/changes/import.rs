@@ -8,6 +8,7 @@ use featuregrid_base::clock;
 use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_files::import::{ImportCut, StoredImport};
 use featuregrid_files::past::PastError;
+use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::{ImportChange, ImportIndex, ImportScope, ImportedPast};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
@@ -89,9 +90,13 @@ impl ChangePlanner {
             draft.about_shrinking(replaced_rows),
         ];
         let loss = draft.loss(earlier.as_ref()).await?;
-        let text = self.services.plans.text(served.index).to_string();
-        let request =
-            ChangeRequest { text, allow_gap, import: Some(NewImport { change, index }), ..ChangeRequest::default() };
+        let definitions = DefinitionSet::of_text(&*self.services.plans.text(served.index), "");
+        let request = ChangeRequest {
+            definitions,
+            allow_gap,
+            import: Some(NewImport { change, index }),
+            ..ChangeRequest::default()
+        };
         let change = self.plan(Arc::clone(&served), &request).await.map(|mut planned| {
             planned.warnings.extend(warnings.into_iter().flatten());
             planned.losses.extend(loss);

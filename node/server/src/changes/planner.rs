@@ -14,14 +14,12 @@ use featuregrid_files::past::PastError;
 use featuregrid_kafka::require_topic;
 use featuregrid_protocol::backfill::{BackfillRequest, PartitionBackfill, SourceBackfill};
 use featuregrid_protocol::control::ControlChange;
-use featuregrid_protocol::definition::{self, LostCoverage, compile_backfill, lost_coverage};
+use featuregrid_protocol::definition::{self, DefinitionSet, LostCoverage, lost_coverage};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::{ImportChange, ImportIndex, ImportScope};
-use featuregrid_protocol::plan::LadderPlan;
-use featuregrid_protocol::plan::ViewPlan;
 use featuregrid_protocol::plan::sink::SinkDestination;
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::{LadderPlan, Plan, SourcePlan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 
@@ -32,10 +30,8 @@ use crate::services::NodeServices;
 
 #[derive(Clone, Debug, Default)]
 pub struct ChangeRequest {
-    /// Text of the definitions.
-    pub text: String,
-    /// Its name in messages.
-    pub file: String,
+    /// Those of all owners.
+    pub definitions: DefinitionSet,
     /// The views to compute again.
     pub rebuild: BTreeSet<String>,
     pub allow_gap: bool,
@@ -65,6 +61,17 @@ impl PlannedChange {
     pub fn new(served: Arc<Plan>, target: Plan, change: ControlChange) -> Self {
         Self { served, target, change, warnings: Vec::new(), losses: Vec::new() }
     }
+
+    /// The change to `target`, which has the definitions `text`, without a backfill.
+    #[must_use]
+    pub fn immediate(served: Arc<Plan>, target: Plan, text: &str) -> Self {
+        let definitions = text.to_owned();
+        let change = match definition::is_amendment(&served, &target) {
+            true => ControlChange::Amendment { definitions },
+            false => ControlChange::Definitions { definitions, start_offsets: OffsetVector::default() },
+        };
+        Self::new(served, target, change)
+    }
 }
 
 /// A request on its way to a backfill.
@@ -82,6 +89,14 @@ struct BackfillDraft<'a> {
 impl ChangePlanner {
     /// Changes nothing. The entry is a backfill only if the state lacks something.
     pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
+        // Unlike other changes, an amendment does not complete partial features.
+        if change.rebuild.is_empty()
+            && change.import.is_none()
+            && let Ok(target) = change.definitions.plan_after(&served, self.services.plans.format_level())
+            && definition::is_amendment(&served, &target)
+        {
+            return Ok(PlannedChange::immediate(served, target, change.definitions.text()));
+        }
         let (mut planned, corrected) = self.plan_as_requested(Arc::clone(&served), change).await?;
         if corrected.is_empty() {
             return Ok(planned);
@@ -121,7 +136,7 @@ impl ChangePlanner {
         let level = self.services.plans.format_level();
         level.require(FormatLevel::THREE, "a backfill")?;
         let request = BackfillRequest {
-            definitions: change.text.clone(),
+            definitions: change.definitions.text().to_owned(),
             rebuild: change.rebuild.clone(),
             import: change.import.as_ref().map(|new| new.change.clone()),
             ..BackfillRequest::default()
@@ -143,9 +158,7 @@ impl ChangePlanner {
                 views.join(", ")
             )));
         }
-        if level < FormatLevel::NEWEST {
-            definition::compile_at_level(&change.text, &change.file, None, ControlIndex(0), level)?;
-        }
+
         self.check_table_sources(&served, &target).await?;
         draft.stage_tables(&target);
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
@@ -173,11 +186,12 @@ impl ChangePlanner {
                 return Ok((PlannedChange { served, target, change, warnings, losses }, corrected));
             }
         }
-        let target = definition::compile(&change.text, &change.file, Some(&served), target.index)?;
-        let change =
-            ControlChange::Definitions { definitions: change.text.clone(), start_offsets: OffsetVector::default() };
+        let target = change.definitions.plan_after(&served, level)?;
         let warnings = draft.warnings;
-        Ok((PlannedChange { warnings, ..PlannedChange::new(served, target, change) }, BTreeSet::new()))
+        Ok((
+            PlannedChange { warnings, ..PlannedChange::immediate(served, target, change.definitions.text()) },
+            BTreeSet::new(),
+        ))
     }
 }
 
@@ -194,7 +208,7 @@ fn with_ids(sources: &[SourcePlan]) -> impl Iterator<Item = (SourceId, &SourcePl
 
 impl BackfillDraft<'_> {
     fn compile(&self) -> Result<Plan, ClassifiedError> {
-        Ok(compile_backfill(&self.request, &self.change.file, self.served, ControlIndex(self.served.index.0 + 1))?)
+        Ok(self.change.definitions.plan_backfill(&self.request, self.served, self.services.plans.format_level())?)
     }
 
     fn source(&mut self, id: SourceId) -> &mut SourceBackfill {

@@ -153,7 +153,10 @@ pub async fn stored_definitions(store: &dyn ObjectStore) -> anyhow::Result<Optio
     for index in (0..).map(ControlIndex) {
         let Some(entry) = record::<ControlEntry>(store, ObjectKey::Control(index)).await? else { break };
         let decision = record::<ControlDecision>(store, ObjectKey::Decision(index)).await?;
-        if index.0 == 0 || decision.is_some_and(|decision| decision.activation().is_some()) {
+        if index.0 == 0
+            || entry.change.is_amendment()
+            || decision.is_some_and(|decision| decision.activation().is_some())
+        {
             text = Some(entry.change.definitions().to_owned());
         }
     }

@@ -29,10 +29,10 @@ use featuregrid_actors::replicas::{ReplicaCommand, ReplicaEvent};
 use featuregrid_base::log::LogError;
 use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
 use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::ids::{Incarnation, NodeId};
+use featuregrid_protocol::ids::{Incarnation, NodeId, SourceId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
@@ -47,6 +47,7 @@ use self::event_loop::OwnershipEventLoop;
 use self::pending_apply::PendingApply;
 pub use self::pending_apply::{AppliedDefinitions, ApplyError, RequestedChange};
 pub use self::start_file::LastStart;
+pub(crate) use self::start_file::apply_advice;
 use self::store_requests::StoreRequests;
 use crate::ingest::barrier::ReaderBarrier;
 use crate::state::plans::PlanRegistry;
@@ -110,10 +111,10 @@ pub struct OwnershipSettings {
     pub barrier: Arc<ReaderBarrier>,
     /// Number of ranges if the cluster is new.
     pub ranges: u32,
-    /// The text of the requested definitions.
-    pub definitions: String,
-    /// Name of the definitions file in error messages.
-    pub file: String,
+    /// Those of its files.
+    pub definitions: DefinitionSet,
+    /// Whether the store has a cluster already.
+    pub has_cluster: bool,
     pub last_start: Option<LastStart>,
     /// Set for a start without brokers. Until it has reached the log, the node claims no range.
     pub awaited_log: Option<Arc<IngestProgress>>,

@@ -11,6 +11,8 @@ use crate::health::SampleRate;
 pub enum SettingKind {
     /// Anything that is not empty.
     Text,
+    /// Several texts, one per line. Its flag may be repeated.
+    Lines,
     /// `HOST:PORT`.
     Address,
     /// `HOST:PORT`, or `off`.
@@ -55,7 +57,7 @@ impl SettingKind {
     pub(super) fn check(self, text: &str) -> Result<(), String> {
         match self {
             Self::Text if text.trim().is_empty() => Err("is empty; write a value, or ~ to unset it".to_owned()),
-            Self::Text | Self::Secret => Ok(()),
+            Self::Text | Self::Lines | Self::Secret => Ok(()),
             Self::AddressOrOff if text == "off" => Ok(()),
             Self::Address => address(text),
             Self::AddressOrOff => address(text).map_err(|why| format!("{why}, or off")),

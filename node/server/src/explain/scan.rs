@@ -53,7 +53,7 @@ pub(super) fn read(
 }
 
 /// The node's schemas; or those of the object store, for records that it has not seen since its start.
-fn schemas(services: &NodeServices) -> SharedSchemas {
+pub(crate) fn schemas(services: &NodeServices) -> SharedSchemas {
     let catalog = Arc::clone(&services.schemas);
     let mut stored = OfflineSchemas::new(Some(Arc::clone(&services.objects)), None);
     SharedSchemas::new(move |needed| {
@@ -152,7 +152,7 @@ impl StretchReader<'_> {
         if self.decoder.is_full() {
             self.replay.take(&mut self.decoder);
         }
-        self.report.records += u64::from(record.decode(&mut self.decoder, self.schemas, |_| {})?);
+        self.report.records += u64::from(record.decode(&mut self.decoder, self.schemas, |_| {})?.is_some());
         Ok(ControlFlow::Continue(()))
     }
 }

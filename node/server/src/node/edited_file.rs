@@ -1,15 +1,18 @@
 //! Applies a definitions file that was edited while the node was stopped, and that needs past events or has to wait:
-//! for the brokers, for the object store, or for an import.
+//! for the brokers, for the object store, for an import, or for the backfill of another owner.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use featuregrid_protocol::definition::{DefinitionSet, is_backfill_within, visible_text};
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::{ObjectScope, Plan};
 
 use crate::changes::{ChangePlanner, ChangeRequest};
-use crate::cluster::ownership::{ApplyError, LastStart};
+use crate::cluster::ownership::{ApplyError, LastStart, apply_advice};
 use crate::services::{ACTIVATION_TIMEOUT, NodeServices};
 
 /// After this time the node starts with the earlier definitions, and the backfill continues.
@@ -18,15 +21,15 @@ const START_DELAY_MAX: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns when the file answers or is refused, or after [`START_DELAY_MAX`]. `record` is the path of [`LastStart`].
-pub(super) async fn start(services: Arc<NodeServices>, request: ChangeRequest, record: PathBuf) -> TaskHandle {
+pub(super) async fn start(services: Arc<NodeServices>, files: DefinitionSet, record: PathBuf) -> TaskHandle {
     let has_log = services.progress.rebuild.has_begun();
-    let state = (services, Arc::new(request), record);
-    let mut task = tasks::spawn(TaskKind::EditedFile, state, async |(services, request, record)| {
+    let state = (services, Arc::new(files), record);
+    let mut task = tasks::spawn(TaskKind::EditedFile, state, async |(services, files, record)| {
         services.progress.rebuild.begun().await;
         // Without a lease, the next start must take the file as edited again.
-        let Ok(backfill) = begin(&services, &request).await else { return };
+        let Ok(backfill) = begin(&services, &files).await else { return };
         let plans = &services.plans;
-        LastStart::record_start(&record, &request.text, plans);
+        LastStart::record_start(&record, &files, plans);
         if let Some(index) = backfill {
             plans.wait_for(ControlIndex(index.0 + 1)).await;
         }
@@ -38,20 +41,39 @@ pub(super) async fn start(services: Arc<NodeServices>, request: ChangeRequest, r
 }
 
 /// Returns the entry that began its backfill. The attempts end with a permanent error, another change, or the lease.
-async fn begin(services: &Arc<NodeServices>, request: &ChangeRequest) -> Result<Option<ControlIndex>, ApplyError> {
+async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Option<ControlIndex>, ApplyError> {
     let plans = &services.plans;
     let mut served = plans.latest();
-    if served.running_import().is_some() {
-        tracing::info!(file = request.file, "the changed definitions wait for the running import");
+    let own = files.owner().map(ObjectScope::of_owner);
+    let must_wait = |served: &Plan| {
+        served.running_import().is_some()
+            || own.as_ref().is_some_and(|own| !is_backfill_within(served, &plans.text(served.index), own))
+    };
+    // With an owner, the changes of others do not count.
+    let text_of = |served: &Plan| {
+        let text = plans.text(served.index);
+        own.as_ref().map_or_else(|| text.to_string(), |own| visible_text(&text, own))
+    };
+    if must_wait(&served) {
+        let awaited = if served.running_import().is_some() { "import" } else { "backfill" };
+        tracing::info!(file = files.name(), "the changed definitions wait for the running {awaited}");
         served = Arc::clone(&plans.wait_for(ControlIndex(served.index.0 + 1)).await.latest().plan);
     }
     let first = served.index;
-    let earlier = plans.text(first);
-    tracing::info!(file = request.file, "activating changed definitions");
+    let earlier = text_of(&served);
+    tracing::info!(file = files.name(), "activating changed definitions");
     let error = loop {
-        let error = match ChangePlanner::new(services).plan(Arc::clone(&served), request).await {
+        let planned = async {
+            if must_wait(&served) {
+                return Err(ClassifiedError::aborted("another backfill is running"));
+            }
+            let request =
+                ChangeRequest { definitions: files.applied_to(&plans.text(served.index))?, ..ChangeRequest::default() };
+            ChangePlanner::new(services).plan(Arc::clone(&served), &request).await
+        };
+        let error = match planned.await {
             Ok(planned) => {
-                match services.activate(&planned.change, served.index, Instant::now() + ACTIVATION_TIMEOUT).await {
+                match services.activate(&planned.change, served.revision(), Instant::now() + ACTIVATION_TIMEOUT).await {
                     Ok(applied) => {
                         planned.warnings.iter().chain(&planned.losses).for_each(|warning| tracing::warn!("{warning}"));
                         return Ok(planned.change.starts_backfill().then_some(applied.index));
@@ -64,22 +86,23 @@ async fn begin(services: &Arc<NodeServices>, request: &ChangeRequest) -> Result<
         };
         // A split or an upgrade is no other change of the definitions.
         served = plans.latest();
-        let is_replaced = served.backfill().is_some_and(|it| it.index > first) || plans.text(served.index) != earlier;
+        let has_new_backfill = served.backfill().is_some_and(|it| it.index > first);
+        let is_replaced = has_new_backfill && !(own.is_some() && must_wait(&served)) || text_of(&served) != earlier;
         if error.is_permanent() || is_replaced {
             break error;
         }
-        tracing::warn!(file = request.file, %error, "the definitions file is not active yet; trying again");
+        tracing::warn!(file = files.name(), %error, "the definitions file is not active yet; trying again");
         tokio::time::sleep(RETRY_DELAY).await;
     };
     // Nodes that start together all propose.
     let latest = plans.latest();
-    let backfill = latest.backfill().filter(|backfill| backfill.request.definitions == request.text);
-    if backfill.is_none() && *plans.text(latest.index) != *request.text {
+    let backfill = latest.backfill().filter(|backfill| files.is_in(&backfill.request.definitions));
+    if backfill.is_none() && !files.is_in(&plans.text(latest.index)) {
         tracing::warn!(
-            file = request.file,
+            file = files.name(),
             index = latest.index.0,
             reason = %error,
-            advice = format!("to use the file, run `featuregrid apply {}`", request.file),
+            advice = apply_advice(files),
             "the cluster has other definitions than this file; this node uses those of the cluster"
         );
     }

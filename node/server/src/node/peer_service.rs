@@ -5,6 +5,7 @@ use std::sync::Arc;
 use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::sinks::SinkStatus;
+use featuregrid_protocol::usage::UsageRecord;
 
 use crate::backfill::NodeBackfills;
 use crate::cluster::peers::{PeerRequests, SinkQuery};
@@ -12,6 +13,7 @@ use crate::ingest::reader::ReaderChannels;
 use crate::routing::{ReadRouter, RemoteReply, RemoteRequest};
 use crate::sinks::NodeSinks;
 use crate::tables::NodeTables;
+use crate::usage::UsageTracker;
 
 pub(super) struct PeerService {
     pub(super) router: Arc<ReadRouter>,
@@ -19,6 +21,7 @@ pub(super) struct PeerService {
     pub(super) backfills: Arc<NodeBackfills>,
     pub(super) tables: Arc<NodeTables>,
     pub(super) sinks: Arc<NodeSinks>,
+    pub(super) usage: Arc<UsageTracker>,
 }
 
 #[tonic::async_trait]
@@ -40,6 +43,10 @@ impl PeerRequests for PeerService {
 
     fn sinks(&self, query: &SinkQuery) -> Vec<SinkStatus> {
         self.sinks.answer(query)
+    }
+
+    fn usage(&self) -> UsageRecord {
+        self.usage.own()
     }
 
     fn backfill(&self) -> BackfillProgress {

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use featuregrid_actors::replicas::ReplicaCommand;
 use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_admission::{AdmissionLimits, ReadAdmission};
-use featuregrid_base::clock;
-use featuregrid_base::memory;
 use featuregrid_base::tasks::TaskHandle;
+use featuregrid_base::{clock, memory};
 use featuregrid_object_store::local::LocalStore;
 use featuregrid_object_store::meter::MeteredStore;
 use featuregrid_object_store::object::ObjectStore;
@@ -27,7 +26,7 @@ use super::observer::{ShardObserver, liveness_check};
 use super::peer_service::PeerService;
 use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
 use crate::backfill::NodeBackfills;
-use crate::changes::{ChangeRequest, truncation_warning};
+use crate::changes::truncation_warning;
 use crate::cluster::ownership::{
     ClusterView, LastStart, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode,
     StartedIncarnation,
@@ -63,6 +62,7 @@ use crate::store::require_restorable;
 use crate::tables::NodeTables;
 use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
+use crate::usage::UsageTracker;
 
 /// The default: batches fill, and cores do not wait for one another.
 const SHARDS_PER_CORE: usize = 4;
@@ -143,6 +143,7 @@ impl Node {
         plan.truncated_sources(clock::wall()).for_each(|source| tracing::warn!("{}", truncation_warning(&source.name)));
         let has_effects = settings.sinks.is_enabled;
         let health = Arc::new(HealthMonitor::new(settings.health, started.me, Arc::clone(plans), Arc::clone(objects)));
+        let usage = UsageTracker::new(Arc::clone(&services));
         let backfills = NodeBackfills::new(Arc::clone(&services), settings.backfill_rate);
         let tables = NodeTables::new(Arc::clone(&services), Arc::clone(&backfills));
         let sinks = NodeSinks::new(SinkContext {
@@ -161,6 +162,7 @@ impl Node {
             backfills: Arc::clone(&backfills),
             tables: Arc::clone(&tables),
             sinks: Arc::clone(&sinks),
+            usage: Arc::clone(&usage),
         });
         if let Some(members) = cluster_members {
             members.accept(Arc::downgrade(&peer_service));
@@ -168,7 +170,7 @@ impl Node {
 
         if has_effects {
             let ownership = parts.ownership.clone();
-            first_tasks.extend([health.start(move || ownership.is_leased()), tables.start()]);
+            first_tasks.extend([health.start(move || ownership.is_leased()), tables.start(), usage.start()]);
         }
         let clock = ClockCheck::default();
         tasks.extend([
@@ -196,6 +198,7 @@ impl Node {
             tables,
             sinks,
             health,
+            usage,
             _peer_service: peer_service,
             stop: context.stop,
             running_readers: context.running_readers,
@@ -207,8 +210,8 @@ impl Node {
             _data: settings.data,
         };
         if started.must_backfill_file {
-            let request = ChangeRequest { text: settings.definitions, file: settings.file, ..ChangeRequest::default() };
-            node.first_tasks.push(super::edited_file::start(Arc::clone(&node.services), request, record).await);
+            node.first_tasks
+                .push(super::edited_file::start(Arc::clone(&node.services), settings.definitions, record).await);
         }
         Ok(node)
     }
@@ -268,7 +271,7 @@ async fn acquire_lease(
         barrier: Arc::clone(barrier),
         ranges: settings.ranges,
         definitions: settings.definitions.clone(),
-        file: settings.file.clone(),
+        has_cluster: is_known,
         replica_commands,
         awaited_log: progress.outage().map(|_| Arc::clone(progress)),
         last_start: LastStart::load(&settings.data.definitions_hash()),

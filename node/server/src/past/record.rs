@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordDecoder};
+use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_files::event_files::{FileRecord, RecordVisitor, RowOfBlock, SharedSchemas};
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -27,7 +27,7 @@ enum RecordContent<'a> {
 }
 
 impl<'a> PastRecord<'a> {
-    pub(super) fn of_log(record: &'a RawRecord<'a>) -> Self {
+    pub(crate) fn of_log(record: &'a RawRecord<'a>) -> Self {
         let visible_at = Some(record.log_timestamp).filter(|time| *time < Timestamp::MAX);
         Self { offset: record.offset, visible_at, content: RecordContent::Logged(record) }
     }
@@ -40,15 +40,15 @@ impl<'a> PastRecord<'a> {
         }
     }
 
-    /// Passes it to a decoder, and each of its events that is accepted to `inspect`. Returns false if the decoder had
+    /// Passes it to a decoder, and each of its events that is accepted to `inspect`. Returns `None` if the decoder had
     /// passed its offset.
     pub(crate) fn decode(
         &self,
         decoder: &mut RecordDecoder,
         schemas: &SharedSchemas,
         mut inspect: impl FnMut(&ParsedRecord<'_>),
-    ) -> anyhow::Result<bool> {
-        let outcome = match self.content {
+    ) -> anyhow::Result<Option<RecordOutcome>> {
+        Ok(match self.content {
             RecordContent::Logged(raw) => {
                 schemas.load(decoder, raw)?;
                 decoder.record_and_inspect(raw, inspect)
@@ -64,8 +64,7 @@ impl<'a> PastRecord<'a> {
                 }
                 outcome
             }
-        };
-        Ok(outcome.is_some())
+        })
     }
 }
 

@@ -2,26 +2,32 @@
 
 use std::sync::Arc;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::shard::{ActorFacts, PageFacts};
 use featuregrid_base::convert::encode;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
-use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::plan::{ObjectKind, Plan, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::requested::find_view;
+use super::rights::CallerRights;
 use super::service::{event_micros, read_status};
 use crate::node::Node;
 
-pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v1::GetActorResponse, Status> {
+pub(super) async fn show(
+    node: &Node,
+    caller: &CallerIdentity,
+    request: &v1::GetActorRequest,
+) -> Result<v1::GetActorResponse, Status> {
     let plan = node.router.plan();
     if let Some(long) = request.keys.values().find(|value| value.len() > KEY_PART_BYTES_MAX) {
         let length = long.len();
         return Err(Status::invalid_argument(format!("the key has {length} bytes; the limit is {KEY_PART_BYTES_MAX}")));
     }
     let mut reply = v1::GetActorResponse { node: node.me.node.0.into(), boot: node.me.boot, ..Default::default() };
-    for view in views(&plan, request)? {
+    for view in views(&plan, &CallerRights::new(caller, &plan, &[AccessRole::Operate]), request)? {
         let named = &plan.views[view];
         let bytes = plan.encode_read_key(
             named,
@@ -40,21 +46,23 @@ pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v
 }
 
 /// The view that is named, or all that have exactly these join keys.
-fn views(plan: &Plan, request: &v1::GetActorRequest) -> Result<Vec<usize>, Status> {
+fn views(plan: &Plan, rights: &CallerRights<'_>, request: &v1::GetActorRequest) -> Result<Vec<usize>, Status> {
     let fits = |view: &ViewPlan| {
         view.keys.len() == request.keys.len() && view.keys.iter().all(|(name, _)| request.keys.contains_key(name))
     };
     let keys = |view: &ViewPlan| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
     if !request.view.is_empty() {
+        rights.require(ObjectKind::View, &request.view)?;
         let view = find_view(plan, &request.view)?;
         let name = &request.view;
         let keys = keys(&plan.views[view]);
         let wrong = || Status::invalid_argument(format!("the join keys of `{name}` are: {keys}"));
         return if fits(&plan.views[view]) { Ok(vec![view]) } else { Err(wrong()) };
     }
-    let found: Vec<usize> = (0..plan.views.len()).filter(|view| fits(&plan.views[*view])).collect();
+    let covered = || plan.views.iter().enumerate().filter(|(_, view)| rights.covers(ObjectKind::View, &view.name));
+    let found: Vec<usize> = covered().filter(|(_, view)| fits(view)).map(|(at, _)| at).collect();
     if found.is_empty() {
-        let known = plan.views.iter().map(|view| format!("{} ({})", view.name, keys(view)));
+        let known = covered().map(|(_, view)| format!("{} ({})", view.name, keys(view)));
         let known = known.collect::<Vec<_>>().join(", ");
         return Err(Status::not_found(format!("no feature view has exactly these join keys; available: {known}")));
     }

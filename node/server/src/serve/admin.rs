@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_base::convert::encode;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::outage::OutagePolicy;
@@ -11,8 +12,8 @@ use featuregrid_base::{clock, obstacles};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::plan::ObjectKind;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
@@ -22,11 +23,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::reexamine::DeadLetterExaminer;
-use super::replay::replay;
+use super::replay::{DeadLetterSelection, replay};
+use super::rights::{CallerRights, SEEING};
 use super::security::quotation_policy;
 use super::service::{deadline, event_micros, read_status};
-use super::{actor, apply, explain, health, members, split, upgrade};
-use super::{backfill, import};
+use super::{actor, apply, backfill, explain, health, import, members, split, upgrade, usage};
 use crate::cluster::snapshots::SnapshotStats;
 use crate::history;
 use crate::ingest::dead_letters::DeadLetter;
@@ -171,14 +172,16 @@ impl Admin for AdminService {
             let crate::node::status::ViewStatus { name, rows, applied, duplicate, rejected } = view;
             v1::ViewStatus { name, rows, applied, duplicate, rejected }
         });
-        let input_problems = self.node.metrics.input_problems.lines(state.index);
-        Ok(Response::new(v1::GetStatusResponse {
+        let rights = CallerRights::of(request.extensions(), &plan, SEEING);
+        let is_covered = |id| plan.source(id).is_some_and(|source| rights.covers(ObjectKind::Source, &source.name));
+        let input_problems = self.node.metrics.input_problems.lines(state.index, is_covered);
+        let mut reply = v1::GetStatusResponse {
             project: state.project,
             control_index: state.index.0,
             format_level: self.node.plans.format_level().0,
             newest_format_level: FormatLevel::NEWEST.0,
             partial_features: apply::partial_features(&plan),
-            backfill: backfill::notable(&self.node, policy).await,
+            backfill: backfill::notable(&self.node, &rights, policy).await,
             truncated_sources: plan.truncated_sources(clock::wall()).map(|source| source.name.clone()).collect(),
             imports: import::intervals(&plan),
             partitions: partitions.collect(),
@@ -202,7 +205,9 @@ impl Admin for AdminService {
             durability: Some(durability(&self.node, state.durability)),
             recovery: Some(recovery(state.recovery)),
             history: state.history.as_ref().map(history),
-        }))
+        };
+        rights.restrict_status(&mut reply);
+        Ok(Response::new(reply))
     }
 
     async fn get_digest(
@@ -238,7 +243,9 @@ impl Admin for AdminService {
         let ends = self.log_ends().await?;
         // Wait until the offsets are applied: a range that is snapshotted earlier would need a second snapshot.
         let reached = self.node.reaches(&ends, deadline).await;
-        if let Some(why) = self.node.progress.any_halted() {
+        if let Some(why) =
+            CallerRights::of(request.extensions(), &self.node.router.plan(), SEEING).halt_reason(&self.node)
+        {
             return Err(ClassifiedError::damaged(why).into());
         }
         if request.get_ref().history {
@@ -256,18 +263,26 @@ impl Admin for AdminService {
     }
 
     async fn get_actor(&self, request: Request<v1::GetActorRequest>) -> Result<Response<v1::GetActorResponse>, Status> {
-        actor::show(&self.node, &request.into_inner()).await.map(Response::new)
+        actor::show(&self.node, CallerIdentity::of(request.extensions()), request.get_ref()).await.map(Response::new)
     }
 
     async fn explain(&self, request: Request<v1::ExplainRequest>) -> Result<Response<v1::ExplainResponse>, Status> {
-        explain::explain(&self.node, &self.scans, request.get_ref(), deadline(&request)).await.map(Response::new)
+        explain::explain(
+            &self.node,
+            CallerIdentity::of(request.extensions()),
+            &self.scans,
+            request.get_ref(),
+            deadline(&request),
+        )
+        .await
+        .map(Response::new)
     }
 
     async fn get_feature_health(
         &self,
         request: Request<v1::GetFeatureHealthRequest>,
     ) -> Result<Response<v1::GetFeatureHealthResponse>, Status> {
-        health::get(&self.node, request.get_ref()).await.map(Response::new)
+        health::get(&self.node, CallerIdentity::of(request.extensions()), request.get_ref()).await.map(Response::new)
     }
 
     async fn set_health_reference(
@@ -285,24 +300,26 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::ListDeadLettersRequest>,
     ) -> Result<Response<Self::ListDeadLettersStream>, Status> {
-        let v1::ListDeadLettersRequest { filter, limit, newest_first } = request.into_inner();
-        let filter = filter.unwrap_or_default();
+        let (_, caller, v1::ListDeadLettersRequest { filter, limit, newest_first }) = request.into_parts();
+        let filter = DeadLetterSelection::new(&self.node, CallerIdentity::of(&caller), filter.unwrap_or_default())?;
         let node = Arc::clone(&self.node);
         let (sender, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
         tokio::task::spawn_blocking(move || {
             let mut shown = 0;
             let schemas = OfflineSchemas::new(Some(Arc::clone(&node.objects)), None);
             let mut examiner = DeadLetterExaminer::new(node.router.plan(), schemas);
+            let plan = node.router.plan();
+            let hidden = CallerRights::of(&caller, &plan, SEEING).hidden_names();
             let mut send = |dead_letter: DeadLetter| {
                 shown += 1;
-                let explanation = examiner.explain(&dead_letter);
+                let explanation = examiner.explain(&dead_letter).map(|text| hidden.redact(&text));
                 let wire = wire(&node, DeadLetter { explanation, ..dead_letter }).map_err(Status::from);
                 sender.blocking_send(wire).is_ok() && (limit == 0 || shown < limit)
             };
             let mut newest = BTreeMap::new();
             let most = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
             let listed = node.dead_letters.for_each(&mut |dead_letter| {
-                if !matches(&node, &filter, &dead_letter) {
+                if !filter.matches(&dead_letter) {
                     return true;
                 }
                 if !newest_first {
@@ -327,8 +344,9 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::ReplayDeadLettersRequest>,
     ) -> Result<Response<v1::ReplayDeadLettersResponse>, Status> {
-        let v1::ReplayDeadLettersRequest { filter, dry_run } = request.into_inner();
+        let (_, caller, v1::ReplayDeadLettersRequest { filter, dry_run }) = request.into_parts();
         let filter = filter.unwrap_or_default();
+        let selection = DeadLetterSelection::new(&self.node, CallerIdentity::of(&caller), filter.clone())?;
         let node = Arc::clone(&self.node);
         let plan = node.plans.latest();
         if filter.source.as_ref().and_then(|name| plan.source_id(name)).is_some_and(|source| plan.is_table(source)) {
@@ -336,9 +354,12 @@ impl Admin for AdminService {
                 "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",
             ));
         }
-        let done = tokio::task::spawn_blocking(move || replay(&node, &filter, dry_run)).await;
+        let done = tokio::task::spawn_blocking(move || replay(&node, &selection, dry_run)).await;
         let replayed = done.map_err(|_| Status::internal("the replay panicked"))?;
-        Ok(Response::new(replayed.map_err(ClassifiedError::from)?))
+        let mut reply = replayed.map_err(ClassifiedError::from)?;
+        let hidden = CallerRights::of(&caller, &plan, SEEING).hidden_names();
+        reply.warnings.iter_mut().for_each(|warning| *warning = hidden.redact(warning));
+        Ok(Response::new(reply))
     }
 
     async fn get_members(&self, _: Request<v1::GetMembersRequest>) -> Result<Response<v1::GetMembersResponse>, Status> {
@@ -374,27 +395,38 @@ impl Admin for AdminService {
         // Planning a backfill takes longer than the default deadline.
         let has_deadline = request.metadata().contains_key("grpc-timeout") || !request.get_ref().backfill;
         let deadline = has_deadline.then(|| deadline(&request));
-        Ok(Response::new(apply::apply(&self.node, request.into_inner(), deadline).await?))
+        let (_, caller, request) = request.into_parts();
+        Ok(Response::new(apply::apply(&self.node, CallerIdentity::of(&caller), request, deadline).await?))
     }
 
     async fn get_backfill(
         &self,
         request: Request<v1::GetBackfillRequest>,
     ) -> Result<Response<v1::BackfillStatus>, Status> {
-        let status =
-            backfill::status(&self.node, request.get_ref().control_index.map(ControlIndex), quotation_policy(&request))
-                .await;
+        let plan = self.node.router.plan();
+        let rights = CallerRights::of(request.extensions(), &plan, SEEING);
+        let status = backfill::status(
+            &self.node,
+            &rights,
+            request.get_ref().control_index.map(ControlIndex),
+            quotation_policy(&request),
+        )
+        .await;
         status.map(Response::new).ok_or_else(|| Status::not_found("this node knows of no such backfill"))
     }
 
     async fn import(&self, request: Request<v1::ImportRequest>) -> Result<Response<v1::ImportResponse>, Status> {
-        Ok(Response::new(import::import(&self.node, request.into_inner()).await?))
+        let (_, caller, request) = request.into_parts();
+        Ok(Response::new(import::import(&self.node, CallerIdentity::of(&caller), request).await?))
     }
 
     async fn put_import_file(
         &self,
         request: Request<v1::PutImportFileRequest>,
     ) -> Result<Response<v1::PutImportFileResponse>, Status> {
+        let plan = self.node.router.plan();
+        let rights = CallerRights::of(request.extensions(), &plan, &[AccessRole::Define]);
+        rights.require(ObjectKind::Source, &request.get_ref().source)?;
         import::put(&self.node, request.into_inner()).await?;
         Ok(Response::new(v1::PutImportFileResponse {}))
     }
@@ -405,21 +437,20 @@ impl Admin for AdminService {
 
     async fn get_definitions(
         &self,
-        _: Request<v1::GetDefinitionsRequest>,
+        request: Request<v1::GetDefinitionsRequest>,
     ) -> Result<Response<v1::GetDefinitionsResponse>, Status> {
-        Ok(Response::new(apply::definitions(&self.node)))
+        Ok(Response::new(apply::definitions(&self.node, CallerIdentity::of(request.extensions()))))
+    }
+
+    async fn get_usage(&self, request: Request<v1::GetUsageRequest>) -> Result<Response<v1::GetUsageResponse>, Status> {
+        let plan = self.node.router.plan();
+        let rights = CallerRights::of(request.extensions(), &plan, SEEING);
+        Ok(Response::new(usage::get(&self.node, &rights, &plan).await))
     }
 }
 
 fn source_name(node: &Node, partition: PartitionId) -> String {
     node.router.plan().source(partition.source()).map_or_else(String::new, |source| source.name.clone())
-}
-
-pub(super) fn matches(node: &Node, filter: &v1::DeadLetterFilter, dead_letter: &DeadLetter) -> bool {
-    filter.source.as_ref().is_none_or(|source| *source == source_name(node, dead_letter.partition))
-        && filter.reason.as_ref().is_none_or(|reason| *reason == dead_letter.reason)
-        && filter.partition.is_none_or(|number| number == dead_letter.partition.number())
-        && filter.offset.is_none_or(|offset| offset == dead_letter.offset)
 }
 
 fn wire(node: &Node, dead_letter: DeadLetter) -> Result<v1::DeadLetter, ClassifiedError> {

@@ -3,19 +3,23 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::ownership::control::PlanActivation;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::backfill::BackfillEnd;
-use featuregrid_protocol::codec;
 use featuregrid_protocol::control::{ControlChange, ControlEntry};
-use featuregrid_protocol::definition;
+use featuregrid_protocol::definition::{ChangeRights, DefinitionFile, DefinitionSet, is_backfill_within};
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::plan::{CoverageStart, Plan};
+use featuregrid_protocol::plan::{CoverageStart, ObjectKind, ObjectScope, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
+use featuregrid_protocol::{codec, definition};
+use tonic::{Code, Status};
 
+use super::rights::{CallerRights, SEEING};
 use super::service::event_micros;
 use crate::changes::{ChangePlanner, ChangeRequest, PlannedChange};
 use crate::cluster::ownership::AppliedDefinitions;
@@ -23,9 +27,12 @@ use crate::node::Node;
 use crate::services::ACTIVATION_TIMEOUT;
 
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
+/// The entry that has won against a change may be aborted, and then nothing else ends the wait.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) async fn apply(
     node: &Node,
+    caller: &CallerIdentity,
     request: v1::ApplyRequest,
     deadline: Option<Instant>,
 ) -> Result<v1::ApplyResponse, ClassifiedError> {
@@ -33,64 +40,173 @@ pub(super) async fn apply(
     waited.map_err(|_| {
         ClassifiedError::unavailable("the node has started without its brokers; try again when they answer")
     })?;
-    let v1::ApplyRequest { definitions: text, file, backfill, dry_run, rebuild, allow_gap, cancel } = request;
-    let served = node.plans.latest();
-    let served_text = node.plans.text(served.index);
-    if cancel {
-        served.backfill().ok_or_else(|| ClassifiedError::refused("no backfill is running"))?;
-        let change = ControlChange::EndBackfill { definitions: served_text.to_string(), end: BackfillEnd::Cancelled };
-        let planned = PlannedChange::new(Arc::clone(&served), Plan::clone(&served), change);
-        return carry_out(node, planned, false, deadline).await;
-    }
-    if !backfill && (allow_gap || !rebuild.is_empty()) {
+    if !request.cancel && !request.backfill && (request.allow_gap || !request.rebuild.is_empty()) {
         return Err(ClassifiedError::invalid("`rebuild` and `allow_gap` need `backfill`"));
     }
-    let request = ChangeRequest { text, file, rebuild: rebuild.into_iter().collect(), allow_gap, import: None };
-    let is_served = *served_text == *request.text && request.rebuild.is_empty();
-    // A repeated deployment neither pauses ingest nor begins its backfill again.
-    match served.backfill() {
-        Some(running)
-            if running.request.definitions == request.text
-                && request.rebuild.is_subset(&running.request.rebuild)
-                && (backfill || is_served) =>
-        {
-            return Ok(v1::ApplyResponse { backfills: true, ..in_force(node, &served, &running.target) });
+    // The other half is for the last attempt.
+    let patience = deadline.map_or(ACTIVATION_TIMEOUT, |end| end.saturating_duration_since(Instant::now()) / 2);
+    let began = Instant::now();
+    loop {
+        let served = &node.plans.latest();
+        let rights = &CallerRights::new(caller, served, SEEING);
+        let attempt = ApplyAttempt {
+            node,
+            caller,
+            rights,
+            request: &request,
+            served,
+            text: &node.plans.text(served.index),
+            deadline,
+        };
+        match attempt.run().await {
+            // The objects of one owner can be merged with newer definitions.
+            Err(error) if error.code() == Code::Aborted && request.only && began.elapsed() < patience => {
+                let _ = tokio::time::timeout(RETRY_DELAY, node.plans.wait_for_change(served)).await;
+            }
+            Err(error) => return Err(redacted(error, rights)),
+            Ok(mut reply) => {
+                rights.restrict_change(&mut reply);
+                return Ok(reply);
+            }
         }
-        None if is_served => return Ok(in_force(node, &served, &served)),
-        _ => {}
     }
-    if backfill {
-        let planned = ChangePlanner::new(&node.services).plan(served, &request).await?;
-        return carry_out(node, planned, dry_run, deadline).await;
+}
+
+/// A denial names only what the caller has sent.
+pub(super) fn redacted(error: ClassifiedError, rights: &CallerRights<'_>) -> ClassifiedError {
+    if error.code() == Code::PermissionDenied {
+        error
+    } else {
+        error.map_message(|it| rights.hidden_names().redact(it))
     }
-    let target = definition::compile_change(&request.text, &request.file, &served, node.plans.format_level())?;
-    let change = ControlChange::Definitions { definitions: request.text, start_offsets: OffsetVector::default() };
-    carry_out(node, PlannedChange::new(served, target, change), dry_run, deadline).await
+}
+
+/// A request, under one version of the definitions.
+#[derive(Clone, Copy)]
+struct ApplyAttempt<'a> {
+    node: &'a Node,
+    caller: &'a CallerIdentity,
+    /// What the caller may see.
+    rights: &'a CallerRights<'a>,
+    request: &'a v1::ApplyRequest,
+    served: &'a Arc<Plan>,
+    text: &'a str,
+    deadline: Option<Instant>,
+}
+
+impl ApplyAttempt<'_> {
+    async fn run(self) -> Result<v1::ApplyResponse, ClassifiedError> {
+        let Self { node, rights, request, served, text, deadline, .. } = self;
+        if request.cancel {
+            return self.cancel().await;
+        }
+        let files = self.files()?;
+        self.check_rights(|limits| limits.check(text, &files))?;
+        let defining = CallerRights::new(self.caller, served, &[AccessRole::Define]);
+        request.rebuild.iter().try_for_each(|view| defining.require(ObjectKind::View, view))?;
+        let change = ChangeRequest {
+            definitions: files.applied_to(text)?,
+            rebuild: request.rebuild.iter().cloned().collect(),
+            allow_gap: request.allow_gap,
+            import: None,
+        };
+        let own = files.owner().map(ObjectScope::of_owner);
+        let must_wait = own.iter().chain(defining.scope()).any(|scope| !is_backfill_within(served, text, scope));
+        if let Some(reply) = self.repeated(&change, must_wait) {
+            return Ok(reply);
+        }
+        if must_wait && !request.dry_run {
+            return Err(ClassifiedError::aborted(
+                "a backfill or an import of another owner is running; apply this change after it",
+            ));
+        }
+        let mut planned = if request.backfill {
+            ChangePlanner::new(&node.services).plan(Arc::clone(served), &change).await?
+        } else {
+            let target = change.definitions.plan_from_now(served, node.plans.format_level())?;
+            PlannedChange::immediate(Arc::clone(served), target, change.definitions.text())
+        };
+        self.check_rights(|limits| limits.check_effects(served, &planned.target))?;
+        planned.warnings.extend(definition::deprecated_uses(&planned.target));
+        for owner in definition::removed_owners(served, &planned.target).filter(|_| !request.only) {
+            planned.losses.push(format!("this change removes all objects of owner `{owner}`; --only would keep them"));
+        }
+        if must_wait {
+            planned.warnings.push("this change has to wait for a backfill or an import of another owner".to_owned());
+        } else if let Some(source) = served.running_import() {
+            planned.losses.push(format!(
+                "this change cancels the running import of `{}`, so its events do not count; wait until it has ended (`featuregrid status`), or repeat the import afterwards",
+                source.name
+            ));
+        }
+        carry_out(node, rights, planned, request.dry_run, deadline).await
+    }
+
+    async fn cancel(self) -> Result<v1::ApplyResponse, ClassifiedError> {
+        let Self { node, rights, served, text, deadline, .. } = self;
+        served.backfill().ok_or_else(|| ClassifiedError::refused("no backfill is running"))?;
+        if self.caller.scope(&[AccessRole::Define]).is_some_and(|scope| !is_backfill_within(served, text, &scope)) {
+            return Err(rights.denial("cancel the backfill of others").into());
+        }
+        let change = ControlChange::EndBackfill { definitions: text.to_owned(), end: BackfillEnd::Cancelled };
+        carry_out(node, rights, PlannedChange::new(Arc::clone(served), Plan::clone(served), change), false, deadline)
+            .await
+    }
+
+    fn files(self) -> Result<DefinitionSet, ClassifiedError> {
+        let v1::ApplyRequest { definitions, file, files, variables, only, .. } = self.request.clone();
+        if only {
+            self.node.plans.format_level().require(FormatLevel::FOUR, "--only")?;
+        }
+        let single = files.is_empty().then(|| DefinitionFile { name: file.clone(), text: definitions });
+        let files = files.into_iter().map(|v1::DefinitionFile { name, text }| DefinitionFile { name, text });
+        let set = DefinitionSet::merge(&file, &files.chain(single).collect::<Vec<_>>(), &variables, only)?;
+        variables.keys().try_for_each(|name| set.require_variable(name)).map_err(ClassifiedError::invalid)?;
+        Ok(if self.rights.is_limited() { set.concealing_others() } else { set })
+    }
+
+    fn check_rights(self, check: impl FnOnce(ChangeRights<'_>) -> Result<(), String>) -> Result<(), Status> {
+        let Some(define) = self.caller.scope(&[AccessRole::Define]) else { return Ok(()) };
+        let read = self.caller.scope(&[AccessRole::Read]);
+        check(ChangeRights { define: &define, read: read.as_deref() }).map_err(|action| self.rights.denial(action))
+    }
+
+    /// A repeated deployment neither pauses ingest nor begins its backfill again.
+    fn repeated(self, change: &ChangeRequest, is_backfill_of_others: bool) -> Option<v1::ApplyResponse> {
+        let Self { node, served, .. } = self;
+        let text = change.definitions.text();
+        let is_served = self.text == text && change.rebuild.is_empty();
+        let Some(running) = served.backfill().filter(|_| !is_backfill_of_others) else {
+            return is_served.then(|| in_force(node, served, served));
+        };
+        let is_running = running.request.definitions == text && change.rebuild.is_subset(&running.request.rebuild);
+        (is_running && (self.request.backfill || is_served))
+            .then(|| v1::ApplyResponse { backfills: true, ..in_force(node, served, &running.target) })
+    }
 }
 
 /// Activates a change, unless this is a dry run, and describes it.
 pub(super) async fn carry_out(
     node: &Node,
+    rights: &CallerRights<'_>,
     PlannedChange { served, target, change, mut warnings, mut losses }: PlannedChange,
     dry_run: bool,
     deadline: Option<Instant>,
 ) -> Result<v1::ApplyResponse, ClassifiedError> {
     let backfills = change.starts_backfill();
-    if let Some(source) = served.running_import().filter(|_| !matches!(change, ControlChange::EndBackfill { .. })) {
-        losses.push(format!(
-            "this change cancels the running import of `{}`, so its events do not count; wait until it has ended (`featuregrid status`), or repeat the import afterwards",
-            source.name
-        ));
-    }
+    let v1::GetUsageResponse { usage, warnings: in_use } =
+        super::usage::of_change(node, rights, &served, &target).await;
+    losses.extend(in_use);
     let needs_confirmation = !losses.is_empty();
     warnings.extend(definition::side_effects(&served, &target));
     warnings.extend(losses);
-    let response = v1::ApplyResponse { backfills, warnings, needs_confirmation, ..in_force(node, &served, &target) };
+    let response =
+        v1::ApplyResponse { backfills, warnings, needs_confirmation, usage, ..in_force(node, &served, &target) };
     if dry_run {
         return Ok(response);
     }
     let deadline = deadline.unwrap_or_else(|| Instant::now() + ACTIVATION_TIMEOUT);
-    let AppliedDefinitions { index, at, paused } = node.activate(&change, served.index, deadline).await?;
+    let AppliedDefinitions { index, at, paused } = node.activate(&change, served.revision(), deadline).await?;
     Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: paused.0, ..response })
 }
 
@@ -116,7 +232,14 @@ fn without_quotation(mut entry: ControlEntry) -> ControlEntry {
 }
 
 /// Every version, oldest first.
-pub(super) fn definitions(node: &Node) -> v1::GetDefinitionsResponse {
+pub(super) fn definitions(node: &Node, caller: &CallerIdentity) -> v1::GetDefinitionsResponse {
+    let format_level = node.plans.format_level().0;
+    if let Some(scope) = caller.scope(SEEING) {
+        let index = node.plans.latest().index;
+        let text = definition::visible_text(&node.plans.text(index), &scope);
+        let version = v1::Definitions { control_index: index.0, text, ..v1::Definitions::default() };
+        return v1::GetDefinitionsResponse { versions: vec![version], format_level, is_partial: true };
+    }
     let stored = |it: &PlanActivation| node.plans.entry(it.index);
     let version = |it: &PlanActivation| v1::Definitions {
         entry: stored(it).and_then(|it| codec::encode(&without_quotation(it.entry.clone())).ok()).unwrap_or_default(),
@@ -128,7 +251,8 @@ pub(super) fn definitions(node: &Node) -> v1::GetDefinitionsResponse {
     };
     v1::GetDefinitionsResponse {
         versions: node.plans.history().iter().map(version).collect(),
-        format_level: node.plans.format_level().0,
+        format_level,
+        is_partial: false,
     }
 }
 

@@ -3,16 +3,19 @@
 use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::definition::is_backfill_within;
 use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::wire::v1;
 
 use super::apply::offsets;
+use super::rights::CallerRights;
 use crate::node::Node;
 
 /// The backfill that entry `index` began, or else the latest one.
 pub(super) async fn status(
     node: &Node,
+    rights: &CallerRights<'_>,
     index: Option<ControlIndex>,
     policy: QuotationPolicy,
 ) -> Option<v1::BackfillStatus> {
@@ -42,7 +45,7 @@ pub(super) async fn status(
             ..v1::NodeBackfill::default()
         }),
     };
-    Some(v1::BackfillStatus {
+    let mut status = v1::BackfillStatus {
         control_index: began.index.0,
         state: state.to_owned(),
         failure: failure.map(|why| why.text_for(policy)).unwrap_or_default(),
@@ -50,15 +53,23 @@ pub(super) async fn status(
         end_index: ended.map_or(0, |ended| ended.index.0),
         at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),
         nodes: node.backfills.progress_of_all().await.into_iter().filter_map(of_node).collect(),
-    })
+    };
+    if let Some(scope) = rights.scope() {
+        rights.restrict_backfill(&mut status, is_backfill_within(&began.plan, &node.plans.text(began.index), scope));
+    }
+    Some(status)
 }
 
 /// The backfill that is running, or whose failure was the last change.
-pub(super) async fn notable(node: &Node, policy: QuotationPolicy) -> Option<v1::BackfillStatus> {
+pub(super) async fn notable(
+    node: &Node,
+    rights: &CallerRights<'_>,
+    policy: QuotationPolicy,
+) -> Option<v1::BackfillStatus> {
     match node.plans.entry(node.plans.latest().index)?.entry.change {
         ControlChange::Backfill { .. }
         | ControlChange::Import { .. }
-        | ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => status(node, None, policy).await,
+        | ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => status(node, rights, None, policy).await,
         _ => None,
     }
 }

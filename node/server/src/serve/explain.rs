@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::backfill::needed_from;
 use featuregrid_actors::explain::{EntityReplay, EventListing};
 use featuregrid_actors::shard::{EntityExplanation, ExplainQuery, TileFacts};
@@ -21,7 +22,7 @@ use featuregrid_protocol::definition::WrittenDefinitions;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
-use featuregrid_protocol::plan::{Plan, ReadableView};
+use featuregrid_protocol::plan::{ObjectKind, Plan, ReadableView};
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -31,6 +32,7 @@ use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 
 use super::requested::find_with_advice;
+use super::rights::CallerRights;
 use super::service::{read_status, sent};
 use crate::explain::{ScanBounds, ScanReport, scan};
 use crate::node::Node;
@@ -40,6 +42,7 @@ const SCAN_RECORDS: u64 = 5_000_000;
 /// `scans` lets one scan run at a time.
 pub(super) async fn explain(
     node: &Node,
+    caller: &CallerIdentity,
     scans: &Semaphore,
     request: &v1::ExplainRequest,
     deadline: Instant,
@@ -56,6 +59,9 @@ pub(super) async fn explain(
                 node.plans.history().plan(ControlIndex(*control_index)).cloned().ok_or_else(unknown)?
             }
         };
+        // An earlier view of this name may have had another owner.
+        require_view(caller, &node.router.plan(), &request.view)?;
+        require_view(caller, &plan, &request.view)?;
         let (view, result) = find_with_advice(&plan, &request.view, &request.feature)?;
         let mut explainer =
             Explainer { node, scans, request, plan, result, deadline, clock: clock::wall(), report: None };
@@ -64,6 +70,15 @@ pub(super) async fn explain(
             answer => return answer,
         }
     }
+}
+
+/// The explanation of a joined view has the values of its joins.
+fn require_view(caller: &CallerIdentity, plan: &Plan, name: &str) -> Result<(), Status> {
+    let rights = CallerRights::new(caller, plan, &[AccessRole::Operate]);
+    rights.require(ObjectKind::View, name)?;
+    let reading = CallerRights::new(caller, plan, &[AccessRole::Read, AccessRole::Operate]);
+    let mut joins = plan.joined_views.iter().filter(|view| view.name == name).flat_map(|view| &view.joins);
+    joins.try_for_each(|join| reading.require(ObjectKind::View, &plan.views[join.view].name))
 }
 
 struct Explainer<'a> {

@@ -1,5 +1,6 @@
 //! The calls of feature health.
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::health::{ProfileRecord as _, ReferenceProfiles};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -7,17 +8,28 @@ use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::requested::find_with_advice;
+use super::rights::CallerRights;
 use crate::node::Node;
 
 pub(super) async fn get(
     node: &Node,
+    caller: &CallerIdentity,
     request: &v1::GetFeatureHealthRequest,
 ) -> Result<v1::GetFeatureHealthResponse, Status> {
     let plan = node.router.plan();
     let is_named = !request.view.is_empty() || !request.feature.is_empty();
+    let rights = CallerRights::new(caller, &plan, &[AccessRole::Read, AccessRole::Operate]);
+    if is_named {
+        rights.require_feature(&request.view, &request.feature)?;
+    }
     let (view, result) =
         is_named.then(|| find_with_advice(&plan, &request.view, &request.feature)).transpose()?.unzip();
-    Ok(node.health.report(&plan, view, result.flatten()).await)
+    let mut report = node.health.report(&plan, view, result.flatten()).await;
+    report.features.retain(|it| rights.sees_feature(&it.view, &it.feature));
+    report.reference.iter_mut().filter(|_| rights.is_limited()).for_each(|reference| reference.file.clear());
+    let hidden = rights.hidden_names();
+    report.warnings.retain(|warning| !hidden.occur_in(warning));
+    Ok(report)
 }
 
 pub(super) async fn set_reference(node: &Node, request: &v1::SetHealthReferenceRequest) -> Result<(), Status> {

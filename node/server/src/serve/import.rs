@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::backfill::ImportProposal;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::clock;
@@ -11,11 +12,12 @@ use featuregrid_files::import::{find_source, put_file, stored_rows};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::import::{ImportId, ImportIndex, ImportInterval, ImportedPast};
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::{ObjectKind, Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 
-use super::apply::{carry_out, in_force};
+use super::apply::{carry_out, in_force, redacted};
+use super::rights::{CallerRights, SEEING};
 use super::service::event_micros;
 use crate::changes::{ChangePlanner, PlannedImport};
 use crate::node::Node;
@@ -27,8 +29,26 @@ pub(super) async fn put(node: &Node, request: v1::PutImportFileRequest) -> Resul
     Ok(put_file(&*node.objects, key, content).await?)
 }
 
-pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1::ImportResponse, ClassifiedError> {
+pub(super) async fn import(
+    node: &Node,
+    caller: &CallerIdentity,
+    request: v1::ImportRequest,
+) -> Result<v1::ImportResponse, ClassifiedError> {
     let served = node.plans.latest();
+    CallerRights::new(caller, &served, &[AccessRole::Define]).require(ObjectKind::Source, &request.source)?;
+    let rights = CallerRights::new(caller, &served, SEEING);
+    let mut reply =
+        check_or_begin(node, &rights, Arc::clone(&served), request).await.map_err(|it| redacted(it, &rights))?;
+    reply.change.iter_mut().for_each(|change| rights.restrict_change(change));
+    Ok(v1::ImportResponse { refusal: rights.hidden_names().redact(&reply.refusal), ..reply })
+}
+
+async fn check_or_begin(
+    node: &Node,
+    rights: &CallerRights<'_>,
+    served: Arc<Plan>,
+    request: v1::ImportRequest,
+) -> Result<v1::ImportResponse, ClassifiedError> {
     let source = find_source(&served, node.plans.format_level(), &request.source)?;
     let index: ImportIndex = codec::decode(&request.index).map_err(ClassifiedError::invalid)?;
     let proposal = proposal(node, &request, &index)?;
@@ -84,7 +104,7 @@ pub(super) async fn import(node: &Node, request: v1::ImportRequest) -> Result<v1
     response.replaced_rows = replaced_rows;
     match change {
         Err(error) if request.dry_run && error.is_permanent() => response.refusal = error.to_string(),
-        change => response.change = Some(carry_out(node, change?, request.dry_run, None).await?),
+        change => response.change = Some(carry_out(node, rights, change?, request.dry_run, None).await?),
     }
     Ok(response)
 }

@@ -1,17 +1,23 @@
 //! Remembers what the names of requests mean under the current definitions. Clients send the same few lists all the time.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::sync::Arc;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_base::memory;
 use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
 use parking_lot::RwLock;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use super::resolved::ResolvedRead;
 
 /// Generous estimates.
 const ENTRY_BYTES: usize = 1024;
 const FEATURE_BYTES: usize = 256;
+/// Neither Protobuf nor JSON can begin with it.
+const SCOPE_MARK: u8 = 0xFF;
 
 pub(super) struct NameCache<T>(RwLock<CachedNames<T>>);
 
@@ -33,12 +39,22 @@ impl<T: AsRef<ResolvedRead>> NameCache<T> {
     }
 
     /// `names` are the bytes of the request on which `resolve` depends. A full cache begins anew.
+    ///
+    /// Callers share an entry only if they may read the same, so `resolve` can check that.
     pub(super) fn get<E>(
         &self,
-        index: ControlIndex,
+        plan: &Plan,
+        caller: &CallerIdentity,
         names: &[u8],
         resolve: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
+        let index = plan.revision();
+        let with_scope = caller.scope(&[AccessRole::Read]).map(|scope| {
+            let mut hash = Xxh3Default::new();
+            scope.hash(&mut hash);
+            [&[SCOPE_MARK][..], &hash.digest128().to_le_bytes(), names].concat()
+        });
+        let names = with_scope.as_deref().unwrap_or(names);
         let cached = self.0.read();
         if let Some(known) = cached.entries.get(names).filter(|_| cached.index == index) {
             return Ok(Arc::clone(known));

@@ -9,10 +9,12 @@ mod table;
 mod lateness;
 mod stage;
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::decode::DecodedField;
 use featuregrid_actors::joins::JoinedRead;
 use featuregrid_actors::shard::ResultSelection;
@@ -21,13 +23,13 @@ use featuregrid_base::convert::encode;
 use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{FieldPlan, Plan};
+use featuregrid_protocol::plan::{FieldPlan, ObjectKind, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::{self, v1};
 use prost::Message as _;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use self::check::{CheckedEvent, EventChecker, new_record};
 use self::lateness::PushLateness;
@@ -37,6 +39,7 @@ use self::stage::PushStage;
 use super::requested::RequestedResults;
 use super::resolved::{AnswerColumns, ResolvedRead};
 use super::response::{ReplyLayout, ReplyOptions};
+use super::rights::CallerRights;
 use super::service::{read_status, sent};
 use crate::joins::{ReadConditions, ViewGroup};
 use crate::node::Node;
@@ -53,25 +56,40 @@ struct DecodedEvent {
     warnings: Vec<String>,
 }
 
+/// The features that a push asks for.
+struct PushRead<'a> {
+    caller: &'a CallerIdentity,
+    requested: &'a RequestedResults,
+    service: &'a str,
+    sent: &'a BTreeMap<usize, TypedRequestColumns>,
+}
+
 pub(super) async fn push(
     node: &Arc<Node>,
+    caller: &CallerIdentity,
     request: v1::PushRequest,
     deadline: Instant,
 ) -> Result<v1::PushResponse, Status> {
     let mut stage = PushStage::Checking;
-    let pushed = push_in_stages(node, request, deadline, &mut stage).await;
-    pushed.map_err(|status| stage.explain(status))
+    let pushed = push_in_stages(node, caller, request, deadline, &mut stage).await;
+    pushed.map_err(|status| {
+        let mut message = status.message().to_owned();
+        redact(&node.router.plan(), caller, (status.code() == Code::InvalidArgument).then_some(&mut message));
+        stage.explain(Status::with_metadata(status.code(), message, status.metadata().clone()))
+    })
 }
 
 async fn push_in_stages(
     node: &Arc<Node>,
+    caller: &CallerIdentity,
     request: v1::PushRequest,
     deadline: Instant,
     stage: &mut PushStage,
 ) -> Result<v1::PushResponse, Status> {
     node.clock.require_right()?;
     let plan = node.router.plan();
-    let source = find_source(&plan, &request.source)?;
+    let source = find_source(&plan, caller, &request.source)?;
+    CallerRights::new(caller, &plan, &[AccessRole::Read]).require_read(&request.views, &[], &request.service)?;
     if plan.is_table(source) {
         return table::push(node, &plan, source, request, deadline, stage).await;
     }
@@ -99,7 +117,15 @@ async fn push_in_stages(
     require_running(node, at.partition)?;
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
-    let (before, after) = read(node, &plan, &requested, &sent, &decoded, &token, deadline).await?;
+    let (before, after) = read(
+        node,
+        &plan,
+        PushRead { caller, requested: &requested, service: &request.service, sent: &sent },
+        &decoded,
+        &token,
+        deadline,
+    )
+    .await?;
     let positions_after = lateness::positions(node, &token, deadline).await;
     let history = node.plans.history();
     let source = &plan.sources[usize::from(source.0)];
@@ -111,7 +137,8 @@ async fn push_in_stages(
                 })
             })
             .unwrap_or(PushLateness::InTime);
-    let warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warnings).collect();
+    let mut warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warnings).collect();
+    redact(&plan, caller, &mut warnings);
     Ok(v1::PushResponse {
         partition: at.partition.number(),
         offset: at.offset,
@@ -120,11 +147,23 @@ async fn push_in_stages(
         before: Some(before),
         after: Some(after),
         warning: warnings.join("; "),
+        deprecations: deprecations(&plan, &source.name),
         late: !matches!(lateness, PushLateness::InTime | PushLateness::Unknown),
     })
 }
 
-fn find_source(plan: &Plan, name: &str) -> Result<SourceId, Status> {
+/// The problem with an event may name any view of its source.
+fn redact<'m>(plan: &Plan, caller: &CallerIdentity, problems: impl IntoIterator<Item = &'m mut String>) {
+    let hidden = LazyCell::new(|| CallerRights::new(caller, plan, &AccessRole::ALL).hidden_names());
+    problems.into_iter().for_each(|problem| *problem = hidden.redact(problem));
+}
+
+fn deprecations(plan: &Plan, source: &str) -> Vec<String> {
+    plan.metadata.deprecation(ObjectKind::Source, source).into_iter().collect()
+}
+
+fn find_source(plan: &Plan, caller: &CallerIdentity, name: &str) -> Result<SourceId, Status> {
+    CallerRights::new(caller, plan, &[AccessRole::Push]).require(ObjectKind::Source, name)?;
     plan.source_id(name)
         .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))
 }
@@ -185,8 +224,7 @@ fn read_failure_status(error: ReadError) -> Status {
 async fn read(
     node: &Arc<Node>,
     plan: &Plan,
-    requested: &RequestedResults,
-    sent: &BTreeMap<usize, TypedRequestColumns>,
+    PushRead { caller, requested, service, sent }: PushRead<'_>,
     decoded: &DecodedEvent,
     token: &OffsetVector,
     deadline: Instant,
@@ -235,7 +273,9 @@ async fn read(
             return Err(read_failure_status(ReadError::Behind));
         }
     }
-    let layout = ReplyLayout::new(plan, ResolvedRead::of_read(plan, read, requested.clone()));
+    let layout =
+        ReplyLayout::new(plan, caller, ResolvedRead::of_read(plan, read, requested.clone()).of_service(service));
+    layout.resolved.record_use(node, plan, caller);
     let [before, after] = [0, 1].map(|entity| {
         let answers: Vec<_> = answers.iter().map(|column| vec![column[entity]]).collect();
         let answers = AnswerColumns { selections: &selections, answers: &answers };

@@ -8,6 +8,7 @@ mod named_keys;
 use std::sync::Arc;
 use std::time::Instant;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::window::AsOf;
 use featuregrid_admission::ReadTicket;
 use featuregrid_base::retry::RetryPolicy;
@@ -23,6 +24,7 @@ use super::name_cache::NameCache;
 use super::requested::RequestedResults;
 use super::resolved::{AnswerColumns, ResolvedRead};
 use super::response::{ReplyLayout, ReplyOptions};
+use super::rights::CallerRights;
 use crate::node::Node;
 
 struct ReadService {
@@ -33,6 +35,7 @@ struct ReadService {
 /// A read under one version of the definitions.
 struct ReadAttempt<'a> {
     node: &'a Node,
+    caller: &'a CallerIdentity,
     plan: &'a Plan,
     request: &'a BorrowedRequest<'a>,
     layout: &'a ReplyLayout,
@@ -42,7 +45,13 @@ struct ReadAttempt<'a> {
 
 impl ReadService {
     /// Returns the framed reply to a `GetFeaturesRequest`.
-    async fn answer(&self, message: &[u8], ticket: &Arc<ReadTicket>, deadline: Instant) -> Result<Vec<u8>, Status> {
+    async fn answer(
+        &self,
+        caller: &CallerIdentity,
+        message: &[u8],
+        ticket: &Arc<ReadTicket>,
+        deadline: Instant,
+    ) -> Result<Vec<u8>, Status> {
         let request = &BorrowedRequest::decode(message)?;
         tracing::Span::current().record("entities", request.rows());
         let has_times = !request.entities.is_empty() && request.entities.iter().all(|it| it.as_of_micros.is_some());
@@ -52,8 +61,8 @@ impl ReadService {
         let mut backoff = RetryPolicy::TRANSITION.backoff();
         loop {
             let plan = &*self.node.router.plan();
-            let layout = &*self.layouts.get(plan.index, &request.names, || resolve(plan, &request.names))?;
-            match (ReadAttempt { node: &self.node, plan, request, layout, ticket, deadline }).run().await {
+            let layout = &*self.layouts.get(plan, caller, &request.names, || resolve(plan, caller, &request.names))?;
+            match (ReadAttempt { node: &self.node, caller, plan, request, layout, ticket, deadline }).run().await {
                 // The definitions changed during the read: resolve the names again.
                 Err(status) if status.code() == Code::Aborted && backoff.pause_before(deadline).await => {}
                 answer => return answer,
@@ -62,9 +71,12 @@ impl ReadService {
     }
 }
 
-fn resolve(plan: &Plan, names: &[u8]) -> Result<ReplyLayout, Status> {
+fn resolve(plan: &Plan, caller: &CallerIdentity, names: &[u8]) -> Result<ReplyLayout, Status> {
     let names = v1::GetFeaturesRequest::decode(names).map_err(wire::malformed)?;
-    Ok(ReplyLayout::new(plan, ResolvedRead::new(plan, RequestedResults::of_read(plan, &names)?)))
+    let rights = CallerRights::new(caller, plan, &[AccessRole::Read]);
+    rights.require_read(&names.views, &names.features, &names.service)?;
+    let resolved = ResolvedRead::new(plan, RequestedResults::of_read(plan, &names)?);
+    Ok(ReplyLayout::new(plan, caller, resolved.of_service(&names.service)))
 }
 
 impl ReadAttempt<'_> {
@@ -110,6 +122,9 @@ impl ReadAttempt<'_> {
         layout.resolved.check_lists(answers, variable).map_err(Status::invalid_argument)?;
         self.ticket.reserve_variable(variable)?;
         layout.resolved.sample(node, plan, answers);
+        if !self.request.options.is_probe {
+            layout.resolved.record_use(node, plan, self.caller);
+        }
         let capacity = layout.capacity(answers.rows(), self.options()) + variable;
         Ok(grpc::framed(capacity, |out| layout.write(out, node, plan, answers, self.options())))
     }

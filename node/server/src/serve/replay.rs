@@ -2,12 +2,16 @@
 
 use std::sync::Arc;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_base::clock;
 use featuregrid_files::schemas::OfflineSchemas;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::ObjectKind;
 use featuregrid_protocol::wire::v1;
+use tonic::Status;
 
-use super::admin::matches;
 use super::reexamine::{DeadLetterExaminer, ImportOverlap};
+use super::rights::CallerRights;
 use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
 use crate::node::Node;
 
@@ -16,7 +20,7 @@ const REPLAY_RECORDS: usize = 256;
 
 struct DeadLetterReplay<'a> {
     node: &'a Node,
-    filter: &'a v1::DeadLetterFilter,
+    selection: &'a DeadLetterSelection,
     dry_run: bool,
     examiner: DeadLetterExaminer,
     batch: Vec<DeadLetter>,
@@ -28,18 +32,47 @@ struct DeadLetterReplay<'a> {
     replaced: u64,
 }
 
+/// The dead letters that a caller asks for, and may have.
+pub(super) struct DeadLetterSelection {
+    filter: v1::DeadLetterFilter,
+    /// `None` for all.
+    sources: Option<Vec<SourceId>>,
+}
+
+impl DeadLetterSelection {
+    pub(super) fn new(node: &Node, caller: &CallerIdentity, filter: v1::DeadLetterFilter) -> Result<Self, Status> {
+        let plan = node.router.plan();
+        let rights = CallerRights::new(caller, &plan, &[AccessRole::Operate]);
+        filter.source.iter().try_for_each(|source| rights.require(ObjectKind::Source, source))?;
+        let names = filter.source.as_deref().map_or_else(|| plan.object_names(ObjectKind::Source), |name| vec![name]);
+        let ids = names
+            .into_iter()
+            .filter(|name| rights.covers(ObjectKind::Source, name))
+            .filter_map(|it| plan.source_id(it));
+        Ok(Self { sources: (rights.is_limited() || filter.source.is_some()).then(|| ids.collect()), filter })
+    }
+
+    pub(super) fn matches(&self, dead_letter: &DeadLetter) -> bool {
+        let Self { filter, sources } = self;
+        sources.as_ref().is_none_or(|sources| sources.contains(&dead_letter.partition.source()))
+            && filter.reason.as_ref().is_none_or(|reason| *reason == dead_letter.reason)
+            && filter.partition.is_none_or(|number| number == dead_letter.partition.number())
+            && filter.offset.is_none_or(|offset| offset == dead_letter.offset)
+    }
+}
+
 /// Appends the matching dead letters that were not replayed yet. A batch is marked as replayed after it is appended, so
 /// a crash between the two steps replays at most one batch twice.
 pub(super) fn replay(
     node: &Node,
-    filter: &v1::DeadLetterFilter,
+    selection: &DeadLetterSelection,
     dry_run: bool,
 ) -> Result<v1::ReplayDeadLettersResponse, DeadLetterError> {
     let examiner =
         DeadLetterExaminer::new(node.plans.latest(), OfflineSchemas::new(Some(Arc::clone(&node.objects)), None));
     let mut replay = DeadLetterReplay {
         node,
-        filter,
+        selection,
         dry_run,
         examiner,
         batch: Vec::new(),
@@ -69,13 +102,13 @@ impl DeadLetterReplay<'_> {
         let is_row = node.plans.latest().is_table(dead_letter.partition.source());
         if is_row
             || dead_letter.payload.is_none()
-            || !matches(node, self.filter, &dead_letter)
+            || !self.selection.matches(&dead_letter)
             || node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset)?
         {
             return Ok(());
         }
         match self.examiner.import_overlap(&dead_letter) {
-            Some(ImportOverlap::Replaced) if self.filter.offset.is_none() => {
+            Some(ImportOverlap::Replaced) if self.selection.filter.offset.is_none() => {
                 self.replaced += 1;
                 return Ok(());
             }

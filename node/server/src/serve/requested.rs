@@ -3,27 +3,9 @@
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::diagnostics::suggest;
 use featuregrid_protocol::limits::{READ_FEATURES_MAX, SERVICE_ENTRIES_MAX};
-use featuregrid_protocol::plan::{Plan, ReadableView, ServiceResult};
+use featuregrid_protocol::plan::{Plan, ReadableView, ServiceResult, UnknownName};
 use featuregrid_protocol::wire::v1;
-use thiserror::Error;
 use tonic::Status;
-
-/// A requested name that is not in the definitions.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(super) enum UnknownName {
-    #[error("there is no feature view `{name}`; available: {known}")]
-    View { name: String, known: String },
-    #[error("feature view `{view}` has no feature `{name}`; available: {known}")]
-    Feature { view: String, name: String, known: String },
-    #[error("there is no feature service `{name}`; available: {known}")]
-    Service { name: String, known: String },
-}
-
-impl From<UnknownName> for Status {
-    fn from(unknown: UnknownName) -> Self {
-        Self::not_found(unknown.to_string())
-    }
-}
 
 /// The requested results, as read and result indices.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,10 +29,7 @@ impl RequestedResults {
         }
         let mut results = Vec::new();
         for entry in features {
-            results.extend(match entry.split_once(':') {
-                Some(feature) => Self::of_features(plan, &[feature])?.results,
-                None => Self::of(plan, std::slice::from_ref(entry), "")?.results,
-            });
+            results.extend(plan.results_of_entry(entry)?);
             check_count(&results)?;
         }
         Ok(Self { results })
@@ -65,9 +44,7 @@ impl RequestedResults {
             (false, true) => {
                 let mut results = Vec::new();
                 for name in views {
-                    let view = find_readable(plan, name)?;
-                    let all = 0..plan.readable(view).results().count();
-                    results.extend(all.map(|result| ServiceResult { view, result }));
+                    results.extend(plan.results_of_view(plan.find_readable(name)?));
                     check_count(&results)?;
                 }
                 Ok(Self { results })
@@ -77,29 +54,14 @@ impl RequestedResults {
 
     /// The results of a service.
     pub(super) fn of_service(plan: &Plan, name: &str) -> Result<Self, UnknownName> {
-        let known = || plan.services.iter().map(|service| service.name.as_str()).collect::<Vec<_>>().join(", ");
-        let found = plan.service(name).map(|service| Self { results: service.results.clone() });
-        found.ok_or_else(|| UnknownName::Service { name: name.to_owned(), known: known() })
+        Ok(Self { results: plan.results_of_service(name)?.to_vec() })
     }
 
     /// Single results, each by view and name.
     pub(super) fn of_features(plan: &Plan, features: &[(&str, &str)]) -> Result<Self, UnknownName> {
         let mut found = Vec::with_capacity(features.len());
         for &(view, name) in features {
-            let view = find_readable(plan, view)?;
-            let results = || plan.readable(view).results();
-            let known = found.len();
-            let named = results()
-                .enumerate()
-                .filter(|(at, result)| *result == name || plan.readable(view).sequence_of(*at) == Some(name));
-            found.extend(named.map(|(result, _)| ServiceResult { view, result }));
-            if found.len() == known {
-                return Err(UnknownName::Feature {
-                    view: plan.readable(view).name().to_owned(),
-                    name: name.to_owned(),
-                    known: results().collect::<Vec<_>>().join(", "),
-                });
-            }
+            found.extend(plan.results_of_feature(view, name)?);
         }
         Ok(Self { results: found })
     }
@@ -128,12 +90,6 @@ fn check_count(results: &[ServiceResult]) -> Result<(), Status> {
     (results.len() <= READ_FEATURES_MAX).then_some(()).ok_or_else(too_many)
 }
 
-/// The read index of the feature view or joined view of this name.
-fn find_readable(plan: &Plan, name: &str) -> Result<usize, UnknownName> {
-    let known = || plan.readable_views().map(ReadableView::name).collect::<Vec<_>>().join(", ");
-    plan.readable_index(name).ok_or_else(|| UnknownName::View { name: name.to_owned(), known: known() })
-}
-
 /// The index of the feature view of this name.
 pub(super) fn find_view(plan: &Plan, name: &str) -> Result<usize, UnknownName> {
     let known = || plan.views.iter().map(|view| view.name.as_str()).collect::<Vec<_>>().join(", ");
@@ -152,7 +108,7 @@ pub(super) fn find_with_advice(plan: &Plan, view: &str, feature: &str) -> Result
         Status::not_found(advised.unwrap_or(message))
     };
     let views = plan.readable_views().map(ReadableView::name);
-    let at = find_readable(plan, view).map_err(|unknown| refuse(unknown, suggest::closest(view, views)))?;
+    let at = plan.find_readable(view).map_err(|unknown| refuse(unknown, suggest::closest(view, views)))?;
     let found = (!feature.is_empty()).then(|| RequestedResults::of_features(plan, &[(view, feature)])).transpose();
     let found = found.map_err(|unknown| refuse(unknown, suggest::closest(feature, plan.readable(at).results())))?;
     let result = found.map(|found| found.results[0].result);

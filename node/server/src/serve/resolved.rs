@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_access::CallerIdentity;
 use featuregrid_actors::joins::{JoinedRead, PreparedRead};
 use featuregrid_actors::shard::{ResultSelection, ViewAnswer};
 use featuregrid_admission::ReplySize;
@@ -13,10 +14,14 @@ use featuregrid_protocol::value::{CompactValue, Value};
 use super::requested::RequestedResults;
 use crate::node::Node;
 use crate::routing::{answer_size, variable_bytes_max};
+use crate::usage::RecentReaders;
 
 #[derive(Debug)]
 pub(super) struct ResolvedRead {
     requested: RequestedResults,
+    /// Empty unless the results were requested by its name.
+    service: String,
+    readers: RecentReaders,
     pub(super) read: PreparedRead,
     /// The first round of `read`.
     pub(super) direct: Arc<[ResultSelection]>,
@@ -100,7 +105,25 @@ impl ResolvedRead {
             has_joined_view: !read.joined.is_empty(),
             has_table: requested.has_table(plan),
             read: read.into(),
+            service: String::new(),
+            readers: RecentReaders::default(),
             requested,
+        }
+    }
+
+    pub(super) fn of_service(self, service: &str) -> Self {
+        Self { service: service.to_owned(), ..self }
+    }
+
+    pub(super) fn deprecations(&self, plan: &Plan) -> Vec<String> {
+        plan.deprecations(&self.requested.results, &self.service)
+    }
+
+    /// Not inlined, so that a profile shows its cost.
+    #[inline(never)]
+    pub(super) fn record_use(&self, node: &Node, plan: &Plan, caller: &CallerIdentity) {
+        if !self.columns.is_empty() && node.usage.is_first_read(&self.readers, &caller.name) {
+            node.usage.note(plan, &caller.name, &self.service, &self.requested.results);
         }
     }
 

@@ -9,6 +9,7 @@ mod packed;
 mod protobuf;
 mod views;
 
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_protocol::plan::{Plan, ResultType};
 use featuregrid_protocol::value::ValueStatus;
 use featuregrid_protocol::wire::v1;
@@ -19,12 +20,14 @@ use self::column::GatheredColumn;
 use self::packed::PackedWriter;
 use self::protobuf::ProtobufBuffer as _;
 use super::resolved::{AnswerColumns, EncodedWidth, ReplyColumn, ResolvedRead};
+use super::rights::CallerRights;
 use crate::node::Node;
 use crate::telemetry::feature_status;
 
 // Fields of `GetFeaturesResponse`.
 const CONTROL_INDEX: u8 = 3;
 const SOURCES: u8 = 5;
+const DEPRECATIONS: u8 = 7;
 /// Of a column or a view: keys, lengths and a short token.
 const OVERHEAD_BYTES: usize = 16;
 
@@ -37,6 +40,9 @@ pub(super) struct ReplyLayout {
     /// The field `columns` of a packed reply, and its hash.
     packed_heads: Vec<u8>,
     id: u64,
+    /// These two are encoded fields of the reply.
+    sources: Vec<u8>,
+    deprecations: Vec<u8>,
 }
 
 /// Encoded fields of a `FeatureColumn`.
@@ -68,7 +74,7 @@ impl AsRef<ResolvedRead> for ReplyLayout {
 }
 
 impl ReplyLayout {
-    pub(super) fn new(plan: &Plan, resolved: ResolvedRead) -> Self {
+    pub(super) fn new(plan: &Plan, caller: &CallerIdentity, resolved: ResolvedRead) -> Self {
         let mut heads = Vec::with_capacity(resolved.columns.len());
         let mut columns = Vec::with_capacity(resolved.columns.len());
         for run in resolved.columns_by_view() {
@@ -87,7 +93,14 @@ impl ReplyLayout {
             }
         }
         let packed_heads = v1::PackedFeatures { columns, ..Default::default() }.encode_to_vec();
-        Self { resolved, heads, id: xxh3_64(&packed_heads).max(1), packed_heads }
+        let rights = CallerRights::new(caller, plan, &[AccessRole::Read]);
+        let [mut sources, mut deprecations] = [Vec::new(), Vec::new()];
+        for source in &plan.sources {
+            let name = if rights.sees_source(&source.name) { &source.name } else { "" };
+            sources.nested(SOURCES, |out| out.extend_from_slice(name.as_bytes()));
+        }
+        resolved.deprecations(plan).iter().for_each(|sentence| deprecations.bytes(DEPRECATIONS, sentence.as_bytes()));
+        Self { resolved, heads, sources, deprecations, id: xxh3_64(&packed_heads).max(1), packed_heads }
     }
 
     /// Enough for most replies, without their texts and lists.
@@ -109,8 +122,9 @@ impl ReplyLayout {
         views::write(out, node, plan, answers);
         out.number(CONTROL_INDEX, plan.index.0);
         if self.has_types(options) {
-            plan.sources.iter().for_each(|source| out.bytes(SOURCES, source.name.as_bytes()));
+            out.extend_from_slice(&self.sources);
         }
+        out.extend_from_slice(&self.deprecations);
     }
 
     /// With types and sources, a client needs no description.

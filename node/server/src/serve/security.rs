@@ -102,7 +102,7 @@ impl PortSecurity {
 
 /// Whether the reply to this call may quote input that others have sent.
 pub(super) fn quotation_policy<T>(request: &tonic::Request<T>) -> QuotationPolicy {
-    let may_see = CallerIdentity::of(request.extensions()).roles.contains(AccessRole::Operate);
+    let may_see = CallerIdentity::of(request.extensions()).has_unlimited(AccessRole::Operate);
     match may_see && !request.metadata().contains_key(QuotationPolicy::HIDE_HEADER) {
         true => QuotationPolicy::Show,
         false => QuotationPolicy::Hide,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, HeaderName};
-use featuregrid_access::CallerIdentity;
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_admission::ReadRefusal;
 use featuregrid_base::clock;
 use featuregrid_protocol::plan::Plan;
@@ -16,6 +16,7 @@ use featuregrid_protocol::wire::v1::feature_grid_server::FeatureGrid;
 use tonic::{Code, Request, Response, Status};
 use tracing::{Instrument as _, field};
 
+use super::rights::{CallerRights, SEEING};
 use super::{members, push};
 use crate::listening::grpc_timeout;
 use crate::node::Node;
@@ -52,31 +53,37 @@ impl FeatureGrid for FeatureGridService {
 
     async fn push_many(&self, request: Request<v1::PushManyRequest>) -> Result<Response<v1::PushManyResponse>, Status> {
         let deadline = deadline(&request);
-        let (metadata, _, request) = request.into_parts();
+        let (metadata, extensions, request) = request.into_parts();
         self.node.metrics.record_request(client(metadata.as_ref()));
         let _traced = traces::span("push", caller(metadata.as_ref()));
-        push::push_many(&self.node, request, deadline).await.map(Response::new)
+        push::push_many(&self.node, CallerIdentity::of(&extensions), request, deadline).await.map(Response::new)
     }
 
     async fn push(&self, request: Request<v1::PushRequest>) -> Result<Response<v1::PushResponse>, Status> {
         let begin = clock::monotonic();
         let deadline = deadline(&request);
-        let (metadata, _, request) = request.into_parts();
+        let (metadata, extensions, request) = request.into_parts();
         self.node.metrics.record_request(client(metadata.as_ref()));
         let source = &request.source;
         let bytes = request.payload.len();
         let span = tracing::debug_span!("push", source, bytes, trace_id = field::Empty, parent_id = field::Empty);
         traceparent::record_ids(&span, caller(metadata.as_ref()));
         let _traced = traces::span("push", caller(metadata.as_ref()));
-        let answer = push::push(&self.node, request, deadline).instrument(span).await;
+        let answer = push::push(&self.node, CallerIdentity::of(&extensions), request, deadline).instrument(span).await;
         self.node.metrics.record_push(outcome(&answer), clock::monotonic() - begin);
         answer.map(Response::new)
     }
 
-    async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::DescribeResponse>, Status> {
+    async fn describe(&self, request: Request<v1::DescribeRequest>) -> Result<Response<v1::DescribeResponse>, Status> {
         let plan = self.node.router.plan();
+        let caller = CallerIdentity::of(request.extensions());
+        // A right to push everywhere shows a limited reader all sources, but no further views.
+        let roles = if SEEING.iter().any(|role| caller.roles.contains(*role)) { SEEING } else { &AccessRole::ALL };
+        let mut description = v1::Description::from(&*plan);
+        CallerRights::new(caller, &plan, roles)
+            .restrict_description(&CallerRights::new(caller, &plan, &AccessRole::ALL), &mut description);
         Ok(Response::new(v1::DescribeResponse {
-            description: Some(v1::Description::from(&*plan)),
+            description: Some(description),
             control_index: plan.index.0,
             release: env!("CARGO_PKG_VERSION").to_owned(),
             addresses: members::addresses(&self.node),
@@ -89,7 +96,12 @@ impl FeatureGrid for FeatureGridService {
     ) -> Result<Response<v1::GetIdentityResponse>, Status> {
         let caller = CallerIdentity::of(request.extensions());
         let roles = caller.roles.iter().map(|role| role.name().to_owned()).collect();
-        Ok(Response::new(v1::GetIdentityResponse { identity: caller.name.to_string(), roles }))
+        let only = caller
+            .roles
+            .iter()
+            .filter_map(|role| Some((role.name().to_owned(), caller.scope(&[role])?.to_string())))
+            .collect();
+        Ok(Response::new(v1::GetIdentityResponse { identity: caller.name.to_string(), roles, only }))
     }
 }
 
@@ -143,9 +155,9 @@ pub(super) fn read_status(error: ReadError) -> Status {
 }
 
 /// Like [`read_status`], and adds the reason if a partition is halted.
-pub(super) fn read_status_with_halt(node: &Node, error: ReadError) -> Status {
+pub(super) fn read_status_with_halt(node: &Node, caller: &CallerIdentity, error: ReadError) -> Status {
     let status = read_status(error);
-    match node.progress.any_halted() {
+    match CallerRights::new(caller, &node.router.plan(), SEEING).halt_reason(node) {
         Some(why) => {
             Status::with_metadata(status.code(), format!("{}: {why}", status.message()), status.metadata().clone())
         }

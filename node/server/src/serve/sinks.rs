@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 
+use featuregrid_access::AccessRole;
 use featuregrid_actors::sinks::SinkEvaluator;
 use featuregrid_actors::sinks::encode::json;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
 use featuregrid_protocol::limits::KEY_PART_BYTES_MAX;
+use featuregrid_protocol::plan::ObjectKind;
 use featuregrid_protocol::sinks::SinkFailure;
 use featuregrid_protocol::value::Value;
 use featuregrid_protocol::wire::v1::{self, sinks_server::Sinks};
@@ -18,6 +20,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::rights::CallerRights;
 use super::security::quotation_policy;
 use super::service::read_status;
 use crate::cluster::peers::SinkQuery;
@@ -35,6 +38,9 @@ impl Sinks for SinkService {
             self.0.sinks.summarize(&query, quotation_policy(&request)),
             self.0.sinks.ranges_left_to_resend()
         );
+        let plan = self.0.router.plan();
+        let rights = CallerRights::of(request.extensions(), &plan, &[AccessRole::Read, AccessRole::Operate]);
+        reply.sinks.retain(|sink| rights.covers(ObjectKind::Sink, &sink.name));
         for sink in &mut reply.sinks {
             sink.resending_ranges = sink.resending_ranges.max(left.get(&sink.name).map_or(0, |left| *left as u32));
         }
@@ -42,6 +48,7 @@ impl Sinks for SinkService {
     }
 
     async fn show_sink_record(&self, request: Request<v1::ShowSinkRecordRequest>) -> Reply<v1::ShowSinkRecordResponse> {
+        self.require(&request, &request.get_ref().sink)?;
         let v1::ShowSinkRecordRequest { sink, keys } = request.into_inner();
         let evaluator = self.evaluator(&sink)?;
         let sink = &evaluator.sink;
@@ -58,6 +65,7 @@ impl Sinks for SinkService {
     }
 
     async fn resend_sink(&self, request: Request<v1::ResendSinkRequest>) -> Reply<v1::ResendSinkResponse> {
+        self.require(&request, &request.get_ref().sink)?;
         let name = request.into_inner().sink;
         let sink = Arc::clone(&self.evaluator(&name)?.sink);
         if !sink.follows_log() {
@@ -85,6 +93,7 @@ impl Sinks for SinkService {
         &self,
         request: Request<v1::SinkDeadLetterFilter>,
     ) -> Reply<Self::ListSinkDeadLettersStream> {
+        self.require(&request, &request.get_ref().sink)?;
         let filter = checked(request)?;
         if !self.0.plans.history().iter().any(|activation| activation.plan.sink(&filter.sink).is_some()) {
             self.evaluator(&filter.sink)?;
@@ -115,12 +124,18 @@ impl Sinks for SinkService {
         &self,
         request: Request<v1::SinkDeadLetterFilter>,
     ) -> Reply<v1::ReplaySinkDeadLettersResponse> {
+        self.require(&request, &request.get_ref().sink)?;
         let filter = checked(request)?;
         Ok(Response::new(self.0.sinks.replay(&self.evaluator(&filter.sink)?, &filter).await?))
     }
 }
 
 impl SinkService {
+    fn require<T>(&self, request: &Request<T>, sink: &str) -> Result<(), Status> {
+        CallerRights::of(request.extensions(), &self.0.router.plan(), &[AccessRole::Operate])
+            .require(ObjectKind::Sink, sink)
+    }
+
     fn evaluator(&self, name: &str) -> Result<SinkEvaluator, Status> {
         self.0
             .sinks

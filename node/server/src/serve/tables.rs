@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
+use featuregrid_access::AccessRole;
 use featuregrid_actors::tables::LoadMode;
+use featuregrid_protocol::plan::ObjectKind;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::tables_server::Tables;
 use futures_util::TryFutureExt as _;
 use tonic::{Request, Response, Status};
 
+use super::rights::{CallerRights, SEEING};
 use super::security::quotation_policy;
 use super::service::deadline;
 use crate::node::Node;
@@ -20,11 +23,23 @@ impl Tables for TableService {
         &self,
         request: Request<v1::ListTablesRequest>,
     ) -> Result<Response<v1::ListTablesResponse>, Status> {
-        Ok(Response::new(v1::ListTablesResponse { tables: self.0.tables.summarize(quotation_policy(&request)).await }))
+        let mut tables = self.0.tables.summarize(quotation_policy(&request)).await;
+        let plan = self.0.router.plan();
+        let rights = CallerRights::of(request.extensions(), &plan, SEEING);
+        tables.retain(|table| rights.covers(ObjectKind::View, &table.name));
+        Ok(Response::new(v1::ListTablesResponse { tables }))
     }
 
     async fn sync_table(&self, request: Request<v1::SyncTableRequest>) -> Result<Response<v1::TableSummary>, Status> {
         let v1::SyncTableRequest { ref table, compare, accept, prune } = *request.get_ref();
+        let roles = if compare || accept || prune { &[AccessRole::Define] } else { SEEING };
+        let plan = self.0.router.plan();
+        let rights = CallerRights::of(request.extensions(), &plan, roles);
+        rights.require(ObjectKind::View, table)?;
+        // The usual error lists all tables.
+        if rights.is_limited() && !plan.has_table(table) {
+            return Err(Status::not_found(format!("`{table}` is no table")));
+        }
         let deadline = deadline(&request);
         let sync = |mode| self.0.tables.sync(table, mode, quotation_policy(&request), deadline);
         let synced = match (accept, prune) {

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_protocol::control::ControlChange;
-use featuregrid_protocol::control::{ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use parking_lot::Mutex;
@@ -65,11 +63,16 @@ impl PlanRegistry {
         *self.level.lock() = level;
     }
 
-    /// The source text of an entry; empty if it was never activated.
+    /// The source text of an entry, as last amended; empty if it was never activated.
     #[must_use]
     pub fn text(&self, index: ControlIndex) -> Arc<str> {
-        let texts = self.texts.lock();
-        texts.get(&index).cloned().unwrap_or_default()
+        let revision = self.history().plan(index).map_or(index, |plan| plan.revision());
+        self.texts.lock().get(&revision).cloned().unwrap_or_default()
+    }
+
+    /// The texts of all activated entries and amendments, as they were written.
+    pub(crate) fn texts(&self) -> BTreeMap<ControlIndex, Arc<str>> {
+        self.texts.lock().clone()
     }
 
     #[must_use]
@@ -98,6 +101,20 @@ impl PlanRegistry {
         let known = changes.wait_for(|history| history.latest().index >= index).await;
         // `self` holds the sender, so the channel stays open.
         known.map_or_else(|_| self.history(), |history| Arc::clone(&history))
+    }
+
+    /// Waits for an activation or an amendment after `plan`.
+    pub(crate) async fn wait_for_change(&self, plan: &Plan) {
+        // `self` holds the sender, so the channel stays open.
+        let _ = self.history.subscribe().wait_for(|it| it.latest().plan.revision() > plan.revision()).await;
+    }
+
+    pub(crate) fn amend(&self, index: ControlIndex, text: &str) {
+        self.texts.lock().insert(index, text.into());
+        // Reads must not wait while the text is parsed.
+        let mut history = ActivationHistory::clone(&self.history());
+        history.amend(index, text);
+        self.history.send_replace(Arc::new(history));
     }
 
     /// Records the activation of an entry at these offsets.

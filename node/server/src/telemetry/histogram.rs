@@ -117,13 +117,48 @@ impl AtomicHistogram {
         self.0.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).sum()
     }
 
-    /// The percentile, rounded up to an edge. `None` if it is above the last edge or the histogram is empty.
+    /// See [`HistogramCounts::percentile`].
     #[must_use]
     pub fn percentile(&self, percent: u64) -> Option<Span> {
-        let rank = (self.count() * percent).div_ceil(100).max(1);
+        HistogramCounts::sum(self.0.edges, [self]).percentile(percent)
+    }
+}
+
+/// The buckets of histograms at one moment.
+#[derive(Clone, Debug)]
+pub struct HistogramCounts {
+    edges: &'static [Span],
+    buckets: [u64; EDGES_MAX + 1],
+}
+
+impl HistogramCounts {
+    /// All histograms must have these edges.
+    pub(super) fn sum<'h>(edges: &'static [Span], histograms: impl IntoIterator<Item = &'h AtomicHistogram>) -> Self {
+        let mut buckets = [0; EDGES_MAX + 1];
+        for histogram in histograms {
+            buckets.iter_mut().zip(&histogram.0.buckets).for_each(|(sum, it)| *sum += it.load(Ordering::Relaxed));
+        }
+        Self { edges, buckets }
+    }
+
+    /// The values that were recorded after `earlier`.
+    #[must_use]
+    pub fn since(&self, earlier: &Self) -> Self {
+        Self { edges: self.edges, buckets: std::array::from_fn(|at| self.buckets[at] - earlier.buckets[at]) }
+    }
+
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.buckets.iter().sum()
+    }
+
+    /// The percentile, rounded up to an edge. `None` if it is above the last edge or there are no values.
+    #[must_use]
+    pub fn percentile(&self, percent: u64) -> Option<Span> {
+        let rank = (self.total() * percent).div_ceil(100).max(1);
         let mut below = 0;
-        self.0.edges.iter().zip(&self.0.buckets).find_map(|(edge, bucket)| {
-            below += bucket.load(Ordering::Relaxed);
+        self.edges.iter().zip(self.buckets).find_map(|(edge, count)| {
+            below += count;
             (below >= rank).then_some(*edge)
         })
     }
@@ -159,6 +194,16 @@ mod tests {
     use prometheus_client::registry::{Registry, Unit};
 
     use super::*;
+
+    #[test]
+    fn a_difference_has_only_the_later_values() {
+        let histograms = [(); 2].map(|()| AtomicHistogram::new(&READ_EDGES));
+        histograms[0].observe(Span::seconds(1));
+        let earlier = HistogramCounts::sum(&READ_EDGES, &histograms);
+        histograms.iter().for_each(|it| it.observe(Span::millis(4)));
+        let later = HistogramCounts::sum(&READ_EDGES, &histograms).since(&earlier);
+        assert_eq!((later.total(), later.percentile(99)), (2, Some(Span::millis(5))));
+    }
 
     #[test]
     fn edges_are_upper_edges_and_buckets_add_up() {

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::decode::RoundingTally;
-use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome, SchemaComparison};
+use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome, RoundingTally, SchemaComparison};
 use featuregrid_base::clock;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::plan::FieldSlot;
-use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::time::epoch;
+use featuregrid_protocol::time::{Timestamp, epoch};
 use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -155,11 +153,11 @@ impl InputProblems {
         }
     }
 
-    /// One line for each problem that was found under control entry `index`.
+    /// One line for each problem that was found under control entry `index`, in the sources that are wanted.
     #[must_use]
-    pub fn lines(&self, index: ControlIndex) -> Vec<InputQuotation> {
+    pub fn lines(&self, index: ControlIndex, is_wanted: impl Fn(SourceId) -> bool) -> Vec<InputQuotation> {
         let mut lines = Vec::new();
-        for problems in self.state.lock().sources.values().filter(|problems| problems.index >= index) {
+        for (_, problems) in self.state.lock().sources.iter().filter(|(id, it)| it.index >= index && is_wanted(**id)) {
             lines.extend(problems.examples.values().map(|(_, text)| text.clone()));
             lines.extend(problems.unseen.iter().flatten().map(|(_, text)| text.clone()));
             lines.extend(problems.schemas.lines().chain(&problems.rounding_lines).cloned().map(InputQuotation::from));

@@ -28,7 +28,7 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 use super::clients::ClientLibrary;
 use super::feature_status::FeatureStatusMeter;
 use super::health::HealthMeters;
-use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, READ_EDGES, STAGE_EDGES};
+use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, HistogramCounts, READ_EDGES, STAGE_EDGES};
 use super::ingested::{PartitionMeter, SourceMeters};
 use super::input_problems::InputProblems;
 use super::names::{MEMBER_STATES, MetricDescriptor};
@@ -371,6 +371,12 @@ impl NodeMetrics {
     pub fn record_read(&self, api: ReadApi, outcome: RequestOutcome, took: Span) {
         let series = || of(&self.reads, &names::READ, &[READ_APIS[api as usize], REQUEST_OUTCOMES[outcome as usize]]);
         self.read_series[api as usize][outcome as usize].get_or_init(series).observe(took);
+    }
+
+    /// The durations of the reads of all APIs that have ended in this way.
+    #[must_use]
+    pub fn reads(&self, outcome: RequestOutcome) -> HistogramCounts {
+        HistogramCounts::sum(&READ_EDGES, self.read_series.iter().filter_map(|of_api| of_api[outcome as usize].get()))
     }
 
     pub fn record_request(&self, client: ClientLibrary) {

@@ -1,9 +1,9 @@
 //! What has become of the events of a push, over all its batches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_base::say;
-use featuregrid_base::terminal::thousands;
+use featuregrid_base::terminal::{escaped_line, thousands};
 use featuregrid_files::push::FileEvent;
 use featuregrid_protocol::wire::v1::{EventProblem, PushManyResponse};
 use serde_json::json;
@@ -45,6 +45,7 @@ pub(super) struct PushTally {
     /// `None` before the first appended event.
     missing_fields: Option<Vec<String>>,
     token: BTreeMap<u32, u64>,
+    deprecations: BTreeSet<String>,
 }
 
 impl PushTally {
@@ -59,6 +60,7 @@ impl PushTally {
         self.maybe_late.add(batch, &reply.maybe_late);
         self.partly_used.add(batch, &reply.warnings);
         self.token.extend(reply.token.unwrap_or_default().offsets);
+        self.deprecations.extend(reply.deprecations);
         if reply.appended > 0 {
             let missing = self.missing_fields.get_or_insert_with(|| reply.missing_fields.clone());
             missing.retain(|field| reply.missing_fields.contains(field));
@@ -68,6 +70,7 @@ impl PushTally {
     pub(super) fn warnings(&self) -> Vec<String> {
         let missing = self.missing_fields.iter().flatten();
         [
+            self.deprecations.iter().map(|sentence| escaped_line(sentence)).collect(),
             self.invalid.lines("are invalid, and were not appended"),
             self.late.lines("are late; sort events by time before a push, or add past ones with an import"),
             Vec::from_iter((self.late.count > 0).then(|| REPEATED_EVENTS.to_owned())),

@@ -75,18 +75,26 @@ pub(super) fn write(set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
 }
 
 /// Writes the lines of `eval`, in which a row does not depend on the others: it has only its own members, sorted by
-/// name, and its results have a prefix only if its own views need one.
+/// name, and its results have a prefix only if its own views, or the selected features, need one.
 pub fn print(plan: &Plan, set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
     let mut out = BufWriter::new(out);
     let mut labels: Vec<&SpineColumn> = set.spine.columns.iter().collect();
     labels.sort_by_key(|column| &column.name);
     for row in 0..set.answers.rows() {
-        let is_requested = |view: &usize| set.answers.of_view(*view).iter().any(|it| it.mark(row).status().is_some());
-        let views: Vec<usize> = (0..plan.readable_views().count()).filter(is_requested).collect();
-        let names = plan.result_names(&views, set.spine.added.has_full_names);
-        let results = names.iter().flatten().zip(views.iter().flat_map(|view| set.answers.of_view(*view)));
+        let (names, columns) = results_of_row(plan, set, row);
+        let results = names.iter().zip(columns);
         let own = labels.iter().copied().filter(|column| !column.cells.is_absent(row));
         writeln!(out, "{}", serde_json::to_string(&OutputLine::new(row, true, own, results)?)?)?;
     }
     Ok(out.flush()?)
+}
+
+fn results_of_row<'s>(plan: &Plan, set: &'s TrainingSet, row: usize) -> (Vec<String>, Vec<&'s TrainingColumn>) {
+    if set.spine.selected.ordered.is_some() {
+        return set.answers.columns.iter().map(|column| (column.name.clone(), column)).unzip();
+    }
+    let is_requested = |view: &usize| set.answers.of_view(*view).iter().any(|it| it.mark(row).status().is_some());
+    let views: Vec<usize> = (0..plan.readable_views().count()).filter(is_requested).collect();
+    let names = plan.result_names(&views, set.spine.added.has_full_names).into_iter().flatten();
+    names.zip(views.iter().flat_map(|view| set.answers.of_view(*view))).unzip()
 }

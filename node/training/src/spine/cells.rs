@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use arrow_array::ArrayRef;
 use arrow_schema::{DataType, FieldRef};
 use featuregrid_files::input::cell::{TableCell, is_number, without_trailing_zeros};
-use featuregrid_protocol::request::{RawRequestValue, TypedRequestValue};
+use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Timestamp, civil, epoch};
 use featuregrid_protocol::value::Value;
 use serde_json::Value as Json;
@@ -46,19 +46,6 @@ impl SpineCells {
         match self.cell(row) {
             TableCell::Text(text) => Some(text.into()),
             other => serde_json::from_str(&other.into_json()).ok()?,
-        }
-    }
-
-    /// The cell as an unparsed request value; numbers keep their digits.
-    pub(super) fn written(&self, row: usize) -> RawRequestValue<'_> {
-        match self.cell(row) {
-            TableCell::Null => RawRequestValue::Null,
-            TableCell::Bool(truth) => RawRequestValue::Bool(truth),
-            TableCell::Float(float) => RawRequestValue::Number(float.to_string().into()),
-            number @ (TableCell::Int(_) | TableCell::Number(_)) => RawRequestValue::Number(number.into_text()),
-            text @ (TableCell::Text(_) | TableCell::Bytes(_)) => RawRequestValue::Text(text.into_text()),
-            TableCell::Time(time) | TableCell::Date(time) => RawRequestValue::Timestamp(time),
-            nested @ TableCell::Nested(_) => RawRequestValue::Composite(nested.into_text()),
         }
     }
 

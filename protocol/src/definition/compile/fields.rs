@@ -190,9 +190,9 @@ impl NameResolver for FieldResolver<'_> {
                 if first != class {
                     let first = first.name();
                     let class = class.name();
-                    let line = at.line;
+                    let line = errors.line_name(at);
                     let message = format!(
-                        "{name} is used as {class} here and as {first} in line {line}; declare the field with a `type`"
+                        "{name} is used as {class} here and as {first} in {line}; declare the field with a `type`"
                     );
                     return reject(errors, word.at, message);
                 }

@@ -201,9 +201,8 @@ fn check_names(view: &ViewDraft, errors: &mut ErrorCollector) {
         let first = *seen.entry(name.value.as_str()).or_insert(name.at);
         if first != name.at {
             let shown = quoted(&name.value);
-            let line = first.line;
-            errors
-                .add(name.at, format!("the result {shown} already exists in line {line}; rename one of the features"));
+            let line = errors.line_name(first);
+            errors.add(name.at, format!("the result {shown} already exists in {line}; rename one of the features"));
         }
     }
 }

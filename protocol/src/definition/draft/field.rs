@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::source::kind;
 use super::{DeclaredType, FieldDraft, FieldOrigin, expression, list};
-use crate::definition::shape::{SectionKeys, YamlSection, path, reject};
+use crate::definition::shape::{SectionKeys, YamlSection, path, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, YamlStyle};
 use crate::format_level::FormatLevel;
@@ -17,7 +17,7 @@ use crate::time::{Timestamp, civil, zone};
 use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const FIELD: SectionKeys = SectionKeys {
-    known: &["path", "type", "expr", "from", "zone", "pattern", "encoding", "on_error", "nulls"],
+    known: with_metadata!["path", "type", "expr", "from", "zone", "pattern", "encoding", "on_error", "nulls"],
     unsupported: &[],
 };
 pub(super) const EVENT_TIMESTAMP: SectionKeys =

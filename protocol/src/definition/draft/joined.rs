@@ -1,14 +1,15 @@
 //! Parses a joined view: joins, request values and derived results.
 
 use super::{DerivedDraft, RequestValueDraft, joined_expression, view};
-use crate::definition::shape::{SectionKeys, YamlSection, check_name, reject};
+use crate::definition::shape::{SectionKeys, YamlSection, check_name, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, SourceText};
 use crate::expression::SyntaxTree;
 use crate::limits::JOINS_MAX;
 use crate::yaml::{YamlNode, YamlValue};
 
-pub(super) const JOINED_VIEW: SectionKeys = SectionKeys { known: &["joins", "request", "derived"], unsupported: &[] };
+pub(super) const JOINED_VIEW: SectionKeys =
+    SectionKeys { known: with_metadata!["joins", "request", "derived"], unsupported: &[] };
 pub(super) const JOIN: SectionKeys = SectionKeys { known: &["view", "key"], unsupported: &[] };
 
 #[derive(Debug)]

@@ -68,7 +68,7 @@ pub(super) fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) 
             let mut others = section.entries.iter().map(|(name, _)| name).chain(values.iter().map(|it| &it.name));
             if let Some(other) = others.find(|other| value.records.is_some() && other.value == value.name.value) {
                 let message =
-                    format!("the request value {} exists in line {} too", quoted(&other.value), other.at.line);
+                    format!("the request value {} exists in {} too", quoted(&other.value), errors.line_name(other.at));
                 errors.add(value.name.at, format!("{message}; rename one of them"));
             }
             values.push(value);

@@ -12,7 +12,7 @@ pub(super) use self::model::MODEL;
 pub(in crate::definition) use self::model::ModelDraft;
 pub(in crate::definition) use self::request::BodyDraft;
 use super::{expression, words};
-use crate::definition::shape::{SectionKeys, YamlSection, reject};
+use crate::definition::shape::{SectionKeys, YamlSection, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
@@ -22,7 +22,7 @@ use crate::time::Span;
 use crate::yaml::YamlNode;
 
 pub(super) const SINK: SectionKeys = SectionKeys {
-    known: &[
+    known: with_metadata![
         "trigger", "every", "wait", "from", "where", "becomes", "fields", "features", "model", "behind", "kafka",
         "http", "redis", "parquet",
     ],

@@ -2,7 +2,7 @@
 
 use super::field::{self, one_of};
 use super::{FieldDraft, SourceDraft, format};
-use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, reject};
+use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::format_level::FormatLevel;
@@ -15,7 +15,7 @@ use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const SOURCE: SectionKeys = SectionKeys {
-    known: &[
+    known: with_metadata![
         "kafka",
         "format",
         "reading",

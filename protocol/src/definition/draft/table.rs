@@ -1,22 +1,21 @@
 //! Parses a table: its topic or files, its fields and its times.
 
 use super::{FieldOrigin, SourceDraft, expression, field, format, source};
-use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
+use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::SyntaxTree;
 use crate::format_level::FormatLevel;
 use crate::path::{PathStep, folded_name};
-use crate::plan::ErrorPolicy;
 use crate::plan::{
-    DateOrder, DatedRows, DecimalMark, FieldKind, FieldPlan, FieldRules, LatePolicy, LatenessClock, ReadingVersion,
-    RecordFormat, RecordPart, RowShare, TableFiles, TablePlan, UndatedPolicy,
+    DateOrder, DatedRows, DecimalMark, ErrorPolicy, FieldKind, FieldPlan, FieldRules, LatePolicy, LatenessClock,
+    ReadingVersion, RecordFormat, RecordPart, RowShare, TableFiles, TablePlan, UndatedPolicy,
 };
 use crate::time::Span;
 use crate::yaml::YamlNode;
 
 pub(super) const TABLE: SectionKeys = SectionKeys {
-    known: &[
+    known: with_metadata![
         "entity",
         "kafka",
         "files",

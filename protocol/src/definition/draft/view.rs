@@ -1,10 +1,12 @@
 //! Parses a feature view: entity, source, filter, features, request values and derived features.
 
 use super::field::one_of;
+use crate::definition::shape::{
+    NOT_SUPPORTED, SectionKeys, YamlSection, check_name, nonzero_duration, reject, truth, with_metadata,
+};
 
 use super::window::{self, HopSetting, WindowOptions};
 use super::{DerivedDraft, ExpressionParser, FeatureDraft, ViewDraft, expression, list, words};
-use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, nonzero_duration, reject, truth};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
@@ -15,12 +17,12 @@ use crate::time::Span;
 use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const VIEW: SectionKeys = SectionKeys {
-    known: &["entity", "source", "where", "missing", "max_age", "ttl", "features", "request", "derived"],
+    known: with_metadata!["entity", "source", "where", "missing", "max_age", "ttl", "features", "request", "derived"],
     unsupported: &[("order_by", NOT_SUPPORTED)],
 };
-pub(super) const DERIVED: SectionKeys = SectionKeys { known: &["expr", "default"], unsupported: &[] };
+pub(super) const DERIVED: SectionKeys = SectionKeys { known: with_metadata!["expr", "default"], unsupported: &[] };
 pub(super) const FEATURE: SectionKeys = SectionKeys {
-    known: &[
+    known: with_metadata![
         "count",
         "sum",
         "mean",

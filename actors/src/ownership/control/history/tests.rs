@@ -37,6 +37,7 @@ fn plan(index: u64) -> Arc<Plan> {
         sinks: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
+        metadata: Default::default(),
     })
 }
 

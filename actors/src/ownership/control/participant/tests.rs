@@ -229,3 +229,17 @@ fn damaged_entry_is_reported_and_not_skipped() {
     assert_eq!(other_effects(&out), [OwnershipEffect::Damaged { key: ObjectKey::Control(ControlIndex(1)), error }]);
     assert_eq!(requested_keys(&mut participant, ms(600)), [ObjectKey::Control(ControlIndex(1))]);
 }
+
+#[test]
+fn an_amendment_needs_neither_a_hold_nor_a_decision() {
+    let mut participant = new();
+    let mut store = ScriptedStore::default();
+    let amendment = ControlEntry { change: ControlChange::Amendment { definitions: String::new() }, ..entry(1) };
+    store.put(ObjectKey::Control(ControlIndex(0)), &genesis());
+    store.put(ObjectKey::Control(ControlIndex(1)), &amendment);
+    let out = at(&mut participant, ms(0));
+    let seen = store.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
+    assert_eq!(seen[1..], [OwnershipEffect::Amend { entry: amendment }]);
+    assert_eq!(participant.free_index(), Some(ControlIndex(2)));
+    assert_eq!([participant.active().unwrap().0, participant.revision()], [0, 1].map(ControlIndex));
+}

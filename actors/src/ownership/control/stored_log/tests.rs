@@ -145,3 +145,12 @@ fn child_without_a_manifest_has_that_of_its_parent() {
     let later = replay(&log_of(vec![split(), apply()]));
     assert_eq!(later.lost_snapshots(&parent), Vec::from_iter(children().map(SnapshotLoss::Unclaimed)));
 }
+
+#[test]
+fn an_amendment_without_a_decision_is_no_gap() {
+    let amendment = || ControlChange::Amendment { definitions: TEXT.to_owned() };
+    let mut objects = log_of(vec![amendment(), apply(), amendment()]);
+    objects.retain(|key, _| ![decision(1), decision(3)].contains(key));
+    let log = replay(&objects);
+    assert_eq!([log.served().index, log.served().revision()], [2, 3].map(ControlIndex));
+}

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use crate::query::PageQuery;
 use crate::view::charts::{ChartBar, bar_chart, tick};
 use crate::view::format;
-use crate::view::parts::{StatusTone, badge, card, command, count, figure, notice, or_dash, sentence, text};
+use crate::view::parts::{badge, card, command, count, figure, notes, or_dash, text};
 use crate::view::table::TableColumn::{Left, Right};
 use crate::view::table::table;
 
@@ -16,7 +16,7 @@ const TICKS: usize = 6;
 
 pub(super) fn section(query: &PageQuery, reply: &GetFeatureHealthResponse) -> Markup {
     html! {
-        @for warning in &reply.warnings { (notice(StatusTone::Neutral, sentence(warning))) }
+        (notes(&reply.warnings))
         @for health in &reply.features {
             (figures(reply, health))
             (distribution(query, reply, health))

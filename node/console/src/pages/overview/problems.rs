@@ -40,7 +40,8 @@ impl ProblemList {
             let time = format::duration(format::now_micros().saturating_sub(it.since_micros));
             // A node of 0.2.0 does not hide the error that follows the name of a sink, which may quote a record.
             let sink = it.waiting_for.split(": ").next().filter(|_| it.cause == "sink" && !may_quote_records);
-            self.add(Bad, format!("{name} has waited {time} for {}; {}", sink.unwrap_or(&it.waiting_for), it.help));
+            let help = if it.help.is_empty() { String::new() } else { format!("; {}", it.help) };
+            self.add(Bad, format!("{name} has waited {time} for {}{help}", sink.unwrap_or(&it.waiting_for)));
         }
         for it in &status.partitions {
             let partition = format!("`{}` {}", it.source, it.partition);

@@ -18,7 +18,6 @@ use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_base::{clock, entropy};
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};
-use featuregrid_protocol::definition;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
 use featuregrid_protocol::mutations;
@@ -80,7 +79,8 @@ pub(super) struct OwnershipEventLoop {
 fn genesis(settings: &OwnershipSettings, plan: &Plan) -> Result<ControlChange, OwnershipTaskError> {
     let v0 = (settings.earliest)(plan)?;
     let newest_deleted = (settings.newest_deleted)(plan, &v0)?;
-    let OwnershipSettings { ranges, definitions, .. } = settings.clone();
+    let ranges = settings.ranges;
+    let definitions = settings.definitions.text().to_owned();
     let level = first_level();
     Ok(match newest_deleted.is_empty() {
         true => ControlChange::genesis(level, ranges, v0, definitions),
@@ -102,9 +102,11 @@ impl OwnershipEventLoop {
         published: PublishedState,
         settings: &OwnershipSettings,
     ) -> Result<(Self, StartedIncarnation), OwnershipTaskError> {
-        // Validate the requested definitions before writing anything.
-        let plan = definition::compile(&settings.definitions, &settings.file, None, ControlIndex(0))?;
-        let genesis = settings.awaited_log.is_none().then(|| genesis(settings, &plan)).transpose()?;
+        // Validate the requested definitions before writing anything. Those of one owner may need the cluster's.
+        let is_partial = settings.has_cluster && settings.definitions.owner().is_some();
+        let plan = (!is_partial).then(|| settings.definitions.plan()).transpose()?;
+        let genesis =
+            plan.as_ref().filter(|_| settings.awaited_log.is_none()).map(|plan| genesis(settings, plan)).transpose()?;
         let engine = OwnershipEngine::new(settings.node, entropy::number(), genesis);
         let mut event_loop = Self {
             controller: RangeController::new(settings.node, engine, settings.replicas),
@@ -137,7 +139,7 @@ impl OwnershipEventLoop {
         event_loop.cluster_view.join(me, event_loop.cluster)?;
         event_loop.discover(deadline)?;
         event_loop.has_joined = true;
-        event_loop.reconcile_file(deadline, settings, &plan)?;
+        event_loop.reconcile_file(deadline, settings, plan.as_ref())?;
         event_loop.run_until(deadline, "computing the ranges of this node", |event_loop| {
             event_loop.controller.may_start_replicas()
         })?;
@@ -379,6 +381,7 @@ impl OwnershipEventLoop {
                 self.held = Some((index, clock::monotonic()));
             }
             OwnershipEffect::Activate { entry, at, level } => self.activated(&entry, level, at)?,
+            OwnershipEffect::Amend { entry } => self.amended(&entry),
             OwnershipEffect::Split { bits } => self.end_parents(bits),
             OwnershipEffect::Abort { index } => {
                 let stood_ms = self.resume_readers().0 / 1000;

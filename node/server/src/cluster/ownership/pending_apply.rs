@@ -7,8 +7,7 @@ use featuregrid_actors::ownership::control::LevelUpgrade;
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::backfill::BackfillRequest;
-use featuregrid_protocol::control::ControlChange;
-use featuregrid_protocol::control::ControlDecision;
+use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
@@ -57,7 +56,7 @@ impl From<ApplyError> for ClassifiedError {
 
 #[derive(Clone, Debug)]
 pub enum RequestedChange {
-    /// A change that was checked against the plan of entry `after`.
+    /// A change that was checked against the plan whose revision is `after`.
     Entry {
         change: ControlChange,
         after: ControlIndex,
@@ -107,7 +106,8 @@ impl PendingApply {
     /// Records the outcome of an attempt. Returns `None` if the request has failed for good.
     pub(super) fn after_attempt(mut self, conclusion: &ProposalOutcome) -> Option<Self> {
         match conclusion {
-            ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. }) => {}
+            ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. })
+            | ProposalOutcome::Amended => {}
             ProposalOutcome::Superseded => {
                 self.end(Err(ApplyError::Superseded));
                 return None;

@@ -6,6 +6,7 @@
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::ControlIndex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -42,14 +43,15 @@ impl LastStart {
         stored.check.is_none_or(|stored| stored == check).then_some(Self { check: Some(check), ..stored })
     }
 
-    /// Records that the node runs with the text `file`, whether that was applied or not.
-    pub(crate) fn record_start(path: &Path, file: &str, plans: &PlanRegistry) {
+    /// Records that the node runs with `files`, whether they were applied or not.
+    pub(crate) fn record_start(path: &Path, files: &DefinitionSet, plans: &PlanRegistry) {
         let active = plans.latest();
         // The definitions that answer during the backfill of the file are the version before it, to which an edit may return.
         let is_backfilled =
-            active.backfill().is_some_and(|it| it.request.import.is_none() && it.request.definitions == file);
-        let index = ControlIndex(active.index.0 + u64::from(is_backfilled));
-        if let Err(error) = Self::record(path, file, &plans.text(active.index), index) {
+            active.backfill().is_some_and(|it| files.is_in(&it.request.definitions) && it.request.import.is_none())
+                && (files.owner().is_none() || !files.is_in(&plans.text(active.index)));
+        let index = ControlIndex(active.revision().0 + u64::from(is_backfilled));
+        if let Err(error) = Self::record(path, files.text(), &plans.text(active.index), index) {
             let path = path.display();
             tracing::warn!(%path, %error, "cannot record the definitions file; the next start may take it as edited");
         }
@@ -68,6 +70,11 @@ impl LastStart {
         record.write_all(&serde_json::to_vec(&start)?)?;
         record.sync_all()
     }
+}
+
+/// For a node that does not use its files.
+pub(crate) fn apply_advice(files: &DefinitionSet) -> String {
+    format!("to use the file, run `featuregrid apply {}{}`", files.owner().map_or("", |_| "--only "), files.name())
 }
 
 /// A definitions file that differs from the active definitions.

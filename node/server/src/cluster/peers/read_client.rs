@@ -1,4 +1,4 @@
-//! The client for forwarded reads, format levels, sinks, backfills and snapshots.
+//! The client for forwarded reads, format levels, sinks, backfills, snapshots and usage.
 //! All messages are encrypted with the cluster's keys.
 
 use std::collections::BTreeMap;
@@ -14,6 +14,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, READ_MESSAGE_BYTES_MAX};
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::usage::UsageRecord;
 use featuregrid_protocol::wire::peer::Sealed;
 use featuregrid_protocol::wire::peer::peer_client::PeerClient;
 use parking_lot::Mutex;
@@ -124,6 +125,11 @@ impl PeerCalls {
     pub(crate) async fn backfill(self) -> anyhow::Result<BackfillProgress> {
         let Self { client, member } = self;
         client.open(client.client(member.node)?.backfill(client.seal(&[])?).await?)
+    }
+
+    pub(crate) async fn usage(self) -> anyhow::Result<UsageRecord> {
+        let Self { client, member } = self;
+        client.open(client.client(member.node)?.usage(client.seal(&[])?).await?)
     }
 
     /// The sizes of the snapshots of its ranges.

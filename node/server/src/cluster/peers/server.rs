@@ -10,14 +10,14 @@ use featuregrid_base::clock;
 use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::Nonce;
+use featuregrid_protocol::usage::UsageRecord;
 use featuregrid_protocol::wire::peer::peer_server::{Peer, PeerServer as Service};
 use featuregrid_protocol::wire::peer::{Heard, Sealed};
 use tonic::transport::Server as Transport;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::membership::Membership;
-use super::message::{Envelope, PeerMessage, SupportedLevel};
-use super::message::{SinkQuery, SinkStatuses, SnapshotSizes};
+use super::message::{Envelope, PeerMessage, SinkQuery, SinkStatuses, SnapshotSizes, SupportedLevel};
 use super::read_client::MESSAGE_BYTES_MAX;
 use super::seeds::ANY_CLUSTER;
 use crate::cluster::gossip::ClusterKeyring;
@@ -56,6 +56,7 @@ pub trait PeerRequests: Send + Sync {
     async fn answer(&self, request: RemoteRequest) -> RemoteReply;
     fn sinks(&self, query: &SinkQuery) -> Vec<SinkStatus>;
     fn backfill(&self) -> BackfillProgress;
+    fn usage(&self) -> UsageRecord;
 }
 
 #[derive(Clone, Default)]
@@ -102,6 +103,11 @@ impl Peer for SealedCalls {
     async fn backfill(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
         self.question(request)?;
         self.reply(&started(self.requests.get())?.backfill())
+    }
+
+    async fn usage(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
+        self.question(request)?;
+        self.reply(&started(self.requests.get())?.usage())
     }
 
     async fn snapshots(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {

@@ -1,16 +1,18 @@
 //! Errors in the format of Feast's clients: a JSON string that holds a JSON object with module, class and message, from
 //! which they raise Feast's own exception.
 
+use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use featuregrid_access::CallRefusal;
 use featuregrid_admission::ReadRefusal;
 use featuregrid_protocol::limits::{FEAST_BODY_BYTES_MAX, FEAST_REQUEST_TIME_MAX};
+use featuregrid_protocol::plan::UnknownName;
 use serde_json::json;
+use tonic::{Code, Status};
 
 use crate::routing::ReadError;
 use crate::serve::receive::ReceiveError;
-use crate::serve::requested::UnknownName;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FeastError {
@@ -29,6 +31,16 @@ impl FeastError {
     /// Status 400 instead of Feast's 500, which its clients would retry three times.
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    /// For a name that a caller with limited rights has sent.
+    pub(super) fn of_rights(refusal: Status) -> Self {
+        match refusal.code() {
+            Code::NotFound => {
+                Self { class: "FeastObjectNotFoundException", ..Self::new(StatusCode::NOT_FOUND, refusal.message()) }
+            }
+            _ => Self { class: "FeastPermissionError", ..Self::new(StatusCode::FORBIDDEN, refusal.message()) },
+        }
     }
 
     /// The body of the reply.
@@ -98,7 +110,10 @@ impl From<&CallRefusal> for FeastError {
 
 impl IntoResponse for FeastError {
     fn into_response(self) -> Response {
-        (self.status, super::http::JSON, self.detail()).into_response()
+        // For the audit log.
+        let denial =
+            (self.status == StatusCode::FORBIDDEN).then(|| Extension(Status::permission_denied(&self.message)));
+        (self.status, super::http::JSON, denial, self.detail()).into_response()
     }
 }
 

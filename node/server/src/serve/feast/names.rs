@@ -1,25 +1,50 @@
 //! Resolves the features of a request, and encodes their names for its reply.
 
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode};
+use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_protocol::limits::SERVICE_ENTRIES_MAX;
-use featuregrid_protocol::plan::{Plan, ServiceResult};
+use featuregrid_protocol::plan::{ObjectKind, Plan, ServiceResult};
 
 use super::error::FeastError;
 use crate::serve::requested::RequestedResults;
 use crate::serve::resolved::ResolvedRead;
+use crate::serve::rights::CallerRights;
+
+/// Proxies refuse long headers.
+const HEADER_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub(super) struct FeastNames {
     pub(super) resolved: ResolvedRead,
     /// The result names of the reply, each in quotes and after a comma.
     pub(super) encoded: String,
+    pub(super) deprecations: Option<HeaderValue>,
 }
 
 impl FeastNames {
-    pub(super) fn new(plan: &Plan, service: &str, features: &[String], full: bool) -> Result<Self, FeastError> {
-        let requested = requested(plan, Some(service).filter(|name| !name.is_empty()), features)?;
+    pub(super) fn new(
+        plan: &Plan,
+        caller: &CallerIdentity,
+        service: &str,
+        features: &[String],
+        full: bool,
+    ) -> Result<Self, FeastError> {
+        let rights = CallerRights::new(caller, plan, &[AccessRole::Read]);
+        let requested = requested(plan, &rights, Some(service).filter(|name| !name.is_empty()), features)?;
         let encoded = names(plan, &requested, full)?.iter().flat_map(|name| [",\"", name, "\""]).collect();
-        Ok(Self { resolved: ResolvedRead::new(plan, requested), encoded })
+        let resolved = ResolvedRead::new(plan, requested).of_service(service);
+        let sentences = resolved.deprecations(plan).join("; ");
+        let ascii = sentences.chars().map(|c| {
+            if c.is_ascii_graphic() {
+                c
+            } else if c.is_whitespace() {
+                ' '
+            } else {
+                '?'
+            }
+        });
+        let deprecations = HeaderValue::try_from(ascii.take(HEADER_BYTES_MAX).collect::<String>().trim_end()).ok();
+        Ok(Self { resolved, encoded, deprecations: deprecations.filter(|header| !header.is_empty()) })
     }
 }
 
@@ -29,8 +54,14 @@ impl AsRef<ResolvedRead> for FeastNames {
     }
 }
 
-fn requested(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<RequestedResults, FeastError> {
+fn requested(
+    plan: &Plan,
+    rights: &CallerRights<'_>,
+    service: Option<&str>,
+    features: &[String],
+) -> Result<RequestedResults, FeastError> {
     if let Some(service) = service {
+        rights.require(ObjectKind::Service, service).map_err(FeastError::of_rights)?;
         return Ok(RequestedResults::of_service(plan, service)?);
     }
     if features.is_empty() {
@@ -47,6 +78,7 @@ fn requested(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<
     };
     let pairs = features.iter().map(pair).collect::<Result<Vec<_>, _>>()?;
     let pairs: Vec<(&str, &str)> = pairs.iter().map(|(view, name)| (view.as_str(), name.as_str())).collect();
+    pairs.iter().try_for_each(|(view, name)| rights.require_feature(view, name)).map_err(FeastError::of_rights)?;
     Ok(RequestedResults::of_features(plan, &pairs)?)
 }
 

@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::{HeaderName, StatusCode};
+use axum::http::request::Parts;
+use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
+use featuregrid_access::CallerIdentity;
 use featuregrid_actors::window::AsOf;
 use featuregrid_admission::{ReadTicket, ReplyBody, ReplyProtocol, UnsentReplies};
 use featuregrid_base::clock;
@@ -39,6 +41,7 @@ use crate::telemetry::metrics::ReadApi;
 use crate::telemetry::{ClientLibrary, RequestOutcome, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
+const DEPRECATIONS_HEADER: HeaderName = HeaderName::from_static("featuregrid-deprecated");
 const TIMEOUT: Duration = Duration::from_micros(FEAST_REQUEST_TIME_MAX.0.unsigned_abs());
 /// The read times out this much earlier than the request, so that the client gets the specific error.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
@@ -46,6 +49,12 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 struct HandlerState {
     node: Arc<Node>,
     names: NameCache<FeastNames>,
+}
+
+struct FeastAnswer {
+    evaluation_time: Timestamp,
+    reply: String,
+    deprecations: Option<HeaderValue>,
 }
 
 pub(super) fn handler(node: Arc<Node>) -> ReadHandler {
@@ -65,7 +74,7 @@ async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent:
     let caller = caller(request.headers());
     traceparent::record_ids(&span, caller);
     let _traced = traces::span("read", caller);
-    let response = respond(&state, request.into_body(), unsent).instrument(span).await.into_response();
+    let response = respond(&state, request, unsent).instrument(span).await.into_response();
     let outcome = match response.status() {
         StatusCode::OK => RequestOutcome::Ok,
         StatusCode::SERVICE_UNAVAILABLE => RequestOutcome::Unavailable,
@@ -77,28 +86,37 @@ async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent:
     response
 }
 
-async fn respond(state: &HandlerState, body: Body, unsent: Arc<UnsentReplies>) -> Result<Response, FeastError> {
+async fn respond(state: &HandlerState, request: Request, unsent: Arc<UnsentReplies>) -> Result<Response, FeastError> {
     let ticket = state.node.router.admission().ticket(unsent.class(), TIMEOUT);
+    let (Parts { extensions, .. }, body) = request.into_parts();
+    let caller = CallerIdentity::of(&extensions);
     let body = receive(body, FEAST_BODY_BYTES_MAX, &ticket).await?;
     // Boxed, because each layer above would copy its state.
     let answered =
-        tokio::time::timeout_at(ticket.expires().into(), ticket.run(|| answer(state, &body, &ticket).boxed()));
-    let (evaluation_time, reply) = answered.await.map_err(|_| ReceiveError::Slow)??;
+        tokio::time::timeout_at(ticket.expires().into(), ticket.run(|| answer(state, caller, &body, &ticket).boxed()));
+    let FeastAnswer { evaluation_time, reply, deprecations } = answered.await.map_err(|_| ReceiveError::Slow)??;
     let body = Body::new(ReplyBody::new(reply.into_bytes(), ReplyProtocol::Http, &ticket, unsent));
-    Ok((JSON, [(EVALUATION_TIME_HEADER, reply::format_timestamp(evaluation_time))], body).into_response())
+    Ok((
+        JSON,
+        [(EVALUATION_TIME_HEADER, reply::format_timestamp(evaluation_time))],
+        deprecations.map(|it| [(DEPRECATIONS_HEADER, it)]),
+        body,
+    )
+        .into_response())
 }
 
 async fn answer(
     HandlerState { node, names }: &HandlerState,
+    caller: &CallerIdentity,
     body: &[u8],
     ticket: &Arc<ReadTicket>,
-) -> Result<(Timestamp, String), FeastError> {
+) -> Result<FeastAnswer, FeastError> {
     let wrong_clock = |error: WrongClock| FeastError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
     node.clock.require_right().map_err(wrong_clock)?;
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let plan = node.router.plan();
-        let query = parse_query(&plan, names, body)?;
+        let query = parse_query(&plan, caller, names, body)?;
         let resolved = &query.names.resolved;
         tracing::Span::current().record("entities", query.rows);
         ticket.reserve(query.rows, resolved.size(reply::WIDTH))?;
@@ -117,10 +135,9 @@ async fn answer(
         ticket.reserve_variable(variable_bytes)?;
         node.sinks.log_answers(&plan, &answers);
         resolved.sample(node, &plan, columns);
-        return Ok((
-            evaluation_time,
-            reply::encode(&query, columns, variable_bytes, &node.metrics.feature_status(&plan)),
-        ));
+        resolved.record_use(node, &plan, caller);
+        let reply = reply::encode(&query, columns, variable_bytes, &node.metrics.feature_status(&plan));
+        return Ok(FeastAnswer { evaluation_time, reply, deprecations: query.names.deprecations.clone() });
     }
 }
 

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_access::CallerIdentity;
 use featuregrid_actors::joins::JoinedRead;
 use featuregrid_protocol::key::FEAST_KEYLESS_COLUMN;
 use featuregrid_protocol::request::{self, RawRequestColumn, RawRequestValue, TypedRequestColumns};
@@ -54,6 +55,7 @@ fn parse_body<'a, Features: Deserialize<'a>>(bytes: &'a [u8]) -> Result<Body<'a,
 
 pub(super) fn parse_query<'a>(
     plan: &'a Plan,
+    caller: &CallerIdentity,
     cache: &NameCache<FeastNames>,
     bytes: &'a [u8],
 ) -> Result<FeastQuery<'a>, FeastError> {
@@ -62,9 +64,9 @@ pub(super) fn parse_query<'a>(
     // JSON has neither a byte 0 nor a byte 1, so the flag also separates the two.
     let key =
         [body.features.map_or("", RawValue::get).as_bytes(), &[body.full_feature_names.into()], service.as_bytes()];
-    let names = cache.get(plan.index, &key.concat(), || {
+    let names = cache.get(plan, caller, &key.concat(), || {
         let features = parse_body::<Vec<String>>(bytes)?.features.unwrap_or_default();
-        FeastNames::new(plan, service, &features, body.full_feature_names)
+        FeastNames::new(plan, caller, service, &features, body.full_feature_names)
     })?;
     let rows = match body.entities.is_empty() && !names.resolved.has_join_keys {
         true => 1,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use featuregrid_access::CallerIdentity;
 use featuregrid_base::convert::encode;
 use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::SourceId;
@@ -40,16 +41,18 @@ struct CheckedBatch {
 
 pub(in crate::serve) async fn push_many(
     node: &Node,
+    caller: &CallerIdentity,
     request: v1::PushManyRequest,
     deadline: Instant,
 ) -> Result<v1::PushManyResponse, Status> {
     let mut stage = PushStage::Checking;
-    let pushed = push_in_stages(node, request, deadline, &mut stage).await;
+    let pushed = push_in_stages(node, caller, request, deadline, &mut stage).await;
     pushed.map_err(|status| stage.explain(status))
 }
 
 async fn push_in_stages(
     node: &Node,
+    caller: &CallerIdentity,
     request: v1::PushManyRequest,
     deadline: Instant,
     stage: &mut PushStage,
@@ -60,8 +63,9 @@ async fn push_in_stages(
         return Err(read_failure_status(ReadError::Rebuilding));
     }
     let plan = node.router.plan();
-    let source = find_source(&plan, &request.source)?;
+    let source = find_source(&plan, caller, &request.source)?;
     let CheckedBatch { records, events, mut reply } = check(node, &plan, source, request, deadline).await?;
+    super::redact(&plan, caller, reply.invalid.iter_mut().chain(&mut reply.warnings).map(|it| &mut it.message));
     if records.is_empty() {
         return Ok(reply);
     }
@@ -105,6 +109,7 @@ async fn check(
         return Err(Status::invalid_argument(format!("`{}` is a table; push its rows one by one", request.source)));
     }
     let mut batch = CheckedBatch::default();
+    batch.reply.deprecations = super::deprecations(plan, &request.source);
     let mut checker = EventChecker::new(plan, source);
     for (index, event) in (0..).zip(request.events) {
         if index % CHECKS_PER_TURN == 0 {

@@ -57,6 +57,7 @@ pub(super) async fn push(
         partition: at.partition.number(),
         offset: at.offset,
         event_micros: timestamp.0,
+        deprecations: super::deprecations(plan, name),
         warning: decoded.warnings.join("; "),
         ..v1::PushResponse::default()
     })

@@ -19,7 +19,7 @@ use crate::serve::service::{read_status_with_halt, sent};
 use crate::sinks::ServedViews;
 
 pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
-    let ReadAttempt { node, plan, request, layout, ticket, deadline } = *attempt;
+    let ReadAttempt { node, caller, plan, request, layout, ticket, deadline } = *attempt;
     let selections = &layout.resolved.direct;
     let clock = clock::wall();
     let keys = keys(plan, selections, request)?;
@@ -43,7 +43,7 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
         ticket: Some(Arc::clone(ticket)),
     };
     let answers = route(&node.router, Some(&node.metrics), read, request.options.max_staleness_micros.map(Span)).await;
-    let answers = &answers.map_err(|error| read_status_with_halt(node, error))?;
+    let answers = &answers.map_err(|error| read_status_with_halt(node, caller, error))?;
     let reply = attempt.reply(AnswerColumns { selections, answers: &answers.columns().collect::<Vec<_>>() })?;
     node.sinks.log_read(plan, logged_keys.as_ref().map(|keys| ServedViews { selections, keys, answers }), &[]);
     Ok(reply)

@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
+use featuregrid_access::CallerIdentity;
 use featuregrid_admission::{ReplyBody, ReplyProtocol, UnsentReplies};
 use featuregrid_base::clock;
 use featuregrid_protocol::limits::GRPC_REQUEST_BYTES_MAX;
@@ -38,6 +39,7 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
     let begin = clock::monotonic();
     let (head, body) = request.into_parts();
     let mut headers = head.headers;
+    let extensions = head.extensions;
     let timeout = call_timeout(&headers);
     let ticket = service.node.router.admission().ticket(unsent.class(), timeout);
     let deadline = ticket.expires() - deadline_margin(timeout);
@@ -63,7 +65,8 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
         let work = async move {
             let request = received?;
             let message = unframed(&request)?;
-            let reply = ticket.run(|| shared.answer(message, &ticket, deadline)).await?;
+            let reply =
+                ticket.run(|| shared.answer(CallerIdentity::of(&extensions), message, &ticket, deadline)).await?;
             Ok(ReplyBody::new(reply, ReplyProtocol::Grpc, &ticket, unsent))
         };
         let work = work.instrument(span).boxed();

@@ -18,7 +18,7 @@ use crate::serve::resolved::AnswerColumns;
 use crate::serve::service::{read_status_with_halt, sent};
 
 pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
-    let ReadAttempt { node, plan, request, layout, ticket, deadline } = *attempt;
+    let ReadAttempt { node, caller, plan, request, layout, ticket, deadline } = *attempt;
     check_columns(request)?;
     let rows = attempt.rows();
     let read = layout.resolved.read.bind(plan);
@@ -37,7 +37,8 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
         deadline,
         ticket: Some(ticket),
     };
-    let answers = conditions.read(&read, &groups, &sent).await.map_err(|error| read_status_with_halt(node, error))?;
+    let answers =
+        conditions.read(&read, &groups, &sent).await.map_err(|error| read_status_with_halt(node, caller, error))?;
     let (selections, columns) = answers.columns();
     let reply = attempt.reply(AnswerColumns { selections: &selections, answers: &columns })?;
     node.sinks.log_answers(plan, &answers);

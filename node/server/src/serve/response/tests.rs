@@ -165,7 +165,7 @@ fn reply_decodes_to_the_released_message_and_a_packed_one_to_its_values() {
         let answers = AnswerColumns { selections: &selections, answers: &answers };
         let mut columns: Vec<_> =
             requested.results.iter().map(|wanted| released_column(&plan, answers, wanted)).collect();
-        let layout = ReplyLayout::new(&plan, ResolvedRead::new(&plan, requested.clone()));
+        let layout = ReplyLayout::new(&plan, CallerIdentity::anonymous(), ResolvedRead::new(&plan, requested.clone()));
         let reply = |options| {
             let mut out = Vec::new();
             layout.write_features(&mut out, answers, options, |_, _| {});

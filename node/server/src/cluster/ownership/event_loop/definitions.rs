@@ -7,9 +7,9 @@ use featuregrid_actors::ownership::ProposalOutcome;
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_base::clock;
 use featuregrid_protocol::backfill::BackfillRequest;
-use featuregrid_protocol::control::ControlDecision;
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::definition;
+use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
@@ -18,10 +18,9 @@ use featuregrid_protocol::time::Span;
 
 use super::OwnershipEventLoop;
 use crate::cluster::ownership::pending_apply::{AppliedDefinitions, ApplyError, PendingApply, RequestedChange};
-use crate::cluster::ownership::start_file::DifferingFile;
+use crate::cluster::ownership::start_file::{DifferingFile, apply_advice};
 use crate::cluster::ownership::{OwnershipSettings, OwnershipTaskError};
-use crate::state::plans::ActiveEntry;
-use crate::state::plans::PlanRegistry;
+use crate::state::plans::{ActiveEntry, PlanRegistry};
 
 /// Several times what this node needs to read the decision on its proposal, or the entry of the winner.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -32,28 +31,32 @@ impl OwnershipEventLoop {
         &mut self,
         deadline: Instant,
         settings: &OwnershipSettings,
-        requested: &Plan,
+        requested: Option<&Plan>,
     ) -> Result<(), OwnershipTaskError> {
-        let Some(plans) = self.plans.clone().filter(|_| self.definitions != settings.definitions) else {
+        let files = &settings.definitions;
+        let Some(plans) = self.plans.clone().filter(|_| !files.is_in(&self.definitions)) else {
             return Ok(());
         };
         let active = plans.latest();
-        if active.backfill().is_some_and(|backfill| backfill.request.definitions == settings.definitions) {
+        if active.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions)) {
             return Ok(());
         }
         let can_backfill = plans.format_level() >= FormatLevel::THREE;
         let history = plans.history();
-        let earlier = history.iter().rfind(|it| *plans.text(it.index) == *settings.definitions);
-        let adds_source = !can_backfill && requested.sources.iter().any(|it| active.source_id(&it.name).is_none());
-        let since_start = settings.last_start.and_then(|last| {
-            history.iter().rfind(|it| last.began_at(it.index, &plans.text(it.index))).map(|it| it.index)
-        });
-        let was_applied_since_start = history.iter().filter(|it| Some(it.index) >= since_start).any(|it| {
-            let is_backfilled = it.plan.backfill().is_some_and(|it| it.request.definitions == settings.definitions);
-            is_backfilled || *plans.text(it.index) == *settings.definitions
-        });
+        let texts = plans.texts();
+        let earlier = texts.iter().rfind(|(_, text)| files.is_in(text)).map(|(index, _)| *index);
+        let mut sources = requested.iter().flat_map(|plan| &plan.sources);
+        let adds_source = !can_backfill && sources.any(|it| active.source_id(&it.name).is_none());
+        let since_start = settings
+            .last_start
+            .and_then(|last| texts.iter().rfind(|(index, text)| last.began_at(**index, text)))
+            .map(|(index, _)| *index);
+        let mut backfills =
+            history.iter().filter(|it| Some(it.index) >= since_start).filter_map(|it| it.plan.backfill());
+        let was_applied_since_start =
+            earlier.is_some() && earlier >= since_start || backfills.any(|it| files.is_in(&it.request.definitions));
         let file = DifferingFile {
-            text: &settings.definitions,
+            text: files.text(),
             active: &self.definitions,
             was_active_before: earlier.is_some(),
             was_applied_since_start,
@@ -65,13 +68,14 @@ impl OwnershipEventLoop {
             Some(reason) => reason,
             None if settings.awaited_log.is_some()
                 || active.running_import().is_some()
-                || can_backfill && may_need_events(settings, &active)? =>
+                || files.owner().is_some()
+                || can_backfill && needs_planner(files, &active)? =>
             {
                 self.must_backfill_file = true;
                 return Ok(());
             }
             None => match self.activate_file(deadline, settings, &active, plans.format_level()) {
-                Ok(()) if self.definitions == settings.definitions => return Ok(()),
+                Ok(()) if files.is_in(&self.definitions) => return Ok(()),
                 Ok(()) => "another node activated its file first",
                 Err(OwnershipTaskError::Timeout(_)) if can_backfill => {
                     self.must_backfill_file = true;
@@ -85,13 +89,13 @@ impl OwnershipEventLoop {
         let advice = match adds_source {
             true => format!(
                 "to add its source, stop all nodes, edit {} (a comment is enough), and start them",
-                settings.file
+                settings.definitions.name()
             ),
-            false => format!("to use the file, run `featuregrid apply {}`", settings.file),
+            false => apply_advice(files),
         };
         tracing::warn!(
-            file = settings.file,
-            file_index = %earlier.map_or_else(|| "none".to_owned(), |it| it.index.0.to_string()),
+            file = settings.definitions.name(),
+            file_index = %earlier.map_or_else(|| "none".to_owned(), |it| it.0.to_string()),
             index = plans.latest().index.0,
             reason,
             advice,
@@ -109,15 +113,16 @@ impl OwnershipEventLoop {
         level: FormatLevel,
     ) -> Result<(), OwnershipTaskError> {
         let next = ControlIndex(active.index.0 + 1);
-        let plan = definition::compile_at_level(&settings.definitions, &settings.file, Some(active), next, level)?;
+        let plan = settings.definitions.plan_after(active, level)?;
         let mut start_offsets = (settings.earliest)(&plan)?;
         start_offsets.0.retain(|partition, _| active.source(partition.source()).is_none());
-        let _span = tracing::info_span!("activation", index = %next, file = settings.file).entered();
+        let _span = tracing::info_span!("activation", index = %next, file = settings.definitions.name()).entered();
         tracing::info!("activating changed definitions");
         // The coordinator needs every range to have an owner that can report.
         self.run_until(deadline, "claiming ranges", Self::owns_placed_ranges)?;
-        let change = ControlChange::Definitions { definitions: settings.definitions.clone(), start_offsets };
-        let has_changed = |event_loop: &Self| event_loop.plans.as_ref().is_some_and(|it| it.latest().index >= next);
+        let change = ControlChange::Definitions { definitions: settings.definitions.text().to_owned(), start_offsets };
+        let has_changed =
+            |event_loop: &Self| event_loop.plans.as_ref().is_some_and(|it| it.latest().revision() > active.revision());
         // Nodes that start together all propose. One that loses tries again, in case the winner's entry is aborted.
         while !has_changed(self) {
             self.controller.try_drive(clock::monotonic(), |engine, now| engine.propose(now, change.clone(), false))?;
@@ -147,7 +152,7 @@ impl OwnershipEventLoop {
         let now = clock::monotonic();
         let proposed = match pending.change.clone() {
             // The text was checked against other definitions, and no node could read past an entry that is invalid.
-            RequestedChange::Entry { after, .. } if after != latest.index => {
+            RequestedChange::Entry { after, .. } if after != latest.plan.revision() => {
                 return pending.end(Err(ApplyError::Superseded));
             }
             // The engine is free once it has decided, but the earlier caller still waits for the activation.
@@ -168,6 +173,19 @@ impl OwnershipEventLoop {
     pub(super) fn proposed(&mut self, index: ControlIndex, conclusion: &ProposalOutcome) {
         tracing::info!(%index, ?conclusion, "the proposal of definitions has ended");
         self.pending_apply = self.pending_apply.take().and_then(|pending| pending.after_attempt(conclusion));
+    }
+
+    pub(super) fn amended(&mut self, entry: &ControlEntry) {
+        let Some(plans) = &self.plans else { return };
+        entry.change.definitions().clone_into(&mut self.definitions);
+        plans.amend(entry.index, &self.definitions);
+        tracing::info!(index = %entry.index, "the metadata of the definitions has changed");
+        if let Some(pending) =
+            self.pending_apply.take_if(|it| it.change.is_in_force(&entry.change, plans.format_level()))
+        {
+            let latest = plans.history().latest().clone();
+            pending.end(Ok(AppliedDefinitions { index: latest.index, at: latest.at, paused: Span(0) }));
+        }
     }
 
     pub(super) fn activated(
@@ -200,9 +218,15 @@ impl OwnershipEventLoop {
     }
 }
 
-/// Whether the file has a feature that the state lacks, or a new source.
-fn may_need_events(settings: &OwnershipSettings, active: &Plan) -> Result<bool, OwnershipTaskError> {
-    let request = BackfillRequest { definitions: settings.definitions.clone(), ..BackfillRequest::default() };
-    let target = definition::compile_backfill(&request, &settings.file, active, ControlIndex(active.index.0 + 1))?;
-    Ok(target.needs_backfill(active))
+/// Whether the files have a feature that the state lacks, or a new source; or lack something protected. The planner
+/// refuses that with a warning, and the node starts.
+fn needs_planner(files: &DefinitionSet, active: &Plan) -> Result<bool, OwnershipTaskError> {
+    let request = BackfillRequest { definitions: files.text().to_owned(), ..BackfillRequest::default() };
+    match files.plan_backfill(&request, active, FormatLevel::NEWEST) {
+        Ok(target) => Ok(target.needs_backfill(active)),
+        Err(_) if definition::compile_backfill(&request, "", active, ControlIndex(active.index.0 + 1)).is_ok() => {
+            Ok(true)
+        }
+        Err(errors) => Err(errors.into()),
+    }
 }

@@ -58,7 +58,7 @@ fn views_with_the_same_keys_are_read_together() {
     let body = br#"{"entities": {"user_id": ["u1", 7.50], "item": [-3, "\u00e9"], "beside": [null, {}]},
         "features": ["visits:visits_1h", "bought:count_1h", "spend@latest:total_1h", "spend:total_24h"],
         "feature_service": null, "include_feature_view_version_metadata": false}"#;
-    let query = parse_query(&plan, &NameCache::new(), body).unwrap();
+    let query = parse_query(&plan, CallerIdentity::anonymous(), &NameCache::new(), body).unwrap();
     assert_eq!(query.names.encoded, r#","visits_1h","count_1h","total_1h","total_24h""#);
     assert_eq!(query.entities, [("user_id", vec!["\"u1\"", "7.50"]), ("item", vec!["-3", "\"\\u00e9\""])]);
     let of = |view, results: &[&str]| {
@@ -85,7 +85,7 @@ fn request_values_are_further_columns() {
     let plan = plan();
     let body = br#"{"entities": {"user_id": ["u1", "u2"], "amount": [12.505, null], "country": ["DE", "\u00e9"], "item": [1, 2]},
         "features": ["visits:visits_1h", "risk:over", "risk:german"]}"#;
-    let query = parse_query(&plan, &NameCache::new(), body).unwrap();
+    let query = parse_query(&plan, CallerIdentity::anonymous(), &NameCache::new(), body).unwrap();
     assert_eq!(query.entities, [("user_id", vec!["\"u1\"", "\"u2\""])], "they are no part of the reply");
     let [users] = &query.groups[..] else { panic!("{query:?}") };
     assert_eq!(users.sent[0], TypedRequestColumns::default());
@@ -99,7 +99,7 @@ fn a_service_names_its_own_features() {
     let plan = plan();
     let body = br#"{"entities": {"user_id": ["u1"]}, "feature_service": "model", "full_feature_names": true}"#;
     assert_eq!(
-        parse_query(&plan, &NameCache::new(), body).unwrap().names.encoded,
+        parse_query(&plan, CallerIdentity::anonymous(), &NameCache::new(), body).unwrap().names.encoded,
         r#","visits__visits_1h","spend__total_24h""#
     );
 }
@@ -107,7 +107,9 @@ fn a_service_names_its_own_features() {
 #[test]
 fn invalid_request_gets_a_specific_error() {
     let plan = plan();
-    let refused = |body: &str| parse_query(&plan, &NameCache::new(), body.as_bytes()).map(|_| ()).unwrap_err();
+    let refused = |body: &str| {
+        parse_query(&plan, CallerIdentity::anonymous(), &NameCache::new(), body.as_bytes()).map(|_| ()).unwrap_err()
+    };
     let with = |entities: &str| refused(&format!(r#"{{"entities": {entities}, "features": ["spend:total_1h"]}}"#));
     for (refusal, words) in [
         (with(r#"{"user_id": ["u1", true]}"#), "`user_id` of row 1 is true"),
@@ -148,7 +150,9 @@ fn unknown_and_duplicate_names_use_feast_error_classes() {
     let plan = plan();
     let refused = |wanted: &str| {
         let body = format!(r#"{{"entities": {{"user_id": ["u1"], "item": [1]}}, {wanted}}}"#);
-        let refusal = parse_query(&plan, &NameCache::new(), body.as_bytes()).map(|_| ()).unwrap_err();
+        let refusal = parse_query(&plan, CallerIdentity::anonymous(), &NameCache::new(), body.as_bytes())
+            .map(|_| ())
+            .unwrap_err();
         (refusal.status.as_u16(), refusal.class)
     };
     assert_eq!(refused(r#""features": ["spent:total_1h"]"#), (404, "FeatureViewNotFoundException"));

@@ -1,0 +1,104 @@
+//! One test case: runs it, or updates its expected values.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::plan::{Plan, ServiceResult};
+use featuregrid_protocol::yaml::YamlNode;
+
+use crate::document::{CaseEntry, CaseMistake, by_keys, entries, entries_of};
+use crate::edit::EditedText;
+use crate::evidence;
+use crate::expectation::{FeatureExpectation, ViewExpectation};
+use crate::read::CaseRead;
+use crate::record::{ACCEPTED, CaseRecord};
+use crate::replay::{CaseReplay, EvaluatedView, ReplayedRecord};
+use crate::report::{CaseFailure, CaseReport};
+
+pub(crate) struct TestCase<'y> {
+    entry: CaseEntry<'y>,
+    records: Vec<CaseRecord>,
+    reads: Vec<CaseRead<'y>>,
+}
+
+impl<'y> TestCase<'y> {
+    pub(crate) fn all(plan: &Plan, root: &'y YamlNode) -> Result<Vec<Self>, CaseMistake> {
+        let [cases] = by_keys(entries(root)?, "key of a file of cases", ["cases"])?;
+        let cases = entries_of(cases)?;
+        if cases.is_empty() {
+            return Err(CaseMistake::new(root.at, "the file has no case; write each under `cases`, below its name"));
+        }
+        cases.into_iter().map(|entry| Self::parse(plan, entry)).collect()
+    }
+
+    fn parse(plan: &Plan, entry: CaseEntry<'y>) -> Result<Self, CaseMistake> {
+        let [events, rows, reads] = by_keys(entries(entry.value)?, "key of a case", ["events", "rows", "reads"])?;
+        let mut records = Vec::new();
+        for section in [events, rows].into_iter().flatten() {
+            records.extend(CaseRecord::all(plan, section)?);
+        }
+        let reads = reads.map(CaseEntry::items).transpose()?.unwrap_or_default();
+        if reads.is_empty() {
+            return Err(entry.mistake("the case expects nothing; add `reads`, each with `as_of`, `keys` and `expect`"));
+        }
+        let reads = reads.iter().map(|read| CaseRead::parse(plan, read)).collect::<Result<_, _>>()?;
+        Ok(Self { entry, records, reads })
+    }
+
+    pub(crate) fn run(&self, plan: &Arc<Plan>) -> Result<CaseReport, CaseMistake> {
+        let replay = CaseReplay::new(plan, &self.records)?;
+        let mut failures: Vec<_> = replay.records.iter().filter_map(unexpected_outcome).collect();
+        for read in &self.reads {
+            for expected in &read.expected {
+                failures.extend(differences(&replay, expected, &replay.evaluate(read, expected.view)?));
+            }
+        }
+        Ok(CaseReport { name: self.entry.name.to_owned(), line: self.entry.at.line, failures })
+    }
+
+    /// Changes nothing if a record has an unexpected outcome, because the values would then record that mistake.
+    pub(crate) fn update(&self, plan: &Arc<Plan>, text: &mut EditedText<'_>) -> Result<(), CaseMistake> {
+        let replay = CaseReplay::new(plan, &self.records)?;
+        if replay.records.iter().any(|record| unexpected_outcome(record).is_some()) {
+            return self.run(plan).map(drop);
+        }
+        for read in &self.reads {
+            for expected in &read.expected {
+                let readings = replay.evaluate(read, expected.view)?.readings;
+                if expected.features.is_empty() {
+                    let all = plan.readable(expected.view).results().zip(&readings);
+                    let members = all.map(|(name, reading)| format!("{name}: {}", expected.part.written(reading)));
+                    text.fill_map(expected.entry, &members.collect::<Vec<_>>());
+                }
+                for feature in expected.unmet(&readings) {
+                    text.set(feature.entry, &expected.part.written(&readings[feature.result]));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn unexpected_outcome(ReplayedRecord { written, outcome, problem, .. }: &ReplayedRecord<'_>) -> Option<CaseFailure> {
+    (*outcome != written.expected_outcome).then(|| {
+        let advice = (*outcome != ACCEPTED).then(|| format!("if that is intended, write `$outcome: {outcome}` in it"));
+        CaseFailure {
+            line: written.at.line,
+            message: format!("the record has the outcome {outcome}, expected {}", written.expected_outcome),
+            details: problem.iter().cloned().chain(advice).collect(),
+        }
+    })
+}
+
+fn differences(replay: &CaseReplay<'_>, expected: &ViewExpectation<'_>, found: &EvaluatedView) -> Vec<CaseFailure> {
+    let view = expected.entry.name;
+    if expected.features.is_empty() {
+        let message = format!("nothing is expected of {view}; write its features with their values, or use --update");
+        return vec![CaseFailure { line: expected.entry.at.line, message, details: Vec::new() }];
+    }
+    let failure = |&FeatureExpectation { entry, result }: &FeatureExpectation<'_>| CaseFailure {
+        line: entry.at.line,
+        message: format!("{view}:{} {}", entry.name, expected.part.difference(entry.value, &found.readings[result])),
+        details: evidence::behind(replay, found, ServiceResult { view: expected.view, result }),
+    };
+    expected.unmet(&found.readings).map(failure).collect()
+}

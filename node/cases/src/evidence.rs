@@ -1,0 +1,133 @@
+//! Lists the events and rows of a case that stand behind a value, with what became of each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use featuregrid_actors::explain::{EntityReplay, EventListing, EventOutcome};
+use featuregrid_actors::shard::{EntityExplanation, ExplainQuery};
+use featuregrid_actors::window::AsOf;
+use featuregrid_protocol::key;
+use featuregrid_protocol::plan::{JoinInput, JoinedViewPlan, ServiceResult};
+use featuregrid_protocol::position::LogCursor;
+use featuregrid_protocol::time::Timestamp;
+
+use crate::replay::{CaseReplay, EntityReadings, EvaluatedView, ReplayedRecord};
+
+/// Of one entity; the newest are listed.
+const LISTED_MAX: usize = 20;
+
+pub(crate) fn behind(replay: &CaseReplay<'_>, evaluated: &EvaluatedView, of: ServiceResult) -> Vec<String> {
+    let Some(joined) = replay.plan.joined_view(of.view) else {
+        return of_entity(replay, &evaluated.entities[&of.view], of.result);
+    };
+    let mut lines = Vec::new();
+    for JoinInput { join, result } in inputs_of(joined, of.result) {
+        let join = &joined.joins[join];
+        let name = format!("{}.{}", join.name, replay.plan.result_name(ServiceResult { view: join.view, result }));
+        let Some(entity) = evaluated.entities.get(&join.read) else {
+            lines.push(format!("{name} is null, because the key of the join is null"));
+            continue;
+        };
+        lines.push(format!("{name} is {}", entity.readings[result].value));
+        lines.extend(of_entity(replay, entity, result).iter().map(|line| format!("  {line}")));
+    }
+    lines
+}
+
+/// The results of joins that a result uses, directly or through the results before it.
+fn inputs_of(view: &JoinedViewPlan, result: usize) -> impl Iterator<Item = JoinInput> {
+    let mut used = BTreeSet::from([view.inputs.len() + result]);
+    for (at, derived) in view.derived.iter().enumerate().rev() {
+        if used.contains(&(view.inputs.len() + at)) {
+            used.extend(derived.formula.inputs().into_iter().map(|(input, _)| input));
+        }
+    }
+    used.into_iter().filter_map(|input| view.inputs.get(input).copied())
+}
+
+fn of_entity(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) -> Vec<String> {
+    let view = &replay.plan.views[entity.view];
+    let keys = view.keys.iter().zip(key::parts(&entity.key)).map(|((name, _), part)| format!("{name}={part} "));
+    let mut lines = vec![format!("{}at {}", keys.collect::<String>(), entity.as_of)];
+    let records = if view.table.is_some() {
+        rows(replay, entity)
+    } else {
+        let windows = windows(replay, entity, result);
+        let bounded = windows.iter().filter(|window| Timestamp::from_micros(window.start.0).is_some());
+        lines.extend(bounded.map(|window| format!("window from {} until {}", window.start, window.end)));
+        events(replay, entity, result, &windows)
+    };
+    let unlisted = records.len().saturating_sub(LISTED_MAX);
+    if records.is_empty() {
+        lines.push(format!("no accepted record of `{}` has this key", replay.plan.source_of(view).name));
+    } else if unlisted > 0 {
+        lines.push("earlier records are left out".to_owned());
+    }
+    lines.extend(records.into_iter().skip(unlisted));
+    lines
+}
+
+fn rows(replay: &CaseReplay<'_>, entity: &EntityReadings) -> Vec<String> {
+    let describe = |record: &ReplayedRecord<'_>| {
+        let time = record.rows.iter().find(|row| row.key == entity.key)?.head.ts;
+        let since = if time == Timestamp(0) { String::new() } else { format!(" from {time}") };
+        Some(format!("line {}: a version of the row{since}", record.written.at.line))
+    };
+    replay.records_of(entity.view).filter_map(describe).collect()
+}
+
+fn windows(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) -> Vec<Range<Timestamp>> {
+    // Later events would put the read out of range.
+    let is_earlier = |record: &ReplayedRecord<'_>| record.rows.iter().any(|row| row.head.ts < entity.as_of);
+    let (explanation, _) = explain(replay, entity, result, is_earlier);
+    let all = explanation.windows.into_iter().flat_map(|it| [it.own].into_iter().chain(it.baseline));
+    BTreeSet::from_iter(all.map(|it| (it.start, it.end))).into_iter().map(|(start, end)| start..end).collect()
+}
+
+fn events(
+    replay: &CaseReplay<'_>,
+    entity: &EntityReadings,
+    result: usize,
+    windows: &[Range<Timestamp>],
+) -> Vec<String> {
+    let (_, listing) = explain(replay, entity, result, |_| true);
+    let lines: BTreeMap<_, _> =
+        replay.records_of(entity.view).map(|it| ((it.partition, it.raw.offset), it.written.at.line)).collect();
+    let described = listing.events.into_iter().map(|((time, partition, place), (outcome, value))| {
+        let is_outside = !windows.is_empty() && !windows.iter().any(|window| window.contains(&time));
+        let outcome = match outcome {
+            EventOutcome::Counted if time >= entity.as_of => "not before as_of",
+            EventOutcome::Counted if is_outside => "outside the window",
+            other => other.name(),
+        };
+        let value = value.map(|value| format!(", {value}")).unwrap_or_default();
+        format!("line {}: {time}{value}, {outcome}", lines[&(partition, place.offset())])
+    });
+    described.collect()
+}
+
+fn explain(
+    replay: &CaseReplay<'_>,
+    entity: &EntityReadings,
+    result: usize,
+    is_included: impl Fn(&ReplayedRecord<'_>) -> bool,
+) -> (EntityExplanation, EventListing) {
+    let query = ExplainQuery {
+        view: entity.view,
+        result: Some(result),
+        key: entity.key.clone(),
+        as_of: AsOf::At(entity.as_of),
+        sent: entity.sent.clone(),
+        interval: None,
+    };
+    let mut events = EntityReplay::new(replay.plan, &query, Timestamp::MIN..Timestamp::MAX, true);
+    let mut decoders = BTreeMap::new();
+    for record in replay.records_of(entity.view).filter(|record| is_included(record)) {
+        let new_decoder = || events.decoder_of_events(replay.plan, record.partition, LogCursor::start(0));
+        let decoder = decoders.entry(record.partition).or_insert_with(new_decoder);
+        decoder.set_json_payloads(record.written.parts.is_json);
+        decoder.record(&record.raw);
+        events.take(decoder);
+    }
+    events.finish(&BTreeMap::new())
+}

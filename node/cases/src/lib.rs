@@ -1,0 +1,66 @@
+//! Runs the test cases of definitions, for `featuregrid test`. The values come from the code of training sets, and the
+//! events behind them from that of `explain`.
+//!
+//! `document` parses a file. A `case` in it has `record`s, and `read`s with `expectation`s. `replay` decodes the
+//! records and evaluates the reads, `evidence` lists the events behind a value, and `edit` writes values into the text.
+//! `report` and `junit` put the results into words. Only `files`, which finds the cases, does I/O.
+
+mod case;
+mod document;
+mod edit;
+mod evidence;
+mod expectation;
+mod files;
+mod junit;
+mod read;
+mod record;
+mod replay;
+mod report;
+
+use std::sync::Arc;
+
+use featuregrid_protocol::plan::Plan;
+
+use self::case::TestCase;
+pub use self::document::CaseMistake;
+use self::edit::EditedText;
+pub use self::files::{TestFiles, file_beside};
+pub use self::junit::junit_xml;
+pub use self::report::{CaseFailure, CaseReport, FileReport, TestTotals};
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// Runs all cases of a file.
+///
+/// # Errors
+/// The first mistake in the file.
+pub fn run(plan: &Arc<Plan>, text: &str) -> Result<Vec<CaseReport>, CaseMistake> {
+    let root = document::parse(text.trim_start_matches(BYTE_ORDER_MARK))?;
+    TestCase::all(plan, &root)?.iter().map(|case| case.run(plan)).collect()
+}
+
+#[derive(Debug)]
+pub struct UpdatedCases {
+    pub text: String,
+    /// The results of that text.
+    pub cases: Vec<CaseReport>,
+}
+
+/// Replaces the expected values that are blank or differ, and leaves the rest of the text as it is.
+///
+/// # Errors
+/// As [`run`].
+pub fn update(plan: &Arc<Plan>, text: &str) -> Result<UpdatedCases, CaseMistake> {
+    let body = text.trim_start_matches(BYTE_ORDER_MARK);
+    let root = document::parse(body)?;
+    let mut edited = EditedText::new(body);
+    for case in TestCase::all(plan, &root)? {
+        case.update(plan, &mut edited)?;
+    }
+    let text = [&text[..text.len() - body.len()], &edited.finish()].concat();
+    let cases = run(plan, &text).map_err(|mistake| CaseMistake {
+        message: "the values near this line cannot be replaced; write each as `NAME: VALUE`".to_owned(),
+        ..mistake
+    })?;
+    Ok(UpdatedCases { text, cases })
+}

@@ -1,0 +1,163 @@
+//! Decodes the records of a case in their order, and evaluates its reads as `featuregrid eval` does.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
+use featuregrid_actors::expression::EvaluationTally;
+use featuregrid_actors::joins::{JoinedEvaluator, JoinedRow};
+use featuregrid_actors::training::{
+    QueryHandler, ResultBatch, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries, VisibilityCutoff,
+};
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::row::RowBatch;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::FeatureReading;
+
+use crate::document::CaseMistake;
+use crate::read::CaseRead;
+use crate::record::{ACCEPTED, CaseRecord, PARTLY_USED};
+
+/// Far above what the records of one file take.
+const ROW_BYTES_MAX: usize = 1 << 30;
+
+pub(crate) struct CaseReplay<'c> {
+    pub(crate) plan: &'c Arc<Plan>,
+    pub(crate) records: Vec<ReplayedRecord<'c>>,
+}
+
+pub(crate) struct ReplayedRecord<'c> {
+    pub(crate) written: &'c CaseRecord,
+    pub(crate) partition: PartitionId,
+    pub(crate) raw: RawRecord<'c>,
+    pub(crate) outcome: &'static str,
+    /// What is wrong with it.
+    pub(crate) problem: Option<String>,
+    pub(crate) rows: RowBatch,
+}
+
+/// All results of one entity of a feature view or a table.
+pub(crate) struct EntityReadings {
+    pub(crate) view: usize,
+    pub(crate) key: Vec<u8>,
+    pub(crate) as_of: Timestamp,
+    pub(crate) sent: TypedRequestColumns,
+    pub(crate) readings: Vec<FeatureReading>,
+}
+
+/// All results of a view.
+pub(crate) struct EvaluatedView {
+    pub(crate) readings: Vec<FeatureReading>,
+    /// What was read for them, by read index. A join whose key is null has no entry.
+    pub(crate) entities: BTreeMap<usize, EntityReadings>,
+}
+
+impl<'c> CaseReplay<'c> {
+    pub(crate) fn new(plan: &'c Arc<Plan>, written: &'c [CaseRecord]) -> Result<Self, CaseMistake> {
+        let mut decoders: BTreeMap<PartitionId, RecordDecoder> = BTreeMap::new();
+        let mut records = Vec::new();
+        for record in written {
+            let next = |partition| decoders.get(&partition).map_or(0, |decoder| decoder.position().next);
+            let (partition, raw) =
+                record.parts.to_raw(plan, record.source, next).map_err(|error| CaseMistake::new(record.at, error))?;
+            let new_decoder = || RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
+            let decoder = decoders.entry(partition).or_insert_with(new_decoder);
+            decoder.set_json_payloads(record.parts.is_json);
+            let Some(outcome) = decoder.record(&raw) else { unreachable!("the record has the next offset") };
+            let problem = decoder.explain(&raw, outcome).map(|quotation| quotation.reveal());
+            let outcome = outcome.refusal().unwrap_or(if decoder.faults().is_empty() { ACCEPTED } else { PARTLY_USED });
+            let rows = decoder.cut().map(|chunk| chunk.rows).unwrap_or_default();
+            records.push(ReplayedRecord { written: record, partition, raw, outcome, problem, rows });
+        }
+        let replay = Self { plan, records };
+        replay.refuse_ties().map(|()| replay)
+    }
+
+    /// In files, the loader chooses between such rows by more than their order.
+    fn refuse_ties(&self) -> Result<(), CaseMistake> {
+        let mut lines = BTreeMap::new();
+        for ReplayedRecord { written, rows, .. } in &self.records {
+            let has_files = self.plan.source(written.source).is_some_and(|source| source.files().is_some());
+            for row in rows.iter().filter(|_| has_files) {
+                if let Some(first) = lines.insert((written.source, row.key, row.head.ts), written.at.line) {
+                    let message = format!("the row in line {first} has the same key and time; remove one");
+                    return Err(CaseMistake::new(written.at, message));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The records of the source of a feature view or a table.
+    pub(crate) fn records_of(&self, view: usize) -> impl Iterator<Item = &ReplayedRecord<'c>> {
+        self.records.iter().filter(move |record| record.written.source == self.plan.views[view].source)
+    }
+
+    /// `view` is a read index.
+    pub(crate) fn evaluate(&self, read: &CaseRead<'_>, view: usize) -> Result<EvaluatedView, CaseMistake> {
+        let direct = |view: usize| self.read_entity(read, view, read.key(self.plan, &self.plan.views[view])?);
+        let Some(joined) = self.plan.joined_view(view) else {
+            let entity = direct(view)?;
+            return Ok(EvaluatedView { readings: entity.readings.clone(), entities: [(view, entity)].into() });
+        };
+        let evaluator = JoinedEvaluator::new(self.plan, joined);
+        let sent = read.request_values(self.plan, view)?;
+        let mut entities = BTreeMap::new();
+        for join in joined.joins.iter().filter(|join| join.key.is_none()) {
+            entities.insert(join.read, direct(join.view)?);
+        }
+        for (at, join) in joined.keyed_joins() {
+            if let Some(key) = with_row(read.as_of, &sent, &entities, |row| evaluator.key(at, row)) {
+                entities.insert(join.read, self.read_entity(read, join.view, key)?);
+            }
+        }
+        Ok(EvaluatedView { readings: with_row(read.as_of, &sent, &entities, |row| evaluator.results(row)), entities })
+    }
+
+    fn read_entity(&self, read: &CaseRead<'_>, view: usize, key: Vec<u8>) -> Result<EntityReadings, CaseMistake> {
+        let sent = read.request_values(self.plan, view)?;
+        let mut entity = EntityReadings { view, key, as_of: read.as_of, sent, readings: Vec::new() };
+        self.compute(&mut entity).map_err(|error| CaseMistake::new(read.at, error))?;
+        Ok(entity)
+    }
+
+    fn compute(&self, entity: &mut EntityReadings) -> Result<(), TrainingHistoryError> {
+        let mut queries = TrainingQueries::new(Arc::clone(self.plan), TrainingMode::AsHappened);
+        queries.push(entity.view, &entity.key, entity.as_of, &VisibilityCutoff::At(entity.as_of));
+        let mut history = TrainingHistory::in_memory(&queries, ROW_BYTES_MAX);
+        for record in self.records_of(entity.view) {
+            history.register_partition(record.partition)?;
+            if let Some(decoder) = history.decoder_mut(record.partition) {
+                decoder.set_json_payloads(record.written.parts.is_json);
+            }
+            history.record(record.partition, &record.raw, None)?;
+        }
+        history.evaluate(queries, SingleQuery(entity)).map(drop)
+    }
+}
+
+struct SingleQuery<'e>(&'e mut EntityReadings);
+
+impl QueryHandler for SingleQuery<'_> {
+    fn request_values(&self, _: usize) -> TypedRequestColumns {
+        self.0.sent.clone()
+    }
+
+    fn on_results(&mut self, batch: &ResultBatch) {
+        self.0.readings.extend(batch.results().flat_map(|result| result.to_reading().readings));
+    }
+}
+
+fn with_row<T>(
+    as_of: Timestamp,
+    sent: &TypedRequestColumns,
+    entities: &BTreeMap<usize, EntityReadings>,
+    compute: impl FnOnce(JoinedRow<'_, '_>) -> T,
+) -> T {
+    let reading = |read: usize, result: usize| Some(entities.get(&read)?.readings[result].clone().map(Cow::Owned));
+    compute(JoinedRow { as_of, sent: sent.row(0), reading: &reading, tally: &EvaluationTally::default() })
+}

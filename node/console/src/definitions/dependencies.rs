@@ -1,0 +1,99 @@
+//! What a feature is computed from, and what uses it. The answers lack the objects that could not be compiled.
+
+use featuregrid_protocol::plan::{FormulaInput, Plan, ReadableView};
+
+use super::{CurrentDefinitions, FeatureName};
+
+#[derive(PartialEq, Eq)]
+pub(crate) enum FeatureInput<'p> {
+    Field(&'p str),
+    Request(&'p str),
+    Feature(FeatureName<'p>),
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct CompiledFeature<'p> {
+    plan: &'p Plan,
+    view: ReadableView<'p>,
+    /// Its index among the results of the view.
+    result: usize,
+}
+
+impl CurrentDefinitions {
+    pub(crate) fn compiled(&self, name: FeatureName<'_>) -> Option<CompiledFeature<'_>> {
+        let plan = self.plan.as_ref()?;
+        let view = plan.readable(plan.readable_index(name.view)?);
+        Some(CompiledFeature { plan, view, result: view.results().position(|it| it == name.feature)? })
+    }
+}
+
+impl<'p> CompiledFeature<'p> {
+    fn name(self) -> FeatureName<'p> {
+        FeatureName { view: self.view.name(), feature: self.view.results().nth(self.result).unwrap_or_default() }
+    }
+
+    pub(crate) fn inputs(self) -> Vec<FeatureInput<'p>> {
+        let Self { plan, view, result } = self;
+        let feature = |view, result| Some(FeatureInput::Feature(Self { plan, view, result }.name()));
+        let request = |index: usize| Some(FeatureInput::Request(&view.request().get(index)?.name));
+        match view {
+            ReadableView::Joined(joined) => {
+                let inputs = joined.derived.get(result).into_iter().flat_map(|it| it.formula.inputs());
+                let input = |(input, _)| match (joined.formula_input(input), joined.inputs.get(input)) {
+                    (FormulaInput::Request(index), _) => request(index),
+                    (_, Some(it)) => feature(plan.readable(joined.joins[it.join].view), it.result),
+                    (_, None) => feature(view, input - joined.inputs.len()),
+                };
+                inputs.filter_map(input).collect()
+            }
+            ReadableView::Stored(stored) => match stored.features.get(result) {
+                Some(aggregate) => {
+                    let measure = &stored.measures[stored.ladders[aggregate.ladder].columns[aggregate.column].measure];
+                    let value = measure.value.as_ref().map(|(value, _)| value);
+                    let expressions = [value, measure.rank.as_ref(), measure.filter.as_ref(), stored.filter.as_ref()];
+                    let used: Vec<_> = expressions.into_iter().flatten().flat_map(|it| it.inputs()).collect();
+                    let fields = plan.source_of(stored).slots().enumerate();
+                    let fields = fields.filter(|(slot, _)| used.iter().any(|(used, _)| used == slot));
+                    fields.map(|(_, field)| FeatureInput::Field(&field.name)).collect()
+                }
+                None => {
+                    let derived = stored.derived.get(result - stored.features.len());
+                    let input = |(input, _)| match stored.formula_input(input) {
+                        FormulaInput::Result(result) => feature(view, result),
+                        FormulaInput::Request(index) => request(index),
+                    };
+                    derived.into_iter().flat_map(|it| it.formula.inputs()).filter_map(input).collect()
+                }
+            },
+        }
+    }
+
+    /// The features that name it.
+    pub(crate) fn dependents(self) -> Vec<FeatureName<'p>> {
+        let Self { plan, view: own, .. } = self;
+        let views = plan.readable_views().filter(|it| it.name() == own.name() || matches!(it, ReadableView::Joined(_)));
+        let features =
+            views.flat_map(|view| (0..view.results().count()).map(move |result| Self { plan, view, result }));
+        let input = FeatureInput::Feature(self.name());
+        features.filter(|it| it.inputs().contains(&input)).map(Self::name).collect()
+    }
+
+    /// The sinks that send it.
+    pub(crate) fn sinks(self) -> Vec<&'p str> {
+        let is_own = |view: usize| self.plan.readable(view).name() == self.view.name();
+        let sinks =
+            self.plan.sinks.iter().filter(|sink| {
+                sink.views.iter().any(|it| is_own(it.view) && it.current.results.contains(&self.result))
+            });
+        sinks.map(|sink| sink.name.as_str()).collect()
+    }
+
+    /// The features that differ from it only in their window.
+    pub(crate) fn other_windows(self) -> Vec<&'p str> {
+        let ReadableView::Stored(view) = self.view else { return Vec::new() };
+        let Some(own) = view.features.get(self.result) else { return Vec::new() };
+        let others = view.features.iter().filter(|it| it.name != own.name);
+        let others = others.filter(|it| (it.operator, it.ladder, it.column) == (own.operator, own.ladder, own.column));
+        others.map(|it| it.name.as_str()).collect()
+    }
+}

@@ -1,0 +1,86 @@
+//! Events: the newest records of a source beside their decoded fields. It reads the log, so it never refreshes itself.
+
+use featuregrid_protocol::wire::v1::RecentRecord;
+use maud::{Markup, html};
+
+use super::{PageResult, explain};
+use crate::calls::NodeCalls;
+use crate::error::PageError;
+use crate::query::{PageQuery, link};
+use crate::view::format;
+use crate::view::frame::ConsolePage;
+use crate::view::parts::{badge, card, choice, code, command, heading, missing_part, sentence};
+use crate::view::table::TableColumn::{Left, Wide};
+use crate::view::table::table;
+
+const LIMITS: [u32; 2] = [20, 100];
+
+pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
+    let description = calls.description().await?.ok_or_else(PageError::earlier_release)?;
+    // A source that only a view of the caller names has nothing but its name.
+    let sources = description.sources.iter().filter(|it| it.event_timestamp.is_some());
+    let sources: Vec<_> = sources.map(|it| it.name.as_str()).collect();
+    let Some(source) = query.get("source").or(sources.first().copied()) else {
+        return Ok(ConsolePage::without_rights("Events", "source"));
+    };
+    if description.sources.iter().all(|it| it.name != source) {
+        return Err(PageError::unknown("source", source, sources));
+    }
+    let limit = query.number("limit")?.unwrap_or(LIMITS[0]);
+    let limits = html! {
+        @for it in LIMITS {
+            (choice(&query.with("limit", &it.to_string()).link(""), it == limit, format!("newest {it}")))
+        }
+    };
+    let records = match calls.events(source, limit).await {
+        Ok(records) => card("Records", limits, record_table(query, &records)),
+        Err(error) if query.get("source").is_none() => missing_part("The records", &error),
+        Err(error) => return Err(error),
+    };
+    let content = html! {
+        (heading("Events", "Decoded under the definitions in force. A decoded event may still be late or a duplicate."))
+        p.choices {
+            span { "Source" }
+            @for it in sources { (choice(&link("events", &[("source", it)]), it == source, it)) }
+        }
+        (records)
+        (command("In a terminal", &format!("featuregrid events {}", format::shell_word(source))))
+    };
+    Ok(ConsolePage::new("Events", content))
+}
+
+fn record_table(query: &PageQuery, records: &[RecentRecord]) -> Markup {
+    table(query, "events", [Left("Record"), Wide("Payload"), Wide("Decoded fields")], records, |it| {
+        let payload = it.payload.as_deref().map(|start| format::payload(start, it.payload_bytes));
+        [origin(it), html! { @if let Some(payload) = payload { pre { (payload) } } }, fields(it)]
+    })
+}
+
+fn origin(record: &RecentRecord) -> Markup {
+    html! {
+        p {
+            @if let Some(partition) = record.partition { "partition " (partition) ", offset " } @else { "import, row " }
+            (record.offset) " " (badge(&record.outcome))
+        }
+        @if let Some(time) = record.timestamp_micros { p.quiet { (format::time(time)) } }
+        @for it in record.entities.iter().filter(|it| !it.keys.is_empty()) {
+            @let target = explain::target(&PageQuery::default(), &it.view, "", &it.keys);
+            p { a href=(target.link("entity")) { (explain::key_list(&it.keys)) } }
+        }
+    }
+}
+
+fn fields(record: &RecentRecord) -> Markup {
+    html! {
+        @for event in &record.events {
+            dl.fields {
+                @for field in &event.fields {
+                    dt.name { (field.name) }
+                    dd { @if let Some(value) = &field.value { (code(value)) } @else { (badge("missing")) } }
+                }
+            }
+        }
+        @if record.event_count as usize > record.events.len() { p.quiet { (record.event_count) " events in all" } }
+        @if !record.explanation.is_empty() { p { (sentence(&record.explanation)) } }
+    }
+}

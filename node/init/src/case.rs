@@ -1,0 +1,118 @@
+//! Drafts a test case from a few records of the sample. It has only the values that the features need.
+
+use featuregrid_actors::decode::DecodedField;
+use featuregrid_files::input::cell::is_number;
+use featuregrid_protocol::plan::RecordPart;
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use crate::column::{ColumnType, TypedColumn, text};
+use crate::names::scalar;
+use crate::roles::{InferredField, InferredSource, SourceKind};
+
+const EVENTS_MAX: usize = 3;
+/// A record may turn out to be unusable, so there are drafts with others.
+const DRAFTS_MAX: usize = 10;
+/// The rows of a table without timestamps are in force at any time.
+const TABLE_READ_TIME: &str = "2026-01-01T00:00:00Z";
+
+/// A row of the sample that has its keys and its time.
+struct CompleteRow {
+    number: usize,
+    keys: String,
+    /// `None` in a table.
+    time: Option<Timestamp>,
+}
+
+/// A value in YAML, and its place in a map.
+struct NestedValue<'a> {
+    path: Vec<&'a str>,
+    text: String,
+}
+
+pub(crate) fn drafts(source: &InferredSource, name: &str, view: &str) -> Vec<String> {
+    let complete: Vec<_> = (0..source.rows).filter_map(|number| complete_row(source, number)).collect();
+    let draft = |first: usize| {
+        let CompleteRow { keys, time, .. } = &complete[first];
+        let (section, count) = if time.is_some() { ("events", EVENTS_MAX) } else { ("rows", 1) };
+        let mut rows: Vec<_> = complete[first..].iter().filter(|row| row.keys == *keys).take(count).collect();
+        rows.sort_by_key(|row| row.time);
+        let after = |time: Timestamp| (time.floor(Span::seconds(1)) + Span::seconds(1)).to_string();
+        let as_of = rows.last().and_then(|row| row.time).map_or_else(|| TABLE_READ_TIME.to_owned(), after);
+        let records: Vec<_> = rows.iter().map(|row| format!("        - {}", record(source, row.number))).collect();
+        format!(
+            "# The records are from the sample. `featuregrid test --update` rewrites the expected values.
+cases:
+  first {section}:
+    {section}:
+      {name}:
+{records}
+    reads:
+      - as_of: {as_of}
+        keys: {keys}
+        expect:
+          {view}:
+",
+            name = scalar(name),
+            records = records.join("\n"),
+            view = scalar(view),
+        )
+    };
+    (0..complete.len().min(DRAFTS_MAX)).map(draft).collect()
+}
+
+fn key_fields(source: &InferredSource) -> impl Iterator<Item = &InferredField> {
+    source.fields.iter().filter(|field| field.is_key)
+}
+
+fn complete_row(source: &InferredSource, number: usize) -> Option<CompleteRow> {
+    let time = match &source.kind {
+        SourceKind::Events(time) => Some(time.notation.read(time.column.sampled.values.get(number)?)?),
+        SourceKind::Table(_) => None,
+    };
+    let keys = key_fields(source)
+        .map(|key| Some(NestedValue { path: vec![&key.name], ..value(source, &key.column, number)? }));
+    Some(CompleteRow { number, time, keys: nest(&keys.collect::<Option<Vec<_>>>()?, 0) })
+}
+
+fn record(source: &InferredSource, row: usize) -> String {
+    let mut values: Vec<_> = match &source.kind {
+        SourceKind::Events(time) => {
+            let columns = key_fields(source).chain(source.measures()).map(|field| &field.column);
+            columns.chain([&time.column]).filter_map(|column| value(source, column, row)).collect()
+        }
+        SourceKind::Table(op) => {
+            let creation = NestedValue { path: op.iter().map(String::as_str).collect(), text: "c".to_owned() };
+            source.fields.iter().filter_map(|field| value(source, &field.column, row)).chain([creation]).collect()
+        }
+    };
+    values.sort_by(|one, other| one.path.cmp(&other.path));
+    nest(&values, 0)
+}
+
+/// `None` if it is null.
+fn value<'c>(source: &InferredSource, column: &'c TypedColumn, row: usize) -> Option<NestedValue<'c>> {
+    let value = column.sampled.values.get(row)?;
+    let written = text(value).filter(|text| !text.is_empty() && !source.nulls.contains(&&**text))?;
+    let is_plain = match value {
+        DecodedField::Bool(_) => true,
+        DecodedField::Text(_) if column.of == ColumnType::Text => false,
+        _ => is_number(&written),
+    };
+    let steps = column.sampled.path.iter().map(String::as_str);
+    let path = match column.sampled.from {
+        RecordPart::Key => ["$key"].into_iter().chain(steps).collect(),
+        RecordPart::Record => vec!["$timestamp"],
+        _ => steps.collect(),
+    };
+    Some(NestedValue { path, text: if is_plain { written.into_owned() } else { scalar(&written) } })
+}
+
+/// Writes values whose paths begin with the same `depth` names. Those of one map must be adjacent.
+fn nest(values: &[NestedValue<'_>], depth: usize) -> String {
+    if let Some(leaf) = values.iter().find(|value| value.path.len() == depth) {
+        return leaf.text.clone();
+    }
+    let groups = values.chunk_by(|one, next| one.path[depth] == next.path[depth]);
+    let members = groups.map(|group| format!("{}: {}", scalar(group[0].path[depth]), nest(group, depth + 1)));
+    format!("{{ {} }}", members.collect::<Vec<_>>().join(", "))
+}

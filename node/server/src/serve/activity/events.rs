@@ -1,0 +1,175 @@
+//! Keeps the newest records of the tail of a source, each with its decoded fields.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_actors::decode::{DecodedField, ParsedRecord, RecordDecoder, RecordOutcome};
+use featuregrid_files::event_files::SharedSchemas;
+use featuregrid_protocol::diagnostics::quotation::InputQuotation;
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::row::RowBatch;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::wire::v1;
+
+use super::keys::named_parts;
+use super::tail::TailCollector;
+use crate::past::PastRecord;
+
+// What a person can read of one record.
+const PAYLOAD_BYTES_MAX: usize = 4096;
+const TEXT_CHARS_MAX: usize = 200;
+const EVENTS_MAX: usize = 5;
+const ENTITIES_MAX: usize = 16;
+
+pub(super) struct NewestRecords {
+    plan: Arc<Plan>,
+    limit: usize,
+    /// By the index of the view: whether the caller may see it.
+    visible_views: Vec<bool>,
+    /// The greatest log timestamp of each partition so far.
+    clocks: BTreeMap<PartitionId, Timestamp>,
+    records: BTreeMap<ArrivalOrder, v1::RecentRecord>,
+}
+
+/// Within a partition it is the order of offsets, whatever timestamps the producers have set.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ArrivalOrder {
+    is_in_log: bool,
+    clock: Timestamp,
+    offset: Offset,
+    partition: PartitionId,
+}
+
+impl NewestRecords {
+    pub(super) fn new(plan: Arc<Plan>, limit: usize, visible_views: Vec<bool>) -> Self {
+        Self { plan, limit, visible_views, clocks: BTreeMap::new(), records: BTreeMap::new() }
+    }
+
+    pub(super) fn into_reply(self) -> v1::ListEventsResponse {
+        v1::ListEventsResponse { records: self.records.into_values().rev().collect() }
+    }
+
+    fn entities(&self, rows: &RowBatch) -> Vec<v1::RecentEntity> {
+        let mut entities: Vec<v1::RecentEntity> = Vec::new();
+        for row in rows.iter().filter(|row| self.visible_views[usize::from(row.head.view)]) {
+            let view = &self.plan.views[usize::from(row.head.view)];
+            let keys = named_parts(view, row.key);
+            if entities.len() < ENTITIES_MAX && entities.iter().all(|entity| entity.keys != keys) {
+                entities.push(v1::RecentEntity { view: view.name.clone(), keys });
+            }
+        }
+        entities
+    }
+
+    fn keep(&mut self, partition: PartitionId, record: v1::RecentRecord) {
+        let clock = self.clocks.entry(partition).or_insert(Timestamp::MIN);
+        *clock = record.timestamp_micros.map_or(*clock, Timestamp).max(*clock);
+        let order = ArrivalOrder { is_in_log: !partition.is_import(), clock: *clock, offset: record.offset, partition };
+        self.records.insert(order, record);
+        if self.records.len() > self.limit {
+            self.records.pop_first();
+        }
+    }
+}
+
+impl TailCollector for NewestRecords {
+    /// One partition may have all of the newest, each followed by the marker of its transaction.
+    fn depth(&self, _: u64) -> u64 {
+        2 * self.limit as u64
+    }
+
+    fn take(
+        &mut self,
+        record: &PastRecord<'_>,
+        decoder: &mut RecordDecoder,
+        schemas: &SharedSchemas,
+    ) -> anyhow::Result<()> {
+        let partition = decoder.partition();
+        let source = &self.plan.sources[usize::from(partition.source().0)];
+        let mut events = Vec::new();
+        let mut event_count = 0;
+        let outcome = record.decode(decoder, schemas, |event| {
+            event_count += 1;
+            if events.len() < EVENTS_MAX {
+                events.push(describe_event(source, event));
+            }
+        });
+        let Some(outcome) = outcome? else { return Ok(()) };
+        let payload = record.raw().and_then(|raw| raw.payload);
+        let explanation = record.raw().and_then(|raw| decoder.explain(raw, outcome));
+        let described = v1::RecentRecord {
+            partition: (!partition.is_import()).then(|| partition.number()),
+            offset: record.offset,
+            timestamp_micros: record.visible_at.map(|time| time.0),
+            payload: payload.map(|bytes| bytes[..bytes.len().min(PAYLOAD_BYTES_MAX)].to_vec()),
+            payload_bytes: payload.map_or(0, |bytes| bytes.len() as u64),
+            outcome: outcome_name(record, outcome).to_owned(),
+            explanation: explanation.map(InputQuotation::reveal).unwrap_or_default(),
+            events,
+            event_count,
+            entities: decoder.cut().map(|chunk| self.entities(&chunk.rows)).unwrap_or_default(),
+        };
+        self.keep(partition, described);
+        Ok(())
+    }
+}
+
+fn outcome_name(record: &PastRecord<'_>, outcome: RecordOutcome) -> &'static str {
+    match outcome.refusal() {
+        Some(reason) => reason,
+        None if record.raw().is_some_and(|raw| raw.payload.is_none()) => "tombstone",
+        None if outcome == RecordOutcome::Unmatched => "unmatched",
+        None => "decoded",
+    }
+}
+
+fn describe_event(source: &SourcePlan, event: &ParsedRecord<'_>) -> v1::RecentEvent {
+    let fields = source.slots().zip(event.fields).enumerate().map(|(slot, (field, value))| v1::RecentField {
+        name: field.name.clone(),
+        value: match slot == source.fields.len() {
+            true => event.event_time.map(|time| quoted(&time.to_string())),
+            false => json_of(value),
+        },
+    });
+    v1::RecentEvent { fields: fields.collect() }
+}
+
+fn json_of(value: &DecodedField<'_>) -> Option<String> {
+    let is_number = |text: &str| text.len() <= TEXT_CHARS_MAX && text.parse::<serde_json::Number>().is_ok();
+    Some(match value {
+        DecodedField::Missing => return None,
+        DecodedField::Null => "null".to_owned(),
+        DecodedField::Bool(truth) => truth.to_string(),
+        DecodedField::Composite(text) if text.is_empty() => quoted("(a list or an object)"),
+        DecodedField::Text(text) | DecodedField::Composite(text) | DecodedField::Invalid(text) => quoted(text),
+        DecodedField::Bytes(bytes) => {
+            quoted(&value.text().unwrap_or_else(|| format!("({} bytes)", bytes.len()).into()))
+        }
+        _ => match value.text() {
+            Some(text) if is_number(&text) => text.into_owned(),
+            text => quoted(text.as_deref().unwrap_or("(a time out of range)")),
+        },
+    })
+}
+
+fn quoted(text: &str) -> String {
+    let cut = text.char_indices().nth(TEXT_CHARS_MAX).map(|(end, _)| format!("{}…", &text[..end]));
+    serde_json::Value::from(cut.as_deref().unwrap_or(text)).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_value_is_json_of_bounded_length() {
+        let json = |value| json_of(&value).unwrap();
+        assert_eq!(json(DecodedField::Number("12.50".into())), "12.50");
+        assert_eq!(json(DecodedField::Text("12.50".into())), r#""12.50""#);
+        assert_eq!(json(DecodedField::Float(f64::NAN)), r#""NaN""#);
+        assert_eq!(json(DecodedField::Bytes(&[0xff, 0])), r#""(2 bytes)""#);
+        assert_eq!(json(DecodedField::Text("ü".repeat(201).into())), format!("\"{}…\"", "ü".repeat(200)));
+        assert_eq!(json_of(&DecodedField::Missing), None);
+    }
+}

@@ -1,0 +1,132 @@
+//! Reads the last records of each partition of a source, and those of its import if they are too few.
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use featuregrid_actors::decode::RecordDecoder;
+use featuregrid_base::log::LogEvent;
+use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_files::event_files::SharedSchemas;
+use featuregrid_files::past::{PastError, open_import};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPosition;
+
+use crate::ingest::retrying_consumer::RetryingConsumer;
+use crate::past::{PastReader, PastRecord};
+use crate::services::NodeServices;
+
+/// Bounds the time in which a cancellation goes unnoticed.
+const POLL_WAIT: Duration = Duration::from_millis(50);
+
+pub(super) trait TailCollector: Send + 'static {
+    /// How many offsets it needs of each of so many partitions.
+    fn depth(&self, partitions: u64) -> u64;
+
+    /// Gets the records of each partition in order, with the decoder of that partition.
+    fn take(
+        &mut self,
+        record: &PastRecord<'_>,
+        decoder: &mut RecordDecoder,
+        schemas: &SharedSchemas,
+    ) -> anyhow::Result<()>;
+}
+
+pub(super) struct SourceTail {
+    pub(super) plan: Arc<Plan>,
+    pub(super) source: SourceId,
+}
+
+struct PartitionTail {
+    unread: Range<Offset>,
+    decoder: RecordDecoder,
+}
+
+impl SourceTail {
+    /// Blocks until all is read, or the call is cancelled.
+    pub(super) fn read(
+        &self,
+        services: &NodeServices,
+        is_cancelled: &AtomicBool,
+        into: &mut dyn TailCollector,
+    ) -> Result<(), PastError> {
+        let schemas = crate::explain::schemas(services);
+        let tails = self.partitions(services, into)?;
+        let logged = tails.values().map(|tail| tail.unread.end - tail.unread.start).sum();
+        let lacking = into.depth(1).saturating_sub(logged);
+        if lacking > 0
+            && let Some(source) = self.plan.source(self.source)
+            && let Some(import) = services.runtime.block_on(open_import(&*services.objects, source))?
+            && let Some(file) = import.index.files.last()
+        {
+            let first = file.first_row + file.rows.saturating_sub(lacking);
+            let mut decoder = self.decoder(PartitionId::import(self.source), first);
+            let take = &mut |row: &PastRecord<'_>| into.take(row, &mut decoder, &schemas).map(ControlFlow::Continue);
+            let reader = PastReader::new(&self.plan, services, is_cancelled);
+            reader.read_import(self.source, &import, file, first, take).map(drop)?;
+        }
+        read_log(services, tails, is_cancelled, |record, decoder| into.take(record, decoder, &schemas))
+    }
+
+    /// Those that have records.
+    fn partitions(
+        &self,
+        services: &NodeServices,
+        collector: &dyn TailCollector,
+    ) -> Result<BTreeMap<PartitionId, PartitionTail>, PastError> {
+        let mut retained = BTreeMap::new();
+        for partition in services.progress.partitions().into_iter().filter(|it| it.source() == self.source) {
+            let bounds = OutagePolicy::Fail.request(|| services.log.bounds(partition));
+            let bounds = bounds.map_err(PastError::LogUnavailable)?;
+            retained.insert(partition, bounds.earliest.max(services.progress.start_offset(partition))..bounds.end);
+        }
+        retained.retain(|_, offsets| !offsets.is_empty());
+        let depth = collector.depth(retained.len().max(1) as u64);
+        let tails = retained.into_iter().map(|(partition, Range { start, end })| {
+            let first = start.max(end.saturating_sub(depth));
+            (partition, PartitionTail { unread: first..end, decoder: self.decoder(partition, first).of_log() })
+        });
+        Ok(tails.collect())
+    }
+
+    fn decoder(&self, partition: PartitionId, first: Offset) -> RecordDecoder {
+        RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(first))
+    }
+}
+
+/// All partitions at the same time, because a broker delays its answer at the end of each.
+fn read_log(
+    services: &NodeServices,
+    mut tails: BTreeMap<PartitionId, PartitionTail>,
+    is_cancelled: &AtomicBool,
+    mut take: impl FnMut(&PastRecord<'_>, &mut RecordDecoder) -> anyhow::Result<()>,
+) -> Result<(), PastError> {
+    let mut consumer = RetryingConsumer::new(Arc::clone(&services.log));
+    consumer.assign(tails.iter().map(|(partition, tail)| (*partition, tail.unread.start)).collect());
+    while tails.values().any(|tail| !tail.unread.is_empty()) {
+        if is_cancelled.load(Ordering::Relaxed) {
+            return Err(PastError::Cancelled);
+        }
+        let mut taken = Ok(());
+        let polled = consumer.poll(POLL_WAIT, &mut |event| {
+            let (LogEvent::Record(partition, _) | LogEvent::End(partition, _)) = event;
+            let Some(PartitionTail { unread, decoder }) = tails.get_mut(&partition) else { return };
+            let next = match event {
+                LogEvent::Record(_, record) => {
+                    if taken.is_ok() && unread.contains(&record.offset) {
+                        taken = take(&PastRecord::of_log(&record), decoder);
+                    }
+                    record.offset + 1
+                }
+                LogEvent::End(_, end) => end,
+            };
+            unread.start = unread.start.max(next);
+        });
+        polled.map_err(PastError::LogUnavailable)?;
+        taken.map_err(PastError::of)?;
+    }
+    Ok(())
+}

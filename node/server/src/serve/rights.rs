@@ -1,0 +1,166 @@
+//! Keeps a call to the objects that the grants of its caller have. `replies` removes all others from its reply.
+//!
+//! A name is checked before it is looked up, so that a hidden object and a missing one get the same error.
+
+mod replies;
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use axum::http::Extensions;
+use featuregrid_access::{AccessRole, CallerIdentity};
+use featuregrid_protocol::plan::{ObjectKind, ObjectScope, Plan, ServiceResult};
+use tonic::Status;
+
+use crate::node::Node;
+
+/// Each of these lets a caller see the definitions and the status of an object.
+pub(super) const SEEING: &[AccessRole] = &[AccessRole::Read, AccessRole::Define, AccessRole::Operate];
+/// Stands for a reason that may name the objects of others.
+const WITHHELD: &str = "the details need a grant without `only`";
+
+pub(super) struct CallerRights<'p> {
+    identity: Arc<str>,
+    roles: &'static [AccessRole],
+    /// `None` for all objects.
+    scope: Option<Arc<ObjectScope>>,
+    plan: &'p Plan,
+}
+
+/// The names and topics that a caller must not learn from a message, where they stand in backticks.
+pub(super) struct HiddenNames<'p>(BTreeSet<&'p str>);
+
+impl<'p> CallerRights<'p> {
+    /// Any one of `roles` suffices for an object.
+    pub(super) fn new(caller: &CallerIdentity, plan: &'p Plan, roles: &'static [AccessRole]) -> Self {
+        Self { identity: Arc::clone(&caller.name), roles, scope: caller.scope(roles), plan }
+    }
+
+    pub(super) fn of(request: &Extensions, plan: &'p Plan, roles: &'static [AccessRole]) -> Self {
+        Self::new(CallerIdentity::of(request), plan, roles)
+    }
+
+    pub(super) fn scope(&self) -> Option<&ObjectScope> {
+        self.scope.as_deref()
+    }
+
+    pub(super) fn is_limited(&self) -> bool {
+        self.scope.is_some()
+    }
+
+    pub(super) fn covers(&self, kind: ObjectKind, name: &str) -> bool {
+        // What a backfill adds has its owner only in the target.
+        let target =
+            self.plan.backfill().map(|it| &it.target).filter(|_| self.plan.metadata.owner(kind, name).is_empty());
+        self.scope().is_none_or(|scope| scope.covers(target.unwrap_or(self.plan), kind, name))
+    }
+
+    pub(super) fn require(&self, kind: ObjectKind, name: &str) -> Result<(), Status> {
+        let exists = || self.plans().any(|plan| plan.object_names(kind).contains(&name));
+        if !self.is_limited() || self.covers(kind, name) && self.plan.object_names(kind).contains(&name) {
+            return Ok(());
+        }
+        if self.covers(kind, name) {
+            let when = if exists() { " until the backfill has ended" } else { "" };
+            return Err(Status::not_found(format!("there is no {} `{name}`{when}", kind.name())));
+        }
+        let roles = self.roles.iter().map(|role| role.name()).collect::<Vec<_>>().join(" or ");
+        let scope = self.scope().map(ToString::to_string).unwrap_or_default();
+        Err(self
+            .denial(format_args!("{roles} {} `{name:.200}`, or there is none; its grant is for {scope}", kind.name())))
+    }
+
+    pub(super) fn denial(&self, action: impl Display) -> Status {
+        Status::permission_denied(format!("{} may not {action}", self.identity))
+    }
+
+    /// Checks the names of a read. One of `features` is `VIEW` or `VIEW:FEATURE`, and `service` may be empty.
+    pub(super) fn require_read(&self, views: &[String], features: &[String], service: &str) -> Result<(), Status> {
+        if !service.is_empty() {
+            self.require(ObjectKind::Service, service)?;
+        }
+        views.iter().try_for_each(|view| self.require(ObjectKind::View, view))?;
+        for entry in features {
+            let (view, feature) = entry.split_once(':').unwrap_or((entry, ""));
+            self.require_feature(view, feature)?;
+        }
+        Ok(())
+    }
+
+    /// An empty `feature` stands for the whole view.
+    pub(super) fn require_feature(&self, view: &str, feature: &str) -> Result<(), Status> {
+        self.require(ObjectKind::View, view)
+            .or_else(|refusal| self.is_in_service(view, feature).then_some(()).ok_or(refusal))
+    }
+
+    pub(super) fn sees_feature(&self, view: &str, feature: &str) -> bool {
+        self.covers(ObjectKind::View, view) || self.is_in_service(view, feature)
+    }
+
+    /// The name of a source is part of the views on it.
+    pub(super) fn sees_source(&self, name: &str) -> bool {
+        let plan = self.plan;
+        let mut views = plan.views.iter().enumerate().filter(|(_, view)| plan.source_of(view).name == name);
+        self.covers(ObjectKind::Source, name)
+            || views.any(|(at, view)| {
+                self.covers(ObjectKind::View, &view.name) || self.of_services().any(|it| it.view == at)
+            })
+    }
+
+    fn is_in_service(&self, view: &str, feature: &str) -> bool {
+        let view = self.plan.readable_index(view);
+        self.of_services().any(|result| Some(result.view) == view && self.plan.result_name(result) == feature)
+    }
+
+    /// A service grants its features.
+    fn of_services(&self) -> impl Iterator<Item = ServiceResult> {
+        let services = self.plan.services.iter().filter(|service| self.covers(ObjectKind::Service, &service.name));
+        services.flat_map(|service| service.results.iter().copied())
+    }
+
+    /// Why a partition is halted, if any is.
+    pub(super) fn halt_reason(&self, node: &Node) -> Option<String> {
+        node.progress
+            .any_halted()
+            .map(|why| if self.is_limited() { format!("a partition is halted; {WITHHELD}") } else { why })
+    }
+
+    fn plans(&self) -> impl Iterator<Item = &'p Plan> + use<'p> {
+        [self.plan].into_iter().chain(self.plan.backfill().map(|backfill| &backfill.target))
+    }
+
+    pub(super) fn hidden_names(&self) -> HiddenNames<'p> {
+        let [mut hidden, mut visible] = [BTreeSet::new(), BTreeSet::new()];
+        for plan in self.plans().filter(|_| self.is_limited()) {
+            for kind in ObjectKind::ALL {
+                for name in
+                    plan.object_names(kind).into_iter().chain(plan.metadata.of_kind(kind).keys().map(String::as_str))
+                {
+                    let names = if self.covers(kind, name) { &mut visible } else { &mut hidden };
+                    let sources =
+                        plan.sources.iter().filter(|source| kind == ObjectKind::Source && source.name == name);
+                    names.extend(sources.map(|source| &*source.topic).chain([name]));
+                }
+            }
+            let views = plan.views.iter().filter(|view| self.covers(ObjectKind::View, &view.name));
+            visible.extend(views.flat_map(|view| [&*view.entity, &plan.source_of(view).name]));
+        }
+        HiddenNames(&hidden - &visible)
+    }
+}
+
+impl HiddenNames<'_> {
+    /// `name` may be `VIEW:FEATURE`.
+    pub(super) fn contains(&self, name: &str) -> bool {
+        name.split(':').next().is_some_and(|name| !name.is_empty() && self.0.contains(name))
+    }
+
+    pub(super) fn occur_in(&self, message: &str) -> bool {
+        message.split('`').any(|part| self.contains(part))
+    }
+
+    pub(super) fn redact(&self, message: &str) -> String {
+        message.split('`').map(|part| if self.contains(part) { "(hidden)" } else { part }).collect::<Vec<_>>().join("`")
+    }
+}

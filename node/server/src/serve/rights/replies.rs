@@ -1,0 +1,92 @@
+//! Removes from a reply what its caller may not see.
+
+use featuregrid_protocol::plan::ObjectKind;
+use featuregrid_protocol::wire::v1;
+
+use super::{CallerRights, WITHHELD};
+
+impl CallerRights<'_> {
+    /// `sources` are the rights for those, which include the role `push`.
+    pub(in crate::serve) fn restrict_description(&self, sources: &Self, description: &mut v1::Description) {
+        let v1::Description { project: _, sources: described, views, services, joined_views, entities, sinks } =
+            description;
+        views.retain_mut(|view| self.restrict_view(&view.name, &mut view.features, &mut view.metadata));
+        joined_views.retain_mut(|view| self.restrict_view(&view.name, &mut view.features, &mut view.metadata));
+        services.retain(|service| self.covers(ObjectKind::Service, &service.name));
+        entities.retain(|entity| self.covers(ObjectKind::Entity, &entity.name));
+        sinks.retain(|sink| self.covers(ObjectKind::Sink, &sink.name));
+        described.retain_mut(|source| {
+            if sources.covers(ObjectKind::Source, &source.name) {
+                return true;
+            }
+            let v1::SourceDescription { id, name, is_table, .. } = std::mem::take(source);
+            *source = v1::SourceDescription { id, name, is_table, ..Default::default() };
+            self.sees_source(&source.name)
+        });
+    }
+
+    /// Returns whether anything of the view is left.
+    fn restrict_view(
+        &self,
+        name: &str,
+        features: &mut Vec<v1::TypedName>,
+        metadata: &mut Option<v1::Metadata>,
+    ) -> bool {
+        if self.covers(ObjectKind::View, name) {
+            return true;
+        }
+        *metadata = None;
+        features.retain(|feature| self.sees_feature(name, &feature.name));
+        !features.is_empty()
+    }
+
+    pub(in crate::serve) fn restrict_status(&self, status: &mut v1::GetStatusResponse) {
+        if !self.is_limited() {
+            return;
+        }
+        status.partitions.retain(|partition| self.sees_source(&partition.source));
+        for partition in status.partitions.iter_mut().filter(|it| !self.covers(ObjectKind::Source, &it.source)) {
+            withhold(&mut partition.halted);
+        }
+        status.views.retain(|view| self.covers(ObjectKind::View, &view.name));
+        status.partial_features.retain(|it| self.sees_feature(&it.view, &it.feature));
+        status.truncated_sources.retain(|source| self.sees_source(source));
+        status.imports.retain(|import| self.sees_source(&import.source));
+        let hidden = self.hidden_names();
+        status.input_problems.retain(|problem| !hidden.occur_in(problem));
+        status.schema_conflicts.clear();
+        for obstacle in &mut status.obstacles {
+            withhold(&mut obstacle.waiting_for);
+            obstacle.help.clear();
+        }
+    }
+
+    /// All may know that a backfill runs, because their own changes wait for it.
+    pub(in crate::serve) fn restrict_backfill(&self, status: &mut v1::BackfillStatus, is_own: bool) {
+        status.at.retain(|at| self.sees_source(&at.source));
+        if !self.sees_source(&status.imported_source) {
+            status.imported_source.clear();
+        }
+        let hidden = self.hidden_names();
+        for reason in status.nodes.iter_mut().map(|node| &mut node.waiting_for).chain([&mut status.failure]) {
+            if is_own { *reason = hidden.redact(reason) } else { withhold(reason) }
+        }
+    }
+
+    /// The rights must be those under the definitions before the change.
+    pub(in crate::serve) fn restrict_change(&self, reply: &mut v1::ApplyResponse) {
+        let hidden = self.hidden_names();
+        reply.at.retain(|at| !hidden.contains(&at.source));
+        reply.changes.retain(|change| !change.subject.rsplit(' ').next().is_some_and(|name| hidden.contains(name)));
+        reply
+            .partial_features
+            .retain(|it| self.plan.view(&it.view).is_none() || self.sees_feature(&it.view, &it.feature));
+        reply.warnings.retain(|warning| !hidden.occur_in(warning));
+    }
+}
+
+fn withhold(reason: &mut String) {
+    if !reason.is_empty() {
+        WITHHELD.clone_into(reason);
+    }
+}

@@ -1,0 +1,158 @@
+//! `featuregrid plan`: what a change of the definitions would do.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::ensure;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::say;
+use featuregrid_lab::load::definitions::ServedDefinitions;
+use featuregrid_protocol::backfill::BackfillRequest;
+use featuregrid_protocol::definition::{self, ChangeRefusal, DefinitionSet};
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::wire::v1::{ApplyRequest, ApplyResponse};
+use featuregrid_server::client;
+use serde_json::json;
+use tonic::Code;
+
+use super::{largest_entity, memory, print_errors};
+use crate::cli::backfill::{ChangeArguments, changes_json, partial_as_json, show_changes};
+use crate::cli::output::{OutputFormat, table};
+use crate::cli::usage;
+use crate::cli::variables::OwnerArguments;
+
+/// `featuregrid plan`
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct PlanArguments {
+    /// Definitions in use, a YAML file or a folder; or, without NEW, the new ones, which are compared with the cluster.
+    #[arg(value_name = "FILE")]
+    first: PathBuf,
+    /// New definitions. With --only, all paths are new, and are compared with the cluster.
+    new: Vec<PathBuf>,
+    #[command(flatten)]
+    owner: OwnerArguments,
+    /// Address of any node of the cluster.
+    #[arg(long, default_value = crate::cli::ADDRESS)]
+    address: String,
+    #[command(flatten)]
+    change: ChangeArguments,
+    /// Output format.
+    #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+/// Exit code 0 only if the change is possible.
+pub(in crate::cli) async fn run(arguments: PlanArguments) -> anyhow::Result<ExitCode> {
+    let planned = match arguments.new.is_empty() || arguments.owner.only {
+        true => compare_with_cluster(&arguments).await,
+        false => compare_files(&arguments),
+    };
+    planned.or_else(|error| Ok(print_errors(&error.downcast()?, "possible", arguments.output)))
+}
+
+fn compare_files(
+    PlanArguments { first, new, owner, address, change, output }: &PlanArguments,
+) -> anyhow::Result<ExitCode> {
+    if address != crate::cli::ADDRESS {
+        let why = "--address cannot be used with NEW; compare one file or folder with the cluster, or add --only\n";
+        clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, why).exit();
+    }
+    ensure!(new.len() == 1, "`plan` compares two files or folders; put the files of each version into a folder");
+    let new = owner.input(new.clone()).read()?;
+    let old = owner.input(vec![first.clone()]).plan()?;
+    let new = match change.from_now {
+        true => from_now(&new, &old, FormatLevel::NEWEST)?,
+        false => new.plan_after(&old, FormatLevel::NEWEST)?,
+    };
+    print(&differences(&old, &new), &old, Some(&new), *output);
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitCode> {
+    let PlanArguments { first, new, owner, address, change, output } = arguments;
+    let files = owner.input([first].into_iter().chain(new).cloned().collect()).load_and_warn()?;
+    let served = super::served(address).await?;
+    let request = ApplyRequest { dry_run: true, ..change.request(&files, served.level)? };
+    let new = (!served.is_partial).then(|| target(&files.set, &served, &request)).transpose()?;
+    // Without a backfill, the cluster only adds the last reads.
+    let known = new.as_ref().filter(|_| !request.backfill).map(|new| differences(&served.plan, new));
+    let asked = match &known {
+        Some(known) if served.level < FormatLevel::FOUR => Ok(known.clone()),
+        _ => client::admin(address, Duration::ZERO).await?.apply(request).await.map(tonic::Response::into_inner),
+    };
+    let planned = match (asked.map_err(ClassifiedError::from), known) {
+        (Ok(planned), _) => planned,
+        (Err(error), Some(mut known)) if [Code::PermissionDenied, Code::Unavailable].contains(&error.code()) => {
+            known.warnings.push(format!("the cluster has not checked this change: {error}"));
+            known
+        }
+        (Err(error), _) if *output == OutputFormat::Json && error.is_permanent() => {
+            say!("{}", json!({"possible": false, "mistakes": [], "refusal": error.to_string()}));
+            return Ok(ExitCode::FAILURE);
+        }
+        (Err(error), _) => return Err(error.into()),
+    };
+    print(&planned, &served.plan, new.as_ref(), *output);
+    Ok(ExitCode::SUCCESS)
+}
+
+fn target(files: &DefinitionSet, served: &ServedDefinitions, request: &ApplyRequest) -> Result<Plan, DefinitionErrors> {
+    let all = files.applied_to(&served.text)?;
+    if !request.backfill {
+        return from_now(&all, &served.plan, served.level);
+    }
+    let rebuild = request.rebuild.iter().cloned().collect();
+    let backfill = BackfillRequest { definitions: all.text().to_owned(), rebuild, ..BackfillRequest::default() };
+    all.plan_backfill(&backfill, &served.plan, FormatLevel::NEWEST)
+}
+
+fn from_now(new: &DefinitionSet, old: &Plan, level: FormatLevel) -> Result<Plan, DefinitionErrors> {
+    new.plan_from_now(old, level).map_err(|(ChangeRefusal::Invalid(errors) | ChangeRefusal::NewSource(errors))| errors)
+}
+
+fn differences(old: &Plan, new: &Plan) -> ApplyResponse {
+    ApplyResponse {
+        changes: definition::changes(old, new).iter().map(Into::into).collect(),
+        warnings: [definition::side_effects(old, new), definition::deprecated_uses(new)].concat(),
+        ..ApplyResponse::default()
+    }
+}
+
+/// `new` is `None` for a caller that may not see all definitions.
+fn print(planned: &ApplyResponse, old: &Plan, new: Option<&Plan>, output: OutputFormat) {
+    let memory = new.map(|new| memory(old, new)).unwrap_or_default();
+    match output {
+        OutputFormat::Json => {
+            let memory = memory.iter().map(|(view, before, after)| {
+                json!({
+                    "view": view, "largest_entity_bytes_before": before, "largest_entity_bytes_after": after,
+                    "largest_entity": new.and_then(|new| Some(largest_entity::as_json(new, new.view(view)?))),
+                })
+            });
+
+            let memory: Vec<_> = memory.collect();
+            say!(
+                "{}",
+                json!({
+                    "possible": true, "changes": changes_json(&planned.changes), "memory": memory,
+                    "partial_features": partial_as_json(&planned.partial_features), "warnings": planned.warnings,
+                    "usage": usage::as_json(&planned.usage),
+                })
+            );
+        }
+        OutputFormat::Table => {
+            show_changes(planned);
+            let Some(new) = new else { return };
+            let rows = memory.iter().map(|(view, before, after)| {
+                let bytes = |bytes: &Option<u64>| bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
+                vec![(*view).to_owned(), bytes(before), bytes(after)]
+            });
+            table(&["view", "largest entity before (bytes)", "after"], &rows.collect::<Vec<_>>());
+            say!("");
+            largest_entity::show(new);
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! What `featuregrid get` reads: which features, and of which entity.
+
+use anyhow::{Context, bail, ensure};
+use featuregrid_base::remark;
+use featuregrid_protocol::wire::v1::{Description, EntityKey, GetFeaturesRequest, KeyColumn};
+
+use crate::cli::selection::SelectionArguments;
+
+pub(super) struct ReadTarget<'a> {
+    names: RequestedNames<'a>,
+    pub(super) keys: Vec<KeyArgument<'a>>,
+    /// The entity as it was typed, or without one what is read.
+    pub(super) title: String,
+}
+
+enum RequestedNames<'a> {
+    View(&'a str),
+    Service(&'a str),
+    Features(Vec<String>),
+}
+
+pub(super) struct KeyArgument<'a> {
+    pub(super) name: String,
+    pub(super) value: &'a str,
+}
+
+impl<'a> ReadTarget<'a> {
+    /// `words` are the positional arguments.
+    pub(super) fn parse(words: &[&'a str], selection: &'a SelectionArguments) -> anyhow::Result<Self> {
+        let (first, pairs) = words.split_at(usize::from(selection.is_empty()));
+        let names = match (first, &selection.service) {
+            ([list], _) if list.contains([':', ',']) => {
+                RequestedNames::Features(list.split(',').map(str::to_owned).collect())
+            }
+            ([view], _) => RequestedNames::View(view),
+            (_, Some(service)) => RequestedNames::Service(service),
+            (_, None) => RequestedNames::Features(selection.features.clone()),
+        };
+        let key = |pair: &&'a str| pair.split_once('=').map(|(name, value)| KeyArgument { name: name.into(), value });
+        let advice = if selection.is_empty() { "" } else { ", and no view beside --service or --features" };
+        let keys = pairs.iter().map(key).collect::<Option<_>>();
+        let keys = keys.with_context(|| format!("write the entity as KEY=VALUE, for example user_id=u1{advice}"))?;
+        let title = match &names {
+            _ if !pairs.is_empty() => pairs.join(" "),
+            RequestedNames::View(name) | RequestedNames::Service(name) => (*name).to_owned(),
+            RequestedNames::Features(features) => features.join(","),
+        };
+        Ok(Self { names, keys, title })
+    }
+
+    /// Its name, if one whole view is read.
+    pub(super) fn view(&self) -> Option<&str> {
+        if let RequestedNames::View(view) = self.names { Some(view) } else { None }
+    }
+
+    /// Compares the keys with the join keys of the views. What `description` lacks is left to the node.
+    pub(super) fn match_keys(&mut self, description: &Description) -> anyhow::Result<()> {
+        let service = |name: &str| description.services.iter().find(|service| service.name == name);
+        let entries = match &self.names {
+            &RequestedNames::View(name) => match join_keys(description, name) {
+                Some(join_keys) => return self.order_keys(name, join_keys),
+                None if service(name).is_some() => bail!("`{name}` is a feature service; write `--service {name}`"),
+                None => &[][..],
+            },
+            RequestedNames::Service(name) => service(name).map_or(&[][..], |service| &service.features),
+            RequestedNames::Features(features) => features,
+        };
+        for view in entries.iter().filter_map(|entry| entry.split(':').next()) {
+            for name in join_keys(description, view).unwrap_or_default() {
+                ensure!(self.keys.iter().any(|key| key.name == *name), "`{view}` needs an entity; add {name}=VALUE");
+            }
+        }
+        Ok(())
+    }
+
+    /// Sorts the keys like those of the view. With other names, they stay in the order of the arguments.
+    fn order_keys(&mut self, view: &str, join_keys: &[String]) -> anyhow::Result<()> {
+        if self.keys.len() != join_keys.len() {
+            ensure!(!self.keys.is_empty(), "`{view}` needs an entity; add {}=VALUE", join_keys.join("=VALUE "));
+        } else if join_keys.iter().all(|name| self.keys.iter().any(|key| key.name == *name)) {
+            self.keys.sort_by_key(|key| join_keys.iter().position(|name| *name == key.name));
+        } else {
+            let listed = join_keys.join(", ");
+            remark!("warning: `{view}` has the join keys {listed}; the values are taken in this order");
+            self.keys.iter_mut().zip(join_keys).for_each(|(key, name)| key.name.clone_from(name));
+        }
+        Ok(())
+    }
+
+    /// A whole view is requested in the form that nodes of every release accept.
+    pub(super) fn request(&self) -> GetFeaturesRequest {
+        let mut request = GetFeaturesRequest::default();
+        match &self.names {
+            RequestedNames::View(view) => request.views = vec![(*view).to_owned()],
+            RequestedNames::Service(service) => request.service = (*service).to_owned(),
+            RequestedNames::Features(features) => request.features.clone_from(features),
+        }
+        if self.view().is_some() {
+            let parts = self.keys.iter().map(|key| key.value.to_owned()).collect();
+            request.entities = vec![EntityKey { parts, as_of_micros: None }];
+        } else {
+            let column = |key: &KeyArgument<'_>| KeyColumn {
+                name: key.name.clone(),
+                values: vec![key.value.to_owned()],
+                nulls: Vec::new(),
+            };
+            request.keys = self.keys.iter().map(column).collect();
+        }
+        request
+    }
+}
+
+fn join_keys<'d>(description: &'d Description, view: &str) -> Option<&'d [String]> {
+    let stored = description.views.iter().find(|it| it.name == view).map(|it| &*it.join_keys);
+    stored.or_else(|| description.joined_views.iter().find(|it| it.name == view).map(|it| &*it.join_keys))
+}

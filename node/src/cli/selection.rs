@@ -1,0 +1,29 @@
+//! The flags by which `get`, `training-set` and `eval` take a feature service or single features.
+
+use clap::builder::NonEmptyStringValueParser;
+use featuregrid_training::selection::FeatureSelection;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SelectionArguments {
+    /// Take the features of this feature service, in its order.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "features")]
+    pub(super) service: Option<String>,
+    /// Take these features, with commas, in this order. VIEW alone stands for all its features.
+    #[arg(long, value_name = "VIEW:FEATURE", value_delimiter = ',')]
+    pub(super) features: Vec<String>,
+}
+
+impl SelectionArguments {
+    pub(super) fn is_empty(&self) -> bool {
+        self.service.is_none() && self.features.is_empty()
+    }
+
+    /// `views` count if neither flag is set.
+    pub(super) fn or_views<'a>(&'a self, views: &'a [String]) -> FeatureSelection<'a> {
+        match &self.service {
+            Some(service) => FeatureSelection::Service(service),
+            None if self.features.is_empty() => FeatureSelection::Views(views),
+            None => FeatureSelection::Features(&self.features),
+        }
+    }
+}

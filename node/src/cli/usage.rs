@@ -1,0 +1,72 @@
+//! `featuregrid usage`: when features and services were last read. `plan` and `apply` print the same for a change.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::ensure;
+use featuregrid_base::{clock, say};
+use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::usage::IN_USE;
+use featuregrid_protocol::wire::v1::{FeatureUsage, GetUsageRequest, GetUsageResponse, LastRead};
+use featuregrid_server::client;
+use serde_json::{Value, json};
+
+use super::errors::needing;
+use super::output::{OutputFormat, print_warnings, table};
+
+/// `featuregrid usage`
+#[derive(Debug, clap::Args)]
+pub(super) struct UsageArguments {
+    /// Only this view or service.
+    view: Option<String>,
+    /// Only what nobody has read in the last seven days.
+    #[arg(long)]
+    unread: bool,
+    /// Address of any node of the cluster.
+    #[arg(long, default_value = super::ADDRESS)]
+    address: String,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+pub(super) async fn run(UsageArguments { view, unread, address, output }: UsageArguments) -> anyhow::Result<ExitCode> {
+    let reply = client::admin(&address, Duration::ZERO).await?.get_usage(GetUsageRequest {}).await;
+    let GetUsageResponse { mut usage, warnings } = reply.map_err(needing("`featuregrid usage`"))?.into_inner();
+    if let Some(name) = view {
+        usage.retain(|it| it.view == name || it.service == name);
+        ensure!(!usage.is_empty(), "there is no view or service `{name}`; `featuregrid usage` lists all");
+    }
+    let since = clock::wall() - IN_USE;
+    usage.retain(|it| !unread || it.reads.iter().all(|read| read.time_micros <= since.0));
+    match output {
+        OutputFormat::Json => say!("{}", json!({ "usage": as_json(&usage), "warnings": warnings })),
+        OutputFormat::Table => {
+            show("feature or service", &usage);
+            print_warnings(&warnings);
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// One line for each reader.
+pub(super) fn show(heading: &str, usage: &[FeatureUsage]) {
+    let rows = usage.iter().flat_map(|it| {
+        let time = |read: &LastRead| Timestamp(read.time_micros).floor(Span::seconds(1)).to_string();
+        let reads = it.reads.iter().map(move |read| vec![subject(it), time(read), read.identity.clone()]);
+        reads.chain(it.reads.is_empty().then(|| vec![subject(it), "none recorded".to_owned(), "-".to_owned()]))
+    });
+    table(&[heading, "last read", "by"], &rows.collect::<Vec<_>>());
+}
+
+pub(super) fn as_json(usage: &[FeatureUsage]) -> Value {
+    let read = |read: &LastRead| json!({ "identity": read.identity, "time": Timestamp(read.time_micros).to_string() });
+    usage
+        .iter()
+        .map(|it| json!({ "subject": subject(it), "reads": it.reads.iter().map(read).collect::<Value>() }))
+        .collect()
+}
+
+fn subject(FeatureUsage { view, feature, service, .. }: &FeatureUsage) -> String {
+    if service.is_empty() { format!("{view}:{feature}") } else { format!("service {service}") }
+}

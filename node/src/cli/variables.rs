@@ -1,0 +1,42 @@
+//! The flags that give values to the variables of definitions.
+
+use std::path::PathBuf;
+
+use featuregrid_files::definition_file::DefinitionInput;
+
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct VariableArguments {
+    /// Value of a variable of the definitions; may be repeated, and wins over --vars.
+    #[arg(long = "var", value_name = "NAME=VALUE")]
+    assignments: Vec<String>,
+    /// YAML file with values of variables; may be repeated.
+    #[arg(long = "vars", value_name = "FILE")]
+    variable_files: Vec<PathBuf>,
+}
+
+/// For commands that compare definitions with those of a cluster.
+#[derive(Debug, clap::Args)]
+pub(super) struct OwnerArguments {
+    #[command(flatten)]
+    pub(super) variables: VariableArguments,
+    /// The files stand only for the objects of their owner; those of other owners stay as they are.
+    #[arg(long)]
+    pub(super) only: bool,
+}
+
+impl VariableArguments {
+    pub(super) fn input(&self, paths: Vec<PathBuf>) -> DefinitionInput {
+        DefinitionInput {
+            paths,
+            assignments: self.assignments.clone(),
+            variable_files: self.variable_files.clone(),
+            is_only: false,
+        }
+    }
+}
+
+impl OwnerArguments {
+    pub(super) fn input(&self, paths: Vec<PathBuf>) -> DefinitionInput {
+        DefinitionInput { is_only: self.only, ..self.variables.input(paths) }
+    }
+}

@@ -1,0 +1,56 @@
+//! The features that a training set is to have.
+
+use anyhow::{bail, ensure};
+use featuregrid_protocol::plan::{Plan, ServiceResult};
+
+#[derive(Clone, Copy, Debug)]
+pub enum FeatureSelection<'a> {
+    /// Whole views, in the order of the plan. An empty list stands for all whose join keys the spine has.
+    Views(&'a [String]),
+    Service(&'a str),
+    /// Each is `VIEW:FEATURE` or `VIEW`.
+    Features(&'a [String]),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SelectedResults {
+    /// The read indexes of the views to compute; if empty, all whose join keys are columns.
+    pub(crate) views: Vec<usize>,
+    /// The columns of the output, unless it has whole views in the order of the plan.
+    pub(crate) ordered: Option<Vec<ServiceResult>>,
+}
+
+impl FeatureSelection<'_> {
+    pub(crate) fn resolve(self, plan: &Plan) -> anyhow::Result<SelectedResults> {
+        let results = match self {
+            Self::Views(names) => {
+                refuse_services(plan, names)?;
+                let views = names.iter().map(|name| plan.find_readable(name)).collect::<Result<_, _>>()?;
+                return Ok(SelectedResults { views, ordered: None });
+            }
+            Self::Service(name) => plan.results_of_service(name)?.to_vec(),
+            Self::Features(entries) => results_of_entries(plan, entries)?,
+        };
+        Ok(SelectedResults { views: results.iter().map(|result| result.view).collect(), ordered: Some(results) })
+    }
+}
+
+fn results_of_entries(plan: &Plan, entries: &[String]) -> anyhow::Result<Vec<ServiceResult>> {
+    refuse_services(plan, entries)?;
+    let mut results = Vec::new();
+    for entry in entries {
+        for result in plan.results_of_entry(entry)? {
+            let name = plan.result_name(result);
+            ensure!(!results.contains(&result), "--features {entry}: `{name}` is listed twice; remove one of them");
+            results.push(result);
+        }
+    }
+    Ok(results)
+}
+
+fn refuse_services(plan: &Plan, views: &[String]) -> anyhow::Result<()> {
+    match views.iter().find(|name| plan.readable_index(name).is_none() && plan.service(name).is_some()) {
+        Some(name) => bail!("`{name}` is a feature service; write `--service {name}`"),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,81 @@
+//! Runs the stages of the compiler for one control entry.
+
+use std::sync::Arc;
+
+use super::{compile, document, draft, metadata, objects, redefinition};
+use crate::backfill::BackfillRequest;
+use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
+use crate::diagnostics::location::{SourceText, TextLocation};
+use crate::format_level::FormatLevel;
+use crate::ids::ControlIndex;
+use crate::limits::DEFINITIONS_BYTES_MAX;
+use crate::plan::{Plan, PlanMetadata};
+use crate::yaml::YamlNode;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EntryCompiler<'p> {
+    pub(super) previous: Option<&'p Plan>,
+    pub(super) index: ControlIndex,
+    pub(super) level: FormatLevel,
+    pub(super) backfill: Option<&'p BackfillRequest>,
+    /// Only a proposal must respect `protected`. An entry of the control log compiles whatever it removes.
+    pub(super) is_proposal: bool,
+    /// Whether any section may be missing.
+    pub(super) is_part: bool,
+}
+
+impl<'p> EntryCompiler<'p> {
+    pub(super) fn new(previous: Option<&'p Plan>, index: ControlIndex) -> Self {
+        Self { previous, index, level: FormatLevel::NEWEST, backfill: None, is_proposal: false, is_part: false }
+    }
+
+    pub(super) fn compile(self, text: &str, file: &str) -> Result<Plan, DefinitionErrors> {
+        let mut errors = ErrorCollector::at_level(self.level);
+        let source = SourceText::new(text);
+        if text.len() > DEFINITIONS_BYTES_MAX {
+            errors.add(
+                TextLocation::START,
+                format!("the file has {} bytes; the limit is {DEFINITIONS_BYTES_MAX}", text.len()),
+            );
+            return Err(errors.finish(file, &source));
+        }
+        match document::parse(text, &mut errors).and_then(|root| self.compile_tree(&root, &source, &mut errors)) {
+            Some(plan) if errors.is_empty() => Ok(plan),
+            _ => Err(errors.finish(file, &source)),
+        }
+    }
+
+    pub(super) fn compile_tree(
+        self,
+        root: &YamlNode,
+        source: &SourceText<'_>,
+        errors: &mut ErrorCollector,
+    ) -> Option<Plan> {
+        let draft = draft::read(root, source, self.is_part, errors);
+        let metadata = Arc::new(metadata::read(root, &draft, errors));
+        let plan = Plan { metadata, ..compile::plan(&draft, self.previous, self.index, self.backfill, errors)? };
+        if let Some(previous) = self.previous.filter(|_| self.is_proposal && errors.is_empty()) {
+            redefinition::check_protection(previous, &plan, root, errors);
+        }
+        Some(plan)
+    }
+}
+
+/// Whether `target`, which follows `served`, differs from it in metadata, and in nothing else.
+#[must_use]
+pub fn is_amendment(served: &Plan, target: &Plan) -> bool {
+    let Plan { index, metadata, backfills, .. } = served.clone();
+    served.backfill().is_none()
+        && served.metadata.objects != target.metadata.objects
+        && *served == Plan { index, metadata, backfills, ..target.clone() }
+}
+
+/// `served` with the metadata of `text`, which is that of the amendment in entry `index`.
+#[must_use]
+pub fn amended(served: &Plan, text: &str, index: ControlIndex) -> Plan {
+    // The node that proposed it has compiled it.
+    let errors = &mut ErrorCollector::default();
+    let root = objects::tree(text);
+    let metadata = metadata::read(&root, &draft::read(&root, &SourceText::new(text), false, errors), errors);
+    Plan { metadata: Arc::new(PlanMetadata { amendment: Some(index), ..metadata }), ..served.clone() }
+}

@@ -1,0 +1,143 @@
+//! Reads `description`, `owner`, `tags`, `protected` and `deprecated`, wherever they stand.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::draft::DefinitionsDraft;
+use super::objects::{self, WrittenObject};
+use super::shape::{METADATA_KEYS, reject, truth, without_metadata};
+use super::written::inline;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::LocatedText;
+use crate::format_level::FormatLevel;
+use crate::limits::{DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, TAGS_MAX};
+use crate::plan::{DeclaredMetadata, ObjectKind, ObjectMetadata, PlanMetadata};
+use crate::yaml::{YamlNode, YamlValue};
+
+/// The keys of an object that have features or fields by name.
+const MEMBER_SECTIONS: [&str; 3] = ["features", "derived", "fields"];
+
+pub(super) fn read(root: &YamlNode, draft: &DefinitionsDraft, errors: &mut ErrorCollector) -> PlanMetadata {
+    let mut all = PlanMetadata::default();
+    for object in objects::all(root) {
+        let own = declared(object.node, errors);
+        let protected_parts = if own.is_protected { parts(object) } else { BTreeSet::new() };
+        let metadata = ObjectMetadata { own, results: of_results(object, draft, errors), protected_parts };
+        for kind in object.section.kinds.iter().filter(|_| metadata != ObjectMetadata::default()) {
+            all.objects[*kind as usize].insert(object.name.value.clone(), metadata.clone());
+        }
+    }
+    all
+}
+
+/// What an object is, apart from its metadata: one text for each feature or field, and one for all else.
+pub(super) fn parts(object: WrittenObject<'_>) -> BTreeSet<String> {
+    let entry = |(key, value)| format!("{key}: {}", inline(value));
+    let mut settings = BTreeSet::new();
+    let mut parts = BTreeSet::new();
+    if !object.node.items().is_empty() {
+        settings.insert(entry(("features", object.node)));
+    }
+    for (key, value) in without_metadata(object.node) {
+        if !MEMBER_SECTIONS.contains(&key) || value.entries().is_empty() {
+            settings.insert(entry((key, value)));
+            continue;
+        }
+        for (name, member) in value.members() {
+            let short = member.text().map(|_| (if key == "derived" { "expr" } else { "path" }, member));
+            let entries: BTreeSet<String> = without_metadata(member).chain(short).map(entry).collect();
+            parts.insert(format!(
+                "{key} {name} {entries:?} {:?}",
+                member.items().iter().map(inline).collect::<Vec<_>>()
+            ));
+        }
+    }
+    parts.insert(format!("{} {settings:?}", object.section.key));
+    parts
+}
+
+fn of_results(
+    object: WrittenObject<'_>,
+    draft: &DefinitionsDraft,
+    errors: &mut ErrorCollector,
+) -> BTreeMap<String, DeclaredMetadata> {
+    let features = draft.views.iter().flatten().filter(|view| view.name == *object.name).flat_map(|it| &it.features);
+    let mut results = BTreeMap::new();
+    for (name, node) in MEMBER_SECTIONS.iter().filter_map(|key| object.node.member(key)).flat_map(YamlNode::entries) {
+        let Some((key, _)) = node.entries().iter().find(|(key, _)| METADATA_KEYS.contains(&&*key.value)) else {
+            continue;
+        };
+        if !object.is(ObjectKind::View) {
+            errors.add(
+                key.at,
+                format!("a field of a source has no `{}`; move it to the source or to a feature", key.value),
+            );
+        }
+        let metadata = declared(node, errors);
+        match features.clone().find(|feature| feature.name == *name) {
+            Some(feature) => results.extend(feature.result_names().map(|result| (result.value, metadata.clone()))),
+            None => results.extend([(name.value.clone(), metadata)]),
+        }
+    }
+    results
+}
+
+fn declared(node: &YamlNode, errors: &mut ErrorCollector) -> DeclaredMetadata {
+    let mut metadata = DeclaredMetadata::default();
+    for (key, value) in node.entries().iter().filter(|(key, _)| METADATA_KEYS.contains(&&*key.value)) {
+        errors.require_level(FormatLevel::FOUR, key.at, quoted(&key.value));
+        if key.value == "tags" {
+            metadata.tags = tags(value, errors).unwrap_or_default();
+            continue;
+        }
+        let Some(word) = value.word(&quoted(&key.value), errors) else { continue };
+        match &*key.value {
+            "description" => metadata.description = prose(&word, errors),
+            "owner" => metadata.owner = label(&word, "an owner", errors),
+            "protected" => match truth(&word, errors) {
+                Some(is_protected) => metadata.is_protected = is_protected,
+                None => errors.add(word.at, "`protected`: write true or false"),
+            },
+            _ if ["", "true", "false", "yes", "no"].contains(&&*word.value.trim().to_lowercase()) => {
+                errors.add(word.at, "`deprecated` is a text for its users; write what to use instead, or remove it");
+            }
+            _ => metadata.deprecated = prose(&word, errors),
+        }
+    }
+    metadata
+}
+
+fn tags(node: &YamlNode, errors: &mut ErrorCollector) -> Option<BTreeMap<String, String>> {
+    if matches!(node.value, YamlValue::Scalar(_)) {
+        return reject(errors, node.at, "`tags`: write a list such as [pii], or a map such as { tier: gold }");
+    }
+    if node.items().len() + node.entries().len() > TAGS_MAX {
+        return reject(errors, node.at, format!("`tags`: the limit is {TAGS_MAX} tags; remove some"));
+    }
+    let mut tags = BTreeMap::new();
+    for item in node.items() {
+        tags.insert(label(&item.word("a tag", errors)?, "a tag", errors), String::new());
+    }
+    for (name, value) in node.entries() {
+        let value = match value.is_empty() || value.text() == Some("") {
+            true => String::new(),
+            false => label(&value.word("a tag", errors)?, "a tag", errors),
+        };
+        tags.insert(label(name, "a tag", errors), value);
+    }
+    Some(tags)
+}
+
+fn prose(word: &LocatedText, errors: &mut ErrorCollector) -> String {
+    if word.value.len() > DESCRIPTION_BYTES_MAX {
+        errors.add(word.at, format!("this text has more than {DESCRIPTION_BYTES_MAX} bytes, the limit; shorten it"));
+    }
+    word.value.trim().to_owned()
+}
+
+/// Rights compare it, so it has nothing that a reader cannot see.
+pub(super) fn label(LocatedText { at, value }: &LocatedText, what: &str, errors: &mut ErrorCollector) -> String {
+    if !(1..=LABEL_BYTES_MAX).contains(&value.len()) || value.trim() != value || value.contains(char::is_control) {
+        errors.add(*at, format!("{what} is one line of 1 to {LABEL_BYTES_MAX} bytes, without spaces at its ends"));
+    }
+    value.clone()
+}

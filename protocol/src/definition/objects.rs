@@ -1,0 +1,132 @@
+//! The objects of a YAML tree, and the names that they use. The tree need not be valid, or complete.
+
+use super::document;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::plan::{ObjectKind, ObjectScope};
+use crate::yaml::{self, YamlNode, YamlValue};
+
+/// A key of the file that has objects by name.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ObjectSection {
+    pub(super) key: &'static str,
+    noun: &'static str,
+    pub(super) kinds: &'static [ObjectKind],
+}
+
+const SECTIONS: [ObjectSection; 7] = [
+    ObjectSection { key: "entities", noun: "entity", kinds: &[ObjectKind::Entity] },
+    ObjectSection { key: "sources", noun: "source", kinds: &[ObjectKind::Source] },
+    ObjectSection { key: "tables", noun: "table", kinds: &[ObjectKind::View, ObjectKind::Source] },
+    ObjectSection { key: "feature_views", noun: "feature view", kinds: &[ObjectKind::View] },
+    ObjectSection { key: "joined_views", noun: "joined view", kinds: &[ObjectKind::View] },
+    ObjectSection { key: "feature_services", noun: "feature service", kinds: &[ObjectKind::Service] },
+    ObjectSection { key: "sinks", noun: "sink", kinds: &[ObjectKind::Sink] },
+];
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WrittenObject<'n> {
+    pub(super) section: &'static ObjectSection,
+    pub(super) name: &'n LocatedText,
+    pub(super) node: &'n YamlNode,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ObjectReference<'n> {
+    pub(super) kind: ObjectKind,
+    pub(super) name: &'n str,
+}
+
+/// A text that is no YAML has no objects.
+pub(super) fn tree(text: &str) -> YamlNode {
+    document::parse(text.trim_start_matches('\u{feff}'), &mut ErrorCollector::default()).unwrap_or_else(empty_tree)
+}
+
+pub(super) fn empty_tree() -> YamlNode {
+    YamlNode { at: TextLocation::START, value: YamlValue::Map(Vec::new()) }
+}
+
+pub(super) fn section(key: &str) -> Option<&'static ObjectSection> {
+    SECTIONS.iter().find(|section| section.key == key)
+}
+
+/// The place of a key in a merged file: `project` comes first.
+pub(super) fn rank(key: &str) -> Option<usize> {
+    SECTIONS.iter().position(|section| section.key == key)
+}
+
+pub(super) fn all(root: &YamlNode) -> impl Iterator<Item = WrittenObject<'_>> {
+    SECTIONS.iter().flat_map(|section| {
+        let entries = root.member(section.key).into_iter().flat_map(YamlNode::entries);
+        entries.map(move |(name, node)| WrittenObject { section, name, node })
+    })
+}
+
+pub(super) fn find<'n>(root: &'n YamlNode, reference: ObjectReference<'_>) -> Option<WrittenObject<'n>> {
+    all(root).find(|object| object.is(reference.kind) && object.name.value == reference.name)
+}
+
+/// A copy with only some objects, and without empty sections.
+pub(super) fn select(root: &YamlNode, is_kept: impl Fn(WrittenObject<'_>) -> bool) -> YamlNode {
+    let entries = root.entries().iter().cloned().filter_map(|(key, mut value)| {
+        if let Some((section, objects)) = section(&key.value).zip(value.entries_mut()) {
+            objects.retain(|(name, node)| is_kept(WrittenObject { section, name, node }));
+            objects.first()?;
+        }
+        Some((key, value))
+    });
+    YamlNode { at: root.at, value: YamlValue::Map(entries.collect()) }
+}
+
+impl<'n> WrittenObject<'n> {
+    pub(super) fn is(self, kind: ObjectKind) -> bool {
+        self.section.kinds.contains(&kind)
+    }
+
+    /// Its name in messages.
+    pub(super) fn label(self) -> String {
+        format!("{} {}", self.section.noun, quoted(&self.name.value))
+    }
+
+    /// Empty if it has none.
+    pub(super) fn owner(self) -> &'n str {
+        self.node.member("owner").filter(|it| !it.is_empty()).and_then(YamlNode::text).unwrap_or_default()
+    }
+
+    pub(super) fn topic(self) -> Option<&'n str> {
+        self.node.member("kafka")?.member("topic")?.text()
+    }
+
+    pub(super) fn is_covered(self, scope: &ObjectScope) -> bool {
+        scope.owners.contains(self.owner()) || self.section.kinds.iter().any(|it| scope.lists(*it, &self.name.value))
+    }
+
+    /// The object of another tree that cannot exist beside this one.
+    pub(super) fn namesake(self, root: &YamlNode) -> Option<WrittenObject<'_>> {
+        self.section.kinds.iter().find_map(|&kind| find(root, ObjectReference { kind, name: &self.name.value }))
+    }
+
+    pub(super) fn is_unchanged_in(self, root: &YamlNode) -> bool {
+        self.namesake(root)
+            .is_some_and(|it| it.section == self.section && yaml::write(it.node) == yaml::write(self.node))
+    }
+
+    /// A name in a sink is that of a service, if one of `roots` has it.
+    pub(super) fn references(self, roots: &[&YamlNode]) -> Vec<ObjectReference<'n>> {
+        let node = self.node;
+        let keys = [("entity", ObjectKind::Entity), ("source", ObjectKind::Source), ("from", ObjectKind::Sink)];
+        let single =
+            keys.into_iter().filter_map(|(key, kind)| Some(ObjectReference { kind, name: node.member(key)?.text()? }));
+        let joins = node.member("joins").into_iter().flat_map(YamlNode::members);
+        let joined = joins.map(|(_, join)| join.member("view").unwrap_or(join));
+        let listed =
+            joined.chain(node.member("features").unwrap_or(node).items()).filter_map(YamlNode::text).map(|name| {
+                let service = ObjectReference { kind: ObjectKind::Service, name };
+                match self.is(ObjectKind::Sink) && roots.iter().any(|root| find(root, service).is_some()) {
+                    true => service,
+                    false => ObjectReference { kind: ObjectKind::View, name: name.split(':').next().unwrap_or(name) },
+                }
+            });
+        single.chain(listed).collect()
+    }
+}

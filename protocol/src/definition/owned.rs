@@ -1,0 +1,99 @@
+//! Replaces the objects of one owner in the definitions of a cluster, and leaves all others as they are.
+
+use super::merge::MergedFiles;
+use super::shape::reject;
+use super::{metadata, objects};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, TextLocation};
+use crate::yaml::YamlNode;
+
+/// The name of the cluster's text in messages.
+pub(super) const CLUSTER_FILE: &str = "definitions of the cluster";
+
+/// The owner that all objects of the files must have.
+pub(super) fn sole_owner(files: &MergedFiles, errors: &mut ErrorCollector) -> Option<String> {
+    let mut owners = files.owners.clone();
+    for object in objects::all(&files.root) {
+        match object.owner() {
+            "" => errors.add(
+                object.name.at,
+                format!(
+                    "{} has no owner, which --only needs; add `owner`, or leave out what the cluster has already",
+                    object.label()
+                ),
+            ),
+            owner => owners.push(LocatedText { at: object.name.at, value: owner.to_owned() }),
+        }
+    }
+    if owners.is_empty() && errors.is_empty() {
+        return reject(errors, TextLocation::START, "the files have no owner, which --only needs; add `owner: NAME`");
+    }
+    let first = owners.first()?;
+    if let Some(other) = owners.iter().find(|other| other.value != first.value) {
+        let [one, another] = [first, other].map(|owner| quoted(&owner.value));
+        let place = errors.line_name(first.at);
+        errors.add(
+            other.at,
+            format!(
+                "--only takes the files of one owner, but it is {another} here and {one} in {place}; apply them apart"
+            ),
+        );
+    }
+    Some(first.value.clone())
+}
+
+/// Whether the objects of `owner` in `cluster` are those of `own`.
+pub(super) fn is_in(own: &YamlNode, owner: &str, cluster: &YamlNode) -> bool {
+    let mut settings = own.members().filter(|(key, _)| objects::section(key).is_none());
+    settings.all(|(key, value)| cluster.member(key).is_some_and(|it| it.text() == value.text()))
+        && objects::all(own).all(|object| object.is_unchanged_in(cluster))
+        && objects::all(cluster).filter(|object| object.owner() == owner).count() == objects::all(own).count()
+}
+
+/// All errors are located in the owner's files.
+pub(super) fn replace(own: &MergedFiles, owner: &str, cluster: &str, errors: &mut ErrorCollector) -> MergedFiles {
+    let mut merged = own.clone();
+    let Some(cluster) = merged.parse(CLUSTER_FILE, cluster, errors) else { return merged };
+    for object in objects::all(&own.root) {
+        let problem = match object.namesake(&cluster).filter(|other| other.owner() != owner) {
+            Some(other) if !other.owner().is_empty() => "belongs to another owner; choose another name",
+            Some(other) if metadata::parts(other) != metadata::parts(object) => {
+                "exists without an owner, and differs; choose another name, or first apply it unchanged with your `owner`"
+            }
+            _ => continue,
+        };
+        errors.add(object.name.at, format!("{} {problem}", object.label()));
+    }
+    let is_source = |object: &objects::WrittenObject<'_>| object.section.key == "sources" && object.owner() == owner;
+    for source in objects::all(&cluster).filter(is_source).filter(|source| source.namesake(&own.root).is_none()) {
+        errors.add(
+            TextLocation::START,
+            format!("{} is missing; a running cluster cannot remove a source, so keep it", source.label()),
+        );
+    }
+    let others = objects::select(&cluster, |object| object.owner() != owner && object.namesake(&own.root).is_none());
+    merged.root = others.clone();
+    merged.add(&own.root, errors);
+    keep_order(&mut merged.root, &cluster);
+    for user in objects::all(&others) {
+        let gone = user.references(&[&cluster]).into_iter().filter(|it| objects::find(&merged.root, *it).is_none());
+        if let Some(removed) = gone.filter_map(|it| objects::find(&cluster, it)).next() {
+            let [removed, user] = [removed, user].map(|object| object.label());
+            errors.add(
+                TextLocation::START,
+                format!("{removed} is missing, but {user} of another owner uses it; keep it until that has changed"),
+            );
+        }
+    }
+    merged
+}
+
+/// New objects come last, so that two versions differ only where something has changed.
+fn keep_order(root: &mut YamlNode, earlier: &YamlNode) {
+    for (key, section) in root.entries_mut().into_iter().flatten() {
+        let Some((objects, earlier)) = section.entries_mut().zip(earlier.member(&key.value)) else { continue };
+        objects.sort_by_cached_key(|(name, _)| {
+            earlier.members().position(|(it, _)| it == name.value).unwrap_or(usize::MAX)
+        });
+    }
+}

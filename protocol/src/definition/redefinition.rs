@@ -1,0 +1,158 @@
+//! Finds the features and services that a change removes or redefines, and refuses that for protected ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::change::signatures;
+use super::metadata;
+use super::objects::{self, ObjectReference};
+use crate::diagnostics::errors::ErrorCollector;
+use crate::diagnostics::location::TextLocation;
+use crate::expression::{Expression, canonical};
+use crate::plan::{
+    FieldPlan, JoinKey, JoinedViewPlan, ObjectKind, Plan, ReadableView, ServicePlan, ServiceResult, TableRow,
+    TableValue, ViewPlan,
+};
+use crate::yaml::YamlNode;
+
+/// The results of `old` that `new` lacks, or that have another definition there. What uses them is not listed.
+#[must_use]
+pub fn redefined_results(old: &Plan, new: &Plan) -> BTreeSet<ServiceResult> {
+    let mut found = BTreeSet::new();
+    for (view, before) in old.readable_views().enumerate() {
+        let now = new.readable_index(before.name()).map(|view| new.readable(view));
+        let remaining: BTreeMap<&str, String> =
+            now.iter().flat_map(|now| now.results().zip(meanings(new, *now))).collect();
+        for (result, (name, meaning)) in before.results().zip(meanings(old, before)).enumerate() {
+            if remaining.get(name) != Some(&meaning) {
+                found.insert(ServiceResult { view, result });
+            }
+        }
+    }
+    found
+}
+
+/// The services of `old` that `new` lacks, or that have other columns there.
+pub fn redefined_services<'p>(old: &'p Plan, new: &Plan) -> impl Iterator<Item = &'p ServicePlan> {
+    old.services.iter().filter(|before| {
+        let columns = before.results.iter().map(|it| old.feature_reference(*it));
+        new.service(&before.name).is_none_or(|now| !now.results.iter().map(|it| new.feature_reference(*it)).eq(columns))
+    })
+}
+
+/// The owners of which `new` keeps no object, as when one team applies its files as if they were all.
+pub fn removed_owners<'p>(old: &'p Plan, new: &'p Plan) -> impl Iterator<Item = &'p str> {
+    let mut remaining = new.metadata.owners();
+    for kind in ObjectKind::ALL {
+        remaining.extend(
+            new.object_names(kind)
+                .into_iter()
+                .filter(|name| kind != ObjectKind::Source || !old.has_table(name))
+                .map(|name| old.metadata.owner(kind, name)),
+        );
+    }
+    old.metadata.owners().into_iter().filter(move |owner| !remaining.contains(owner))
+}
+
+/// Reports what is protected in `old`, and would be removed or redefined. `root` is the tree of `new`.
+pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: &mut ErrorCollector) {
+    let redefined = redefined_results(old, new);
+    let mut refuse = |subject: String, object: ObjectReference<'_>, is_changed: bool, results: Vec<ServiceResult>| {
+        let cause = old.with_inputs(results).intersection(&redefined).next().copied();
+        let (what, place) = match cause {
+            _ if objects::find(root, object).is_none() => ("removes it".to_owned(), object),
+            Some(result) => {
+                let view = ObjectReference { kind: ObjectKind::View, name: old.readable(result.view).name() };
+                (format!("removes or redefines `{}`", old.feature_reference(result)), view)
+            }
+            None if is_changed => ("redefines it".to_owned(), object),
+            None => return,
+        };
+        errors.add(
+            objects::find(root, place).map_or(TextLocation::START, |object| object.name.at),
+            format!("{subject} is protected, and this change {what}; first apply the definitions in force without its `protected`"),
+        );
+    };
+    for kind in ObjectKind::ALL {
+        for (name, metadata) in
+            old.metadata.of_kind(kind).iter().filter(|(name, _)| kind != ObjectKind::Source || !old.has_table(name))
+        {
+            let object = ObjectReference { kind, name };
+            let results = results_of(old, object);
+            if metadata.own.is_protected {
+                let is_changed = match kind {
+                    ObjectKind::View => false,
+                    ObjectKind::Service => redefined_services(old, new).any(|service| service.name == *name),
+                    _ => objects::find(root, object)
+                        .is_some_and(|it| !metadata.protected_parts.is_subset(&metadata::parts(it))),
+                };
+                refuse(format!("{} `{name}`", kind.name()), object, is_changed, results);
+                continue;
+            }
+            let is_protected =
+                |it: &ServiceResult| metadata.results.get(old.result_name(*it)).is_some_and(|it| it.is_protected);
+            for result in results.into_iter().filter(is_protected) {
+                refuse(format!("feature `{}`", old.feature_reference(result)), object, false, vec![result]);
+            }
+        }
+    }
+}
+
+/// The results that an object has or reads.
+fn results_of(plan: &Plan, ObjectReference { kind, name }: ObjectReference<'_>) -> Vec<ServiceResult> {
+    match kind {
+        ObjectKind::View => plan.readable_index(name).into_iter().flat_map(|view| plan.results_of(view)).collect(),
+        ObjectKind::Service => plan.service(name).map(|service| service.results.clone()).unwrap_or_default(),
+        ObjectKind::Sink => plan.sink(name).into_iter().flat_map(|sink| sink.results()).collect(),
+        ObjectKind::Entity | ObjectKind::Source => Vec::new(),
+    }
+}
+
+/// A text for each result, which stays the same when other results are added.
+fn meanings(plan: &Plan, view: ReadableView<'_>) -> Vec<String> {
+    match view {
+        ReadableView::Joined(view) => view
+            .derived
+            .iter()
+            .map(|it| format!("{} {:?}", joined_meaning(plan, view, &it.formula), it.default))
+            .collect(),
+        ReadableView::Stored(view @ ViewPlan { table: Some(row), .. }) => table_meanings(plan, view, row),
+        ReadableView::Stored(view @ ViewPlan { id, max_age, missing, .. }) => {
+            signatures(view).into_iter().map(|(_, result)| format!("{id:?} {max_age:?} {missing:?} {result}")).collect()
+        }
+    }
+}
+
+fn joined_meaning(plan: &Plan, view: &JoinedViewPlan, formula: &Expression) -> String {
+    canonical(formula, &|number| {
+        let Some(input) = view.inputs.get(number) else {
+            let request = view.request.iter().map(|value| format!("request.{} {:?}", value.name, value.kind));
+            return view
+                .derived
+                .iter()
+                .map(|it| it.name.clone())
+                .chain(request)
+                .nth(number - view.inputs.len())
+                .unwrap_or_default();
+        };
+        let join = &view.joins[input.join];
+        let key: Vec<_> = join.key.iter().flatten().map(|part| joined_meaning(plan, view, &part.formula)).collect();
+        format!("{} {key:?}", plan.feature_reference(ServiceResult { view: join.view, result: input.result }))
+    })
+}
+
+fn table_meanings(plan: &Plan, view: &ViewPlan, row: &TableRow) -> Vec<String> {
+    let source = plan.source_of(view);
+    let field =
+        |slot| format!("{:?}", source.slots().nth(slot).map(|it| FieldPlan { name: String::new(), ..it.clone() }));
+    let keys = view.keys.iter().map(|(name, key)| match key {
+        JoinKey::Field(slot) => format!("{name} {}", field(*slot)),
+        JoinKey::Computed(expression) => format!("{name} {}", canonical(expression, &field)),
+    });
+    let rows: Vec<_> = keys.chain(row.delete_if.iter().map(|it| canonical(it, &field))).collect();
+    let dated = source.table.as_ref().and_then(|table| table.dated).map(|dated| (dated, &source.event_timestamp));
+    let values = row.fields.iter().map(|it| match &it.value {
+        TableValue::Scalar(value) => canonical(value, &field),
+        TableValue::List(slot, _) | TableValue::Vector(slot, _) => field(*slot),
+    });
+    values.map(|value| format!("{} {rows:?} {dated:?} {value}", source.origin())).collect()
+}

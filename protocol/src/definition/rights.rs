@@ -1,0 +1,159 @@
+//! What somebody with limited rights may change and see of the definitions.
+
+use super::metadata;
+use super::objects::{self, ObjectReference, WrittenObject};
+use super::redefinition::redefined_results;
+use super::set::DefinitionSet;
+use crate::diagnostics::errors::quoted;
+use crate::plan::{ObjectKind, ObjectScope, Plan};
+use crate::yaml::{self, YamlNode};
+
+/// A refusal names only what the caller has written itself, and continues the sentence "IDENTITY may not".
+#[derive(Clone, Copy, Debug)]
+pub struct ChangeRights<'s> {
+    pub define: &'s ObjectScope,
+    /// `None` if it may read everything.
+    pub read: Option<&'s ObjectScope>,
+}
+
+impl ChangeRights<'_> {
+    /// Checks a change of the text `served`. It comes before the compiler, whose errors list names.
+    pub fn check(self, served: &str, proposed: &DefinitionSet) -> Result<(), String> {
+        let [before, after] = [served, proposed.text()].map(objects::tree);
+        if let Some(owner) = proposed.owner().filter(|owner| !self.define.owners.contains(*owner))
+            && !objects::all(&after).any(|object| object.is_covered(self.define))
+        {
+            return Err(format!("define the objects of owner {}; its grant is for {}", quoted(owner), self.define));
+        }
+        let is_replaced = |object: &WrittenObject<'_>| proposed.owner().is_none_or(|owner| owner == object.owner());
+        for object in objects::all(&after).filter(|object| !object.is_unchanged_in(&before)) {
+            let earlier = object.namesake(&before);
+            // In the list of a sink, a new service would take the place of a view.
+            let view = objects::find(&before, ObjectReference { kind: ObjectKind::View, name: &object.name.value });
+            let displaced = earlier.or(view.filter(|_| object.is(ObjectKind::Service)));
+            if !object.is_covered(self.define) || displaced.is_some_and(|it| !it.is_covered(self.define)) {
+                return Err(format!(
+                    "define {}; its grant is for {}, and it cannot take the names of others",
+                    object.label(),
+                    self.define
+                ));
+            }
+            if earlier.is_none_or(|earlier| metadata::parts(earlier) != metadata::parts(object)) {
+                self.check_names(object, &before, &after)?;
+            }
+        }
+        if objects::all(&before)
+            .filter(is_replaced)
+            .any(|it| !it.is_covered(self.define) && !it.is_unchanged_in(&after))
+        {
+            let advice =
+                if proposed.owner().is_some() { "" } else { "; add --only to change just the objects of their owner" };
+            return Err(format!(
+                "remove the objects that the files lack, because its grant is for {}{advice}",
+                self.define
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks what only the compiled change shows.
+    pub fn check_effects(self, served: &Plan, target: &Plan) -> Result<(), String> {
+        let mut views = redefined_results(served, target).into_iter().map(|it| served.readable(it.view).name());
+        if views.any(|view| !self.define.covers(served, ObjectKind::View, view)) {
+            return Err(
+                "redefine the features of others, which use a field or an entity that changes; add a new one instead"
+                    .to_owned(),
+            );
+        }
+        for sink in target.sinks.iter().filter(|sink| self.define.covers(target, ObjectKind::Sink, &sink.name)) {
+            let source = &target.sources[usize::from(sink.source.0)].name;
+            let is_known = served.sink(&sink.name).is_some_and(|it| it.continues(sink) && it.slots == sink.slots);
+            let covers = |scope: &ObjectScope| scope.covers(target, ObjectKind::Source, source);
+            if !(sink.inputs.is_empty() || is_known || covers(self.define) || self.read.is_none_or(covers)) {
+                return Err(format!("read source `{source}`, whose fields sink `{}` uses", sink.name));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_names(self, object: WrittenObject<'_>, before: &YamlNode, after: &YamlNode) -> Result<(), String> {
+        // An entity has no data.
+        for reference in object
+            .references(&[before, after])
+            .into_iter()
+            .filter(|it| it.kind != ObjectKind::Entity && self.read.is_some())
+        {
+            let named = objects::find(after, reference).or_else(|| objects::find(before, reference));
+            if !named.is_some_and(|named| self.may_read(named)) {
+                let named = format!("{} {}", reference.kind.name(), quoted(reference.name));
+                return Err(format!(
+                    "read {named}, which {} names, or there is none; check the name, or ask for a grant",
+                    object.label()
+                ));
+            }
+        }
+        // Otherwise a table could read the events of others, and a sink could write them.
+        let is_new = |topic: &&str| object.namesake(before).is_none_or(|earlier| earlier.topic() != Some(topic));
+        let Some(topic) = object.topic().filter(is_new) else { return Ok(()) };
+        let is_allowed = |other: WrittenObject<'_>| match object.is(ObjectKind::Sink) {
+            true => other.is_covered(self.define),
+            false => self.may_read(other),
+        };
+        match objects::all(before).filter(|other| other.topic() == Some(topic)).all(is_allowed) {
+            true => Ok(()),
+            false => {
+                Err(format!("use topic {} for {}, because an object of others has it", quoted(topic), object.label()))
+            }
+        }
+    }
+
+    fn may_read(self, object: WrittenObject<'_>) -> bool {
+        object.is_covered(self.define) || self.read.is_none_or(|read| object.is_covered(read))
+    }
+}
+
+/// Whether the running backfill of `served`, whose definitions are `text`, concerns only objects in `scope`.
+#[must_use]
+pub fn is_backfill_within(served: &Plan, text: &str, scope: &ObjectScope) -> bool {
+    let Some(backfill) = served.backfill() else { return true };
+    if let Some(source) = served.running_import() {
+        return scope.covers(served, ObjectKind::Source, &source.name);
+    }
+    let [before, after] = [text, &backfill.request.definitions].map(objects::tree);
+    objects::all(&after).all(|object| object.is_covered(scope) || object.is_unchanged_in(&before))
+        && objects::all(&before).all(|object| object.is_covered(scope) || object.namesake(&after).is_some())
+        && backfill.request.rebuild.iter().all(|view| scope.covers(&backfill.target, ObjectKind::View, view))
+}
+
+/// The objects in `scope`, with the entities that they use.
+#[must_use]
+pub fn visible_text(text: &str, scope: &ObjectScope) -> String {
+    let root = objects::tree(text);
+    let used = objects::all(&root).filter(|object| object.is_covered(scope)).flat_map(|it| it.references(&[]));
+    let entities: Vec<&str> = used.filter(|it| it.kind == ObjectKind::Entity).map(|it| it.name).collect();
+    let is_used = |object: WrittenObject<'_>| object.is(ObjectKind::Entity) && entities.contains(&&*object.name.value);
+    let mut visible = objects::select(&root, |object| object.is_covered(scope) || is_used(object));
+    let sections = visible.entries_mut().into_iter().flatten().filter(|(key, _)| key.value == "entities");
+    for (_, entity) in sections.filter_map(|(_, section)| section.entries_mut()).flatten() {
+        let is_own = entity.member("owner").and_then(YamlNode::text).is_some_and(|it| scope.owners.contains(it));
+        entity
+            .entries_mut()
+            .into_iter()
+            .for_each(|entries| entries.retain(|(key, _)| is_own || key.value == "join_keys"));
+    }
+    yaml::write(&visible)
+}
+
+/// A [`visible_text`] without the objects that name missing ones.
+pub(super) fn complete_part(text: &str) -> String {
+    let mut root = objects::tree(text);
+    loop {
+        let complete = objects::select(&root, |object| {
+            object.references(&[&root]).iter().all(|it| objects::find(&root, *it).is_some())
+        });
+        if objects::all(&complete).count() == objects::all(&root).count() {
+            return yaml::write(&root);
+        }
+        root = complete;
+    }
+}

@@ -1,0 +1,79 @@
+//! Which results are computed from which others.
+
+use std::collections::BTreeSet;
+
+use super::sink::SinkPlan;
+use super::{FormulaInput, JoinedViewPlan, Plan, ReadableView, ServiceResult};
+use crate::expression::Expression;
+
+impl Plan {
+    /// The results of the view with this read index.
+    pub fn results_of(&self, view: usize) -> impl Iterator<Item = ServiceResult> + use<> {
+        (0..self.readable(view).results().count()).map(move |result| ServiceResult { view, result })
+    }
+
+    pub fn all_results(&self) -> impl Iterator<Item = ServiceResult> {
+        (0..self.readable_views().count()).flat_map(|view| self.results_of(view))
+    }
+
+    #[must_use]
+    pub fn result_name(&self, of: ServiceResult) -> &str {
+        self.readable(of.view).results().nth(of.result).unwrap_or_default()
+    }
+
+    /// `VIEW:FEATURE`
+    #[must_use]
+    pub fn feature_reference(&self, of: ServiceResult) -> String {
+        format!("{}:{}", self.readable(of.view).name(), self.result_name(of))
+    }
+
+    /// `results`, and all that they are computed from.
+    pub fn with_inputs(&self, results: impl IntoIterator<Item = ServiceResult>) -> BTreeSet<ServiceResult> {
+        let mut waiting = Vec::from_iter(results);
+        let mut found = BTreeSet::new();
+        while let Some(next) = waiting.pop() {
+            if found.insert(next) {
+                waiting.extend(self.direct_inputs(next));
+            }
+        }
+        found
+    }
+
+    fn direct_inputs(&self, ServiceResult { view, result }: ServiceResult) -> Vec<ServiceResult> {
+        match self.readable(view) {
+            ReadableView::Joined(joined) => joined_inputs(joined, view, &joined.derived[result].formula),
+            ReadableView::Stored(stored) => {
+                let derived = result.checked_sub(stored.features.len()).and_then(|at| stored.derived.get(at));
+                let input = |(input, _)| match stored.formula_input(input) {
+                    FormulaInput::Result(result) => Some(ServiceResult { view, result }),
+                    FormulaInput::Request(_) => None,
+                };
+                derived.into_iter().flat_map(|it| it.formula.inputs()).filter_map(input).collect()
+            }
+        }
+    }
+}
+
+/// Includes what the keys of its joins are computed from.
+fn joined_inputs(joined: &JoinedViewPlan, view: usize, formula: &Expression) -> Vec<ServiceResult> {
+    let mut found = Vec::new();
+    for (number, _) in formula.inputs() {
+        if let Some(input) = joined.inputs.get(number) {
+            let join = &joined.joins[input.join];
+            found.push(ServiceResult { view: join.view, result: input.result });
+            found.extend(join.key.iter().flatten().flat_map(|part| joined_inputs(joined, view, &part.formula)));
+        } else if let FormulaInput::Result(number) = joined.formula_input(number) {
+            found.push(ServiceResult { view, result: number - joined.inputs.len() });
+        }
+    }
+    found
+}
+
+impl SinkPlan {
+    /// What it reads, for its records and its conditions.
+    pub fn results(&self) -> impl Iterator<Item = ServiceResult> {
+        self.views.iter().flat_map(|it| {
+            it.current.results.iter().chain(&it.previous.results).map(|&result| ServiceResult { view: it.view, result })
+        })
+    }
+}

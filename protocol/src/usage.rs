@@ -1,0 +1,135 @@
+//! When features and services were last read, and by whom. Records merge in any order, and any number of times.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::codec::StoredRecord;
+use crate::plan::{Plan, ServiceResult};
+use crate::time::{Span, Timestamp};
+
+/// What was read within this time is in use.
+pub const IN_USE: Span = Span::seconds(7 * 86_400);
+/// For each subject.
+const READERS_MAX: usize = 8;
+/// A read is stored at once if the stored ones are this much older.
+const NEWS_AGE: Span = Span::seconds(3600);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum UsageSubject {
+    Feature { view: String, feature: String },
+    Service(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LastRead {
+    pub time: Timestamp,
+    pub identity: String,
+}
+
+/// The last read of each of the last readers, newest first. Format level 4.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageRecord(BTreeMap<UsageSubject, Vec<LastRead>>);
+
+impl StoredRecord for UsageRecord {
+    const KIND: u16 = 71;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "record of reads";
+}
+
+impl UsageSubject {
+    #[must_use]
+    pub fn of_result(plan: &Plan, result: ServiceResult) -> Self {
+        Self::Feature {
+            view: plan.readable(result.view).name().to_owned(),
+            feature: plan.result_name(result).to_owned(),
+        }
+    }
+
+    /// In the order of the plan.
+    pub fn all(plan: &Plan) -> impl Iterator<Item = Self> {
+        let services = plan.services.iter().map(|service| Self::Service(service.name.clone()));
+        plan.all_results().map(|result| Self::of_result(plan, result)).chain(services)
+    }
+}
+
+impl UsageRecord {
+    #[must_use]
+    pub fn reads(&self, subject: &UsageSubject) -> &[LastRead] {
+        self.0.get(subject).map_or(&[], Vec::as_slice)
+    }
+
+    pub fn add(&mut self, subject: UsageSubject, read: &LastRead) {
+        let reads = self.0.entry(subject).or_default();
+        match reads.iter_mut().find(|known| known.identity == read.identity) {
+            Some(known) => known.time = known.time.max(read.time),
+            None => reads.push(read.clone()),
+        }
+        reads.sort_by(|one, other| other.cmp(one));
+        reads.truncate(READERS_MAX);
+    }
+
+    /// What they are computed from is read too.
+    pub fn add_results(&mut self, plan: &Plan, results: impl IntoIterator<Item = ServiceResult>, read: &LastRead) {
+        plan.with_inputs(results).into_iter().for_each(|result| self.add(UsageSubject::of_result(plan, result), read));
+    }
+
+    pub fn merge(&mut self, other: &Self) {
+        for (subject, reads) in &other.0 {
+            reads.iter().for_each(|read| self.add(subject.clone(), read));
+        }
+    }
+
+    /// Whether a crash would lose more than a recent time: that a subject is in use, or who uses it.
+    #[must_use]
+    pub fn has_news_for(&self, stored: &Self) -> bool {
+        self.0.iter().any(|(subject, reads)| {
+            let stored = stored.reads(subject);
+            reads.iter().any(|read| {
+                // Where readers push each other out, none of them is news.
+                let known = stored.iter().find(|it| it.identity == read.identity).or(stored.get(READERS_MAX - 1));
+                known.is_none_or(|known| known.time + NEWS_AGE < read.time)
+            })
+        })
+    }
+
+    /// Forgets what `plan` lacks, unless it is in use: another node may have newer definitions.
+    pub fn prune(&mut self, plan: &Plan, now: Timestamp) {
+        let defined: BTreeSet<UsageSubject> = UsageSubject::all(plan).collect();
+        self.0.retain(|subject, reads| defined.contains(subject) || reads.iter().any(|read| now < read.time + IN_USE));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each read has a reader's number and a minute.
+    fn record(reads: impl IntoIterator<Item = [i64; 2]>) -> UsageRecord {
+        let mut record = UsageRecord::default();
+        for [reader, minute] in reads {
+            let read = LastRead { time: Timestamp(minute * 60_000_000), identity: reader.to_string() };
+            record.add(UsageSubject::Service("fraud".to_owned()), &read);
+        }
+        record
+    }
+
+    #[test]
+    fn merging_depends_on_neither_order_nor_repetition() {
+        let reads: Vec<_> = (0..60).map(|at| [at * 7 % 13, at * 11 % 17]).collect();
+        for split in 0..reads.len() {
+            let mut merged = record(reads[split..].iter().copied());
+            (0..2).for_each(|_| merged.merge(&record(reads[..split].iter().copied())));
+            assert_eq!(merged, record(reads.clone()));
+        }
+    }
+
+    #[test]
+    fn news_are_a_first_read_a_new_reader_and_a_read_after_an_hour() {
+        assert!(record([[1, 0]]).has_news_for(&record([])));
+        assert!(record([[2, 1]]).has_news_for(&record([[1, 0]])));
+        assert!(record([[1, 61]]).has_news_for(&record([[1, 0]])));
+        assert!(!record([[1, 59]]).has_news_for(&record([[1, 0]])));
+        assert!(!record([[99, 1]]).has_news_for(&record((0..8).map(|reader| [reader, 0]))));
+    }
+}

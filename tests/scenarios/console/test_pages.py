@@ -1,14 +1,12 @@
 """The pages in Chromium, on three nodes with Kafka and S3. The tests share the cluster, and the last one ends it."""
 
 import json
-import os
 from decimal import Decimal
-from pathlib import Path
 
 import pytest
 
 from clusters import Cluster, balanced
-from console_browser import Tab, behind_proxy, chromium
+from console_browser import SCREENSHOTS, Tab, behind_proxy, chromium
 from console_shop import (
     ANY_PORT,
     DEFINITIONS,
@@ -25,9 +23,7 @@ from console_shop import (
     start_pager,
 )
 from kafka_topics import Topic, millis
-from servers import ROOT, WAIT, Servers, until
-
-SCREENSHOTS = Path(ROOT, os.environ.get("CARGO_TARGET_DIR", "target"), "console")
+from servers import WAIT, Servers, until
 
 
 @pytest.fixture(scope="module")
@@ -93,6 +89,28 @@ def test_every_page_loads_without_an_error_or_a_serious_finding(browser, cluster
         report(**{f"{name}_bytes": len(fetch(tab.base + path).content) for name, path in paths.items()})
 
 
+def test_every_page_fits_a_narrow_screen(browser, cluster):
+    with Tab(browser, console_of(cluster[0]), viewport={"width": 400, "height": 800}) as tab:
+        findings = {}
+        for name, path in PAGES.items():
+            tab.open(path).page.screenshot(path=SCREENSHOTS / f"{name}-narrow.png", full_page=True)
+            findings[name] = tab.off_screen()[:1] + tab.serious_findings()
+        assert findings == dict.fromkeys(PAGES, [])
+        for path, rows in [("dead-letters?reason=late", "#records tr"), ("catalog", "#features tr")]:
+            assert 0 < max(tab.open(path).each(rows, "it.offsetHeight")) < 200, path
+
+
+def test_every_node_offers_the_keys_and_events_of_all_partitions(tab, cluster):
+    busy = tab.open("entity?view=spend").table("busy-keys")
+    assert busy[0]["Key"] == f"user_id={USER}"
+    users = [it["Key"].removeprefix("user_id=") for it in busy[:5]]
+    assert cluster[0].online_features(["spend:payments"], {"user_id": users}) == [[it["Events"] for it in busy[:5]]]
+    for node in cluster:
+        records = node.json("events", "payments", "--limit", 2)
+        assert [(it["partition"], it["outcome"]) for it in records] == [(1, "decoded"), (0, "undecodable")]
+    until("all nodes tell their reads", lambda: "In the last minute" in tab.open("").each(".title p", "it.innerText"))
+
+
 @pytest.mark.parametrize("has_script", [True, False])
 def test_every_page_works_under_a_prefix_with_and_without_the_script(servers, browser, cluster, has_script):
     base = behind_proxy(servers, console_of(cluster[1]), strips_prefix=has_script)
@@ -109,7 +127,7 @@ def test_every_page_works_under_a_prefix_with_and_without_the_script(servers, br
             tab.page.keyboard.press("Enter")
         tab.follow("#names a").follow("text=Look up an entity").page.fill("[name='key.user_id']", USER)
         tab.follow("button").follow("#values .chosen dd a").follow("#tiles a")
-        assert tab.text("#verdict") == "equal"
+        assert tab.text("#verdict") == "equal" and "The check of the tile 20" in tab.text(".notice")
         tab.follow("nav >> text=Overview")
         if has_script:
             tab.page.wait_for_selector(".rate svg")
@@ -137,11 +155,12 @@ def test_lineage_has_exactly_the_edges_of_the_definitions(tab):
     assert edges() == [("checkout", "fraud_v2"), ("payments", "sales"), ("sales", "checkout")]
     assert [it["Feature"] for it in tab.table("features")] == ["sales:revenue"]
     tab.open("feature?view=spend&feature=total_24h")
-    assert tab.each(".facts dd", "it.textContent")[1:] == [
+    assert tab.each(".facts dd", "it.textContent")[1:-1] == [
         "decimal(2)",
         "amount",
         "spend:mean_24h, checkout:share, service fraud_v1, sink alerts, sink scores",
     ]
+    assert "by anonymous" in tab.text(".facts > :last-child")
 
 
 def test_numbers_are_those_of_status_tables_and_sinks(tab, cluster):
@@ -171,7 +190,7 @@ def test_numbers_are_those_of_status_tables_and_sinks(tab, cluster):
 @pytest.mark.parametrize("view", ["spend", "profiles", "checkout"])
 def test_values_are_those_of_get(tab, cluster, view):
     def value(text):
-        return json.loads(text.split()[-1].replace(",", ""), parse_float=Decimal)
+        return json.loads(text.split()[-1], parse_float=Decimal)
 
     lines = cluster[0].command("get", view, f"user_id={USER}").stdout.splitlines()
     served = {words[0]: words[1].strip('"') for line in lines if "PRESENT" in (words := line.split())}
@@ -205,6 +224,8 @@ def test_markup_in_data_is_text_also_without_the_policy(browser, cluster):
         (address("entity", "spend", user=MARKUP), "#values"),
         (address("explain", "spend", "shop", user=MARKUP, events="yes"), "#listed-events"),
         (address("explain", "checkout", "share", user=MARKUP), "#inputs"),
+        ("entity?view=spend", "#recent-keys"),
+        ("sample?view=spend&feature=shop", "#sample"),
         ("dead-letters?records=2", "#records"),
         ("dead-letters?sink=alerts", "#records"),
         ("catalog", "#features"),

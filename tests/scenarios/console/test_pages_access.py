@@ -97,6 +97,8 @@ def test_bad_requests_get_their_status_and_the_sentence_of_the_command(start):
         ("catalg", 404, "did you mean `catalog`?"),
         ("catalog?view=spnd", 404, "did you mean `spend`?"),
         ("feature?view=spend&feature=total_24", 404, "did you mean `total_2"),
+        ("events?source=paymnts", 404, "did you mean `payments`?"),
+        ("events?source=payments&limit=101", 400, "at most 100"),
         ("feature", 400, "`view`"),
         ("definitions?version=7", 404, "no version `7`"),
         ("definitions?version=new", 400, "whole number"),
@@ -144,7 +146,8 @@ def test_pages_that_may_scan_do_not_refresh_and_change_nothing(start):
     node = with_records(start(*ANY_PORT).ready())
     console, digest = console_of(node), node.digest()
     past = address("entity", "spend", as_of="2026-01-01T00:00:00Z")
-    for path in (OPERATE_PAGES["explain"], past, "dead-letters", live := OPERATE_PAGES["entity"]):
+    scanning = [OPERATE_PAGES[name] for name in ("explain", "dead-letters", "keys", "events", "sample")]
+    for path in (*scanning, past, live := OPERATE_PAGES["entity"]):
         reply = fetch(console + path)
         assert reply.status_code == 200 and ("data-refresh" in reply.text) == (path == live), path
     assert node.digest() == digest and node.metric("featuregrid_read_seconds_count") == 0

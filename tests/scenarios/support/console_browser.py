@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import os
 import shutil
 import site
 from pathlib import Path
@@ -11,6 +12,7 @@ import requests
 import mock_http
 from servers import PATIENCE_SECONDS, ROOT, run
 
+SCREENSHOTS = Path(ROOT, os.environ.get("CARGO_TARGET_DIR", "target"), "console")
 PREFIX = "/a/b/"
 TABLE = """table => [...table.tBodies[0].rows].map(row => Object.fromEntries(
     [...row.cells].map((cell, index) => [table.tHead.rows[0].cells[index].textContent, cell.textContent.trim()])))"""
@@ -71,6 +73,11 @@ class Tab(contextlib.AbstractContextManager):
         """The rows, each by the headings. Whole numbers are converted."""
         rows = self.page.eval_on_selector(f"table#{name}", TABLE)
         return [{heading: number(cell) for heading, cell in row.items()} for row in rows]
+
+    def off_screen(self):
+        """The cells, values and controls that reach beyond the right edge of the window."""
+        beyond = "it.checkVisibility() && it.getBoundingClientRect().right > innerWidth ? it.outerHTML : null"
+        return [it for it in self.each("td, dd, p, code, input, nav a", beyond) if it]
 
     def serious_findings(self):
         self.page.evaluate((tools() / "node_modules/axe-core/axe.min.js").read_text())

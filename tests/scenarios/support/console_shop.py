@@ -106,9 +106,12 @@ READ_PAGES = {
     "cluster": "cluster",
 }
 OPERATE_PAGES = {
+    "keys": "entity?view=spend",
     "entity": address("entity", "spend", "total_24h"),
     "explain": address("explain", "spend", "total_24h", events="yes"),
     "explain-joined": address("explain", "checkout", "share"),
+    "sample": "sample?view=spend&feature=total_24h",
+    "events": "events?source=payments",
     "dead-letters": "dead-letters",
     "dead-letters-of-sink": "dead-letters?sink=alerts",
     "sinks": "sinks",

@@ -22,7 +22,8 @@ const WINDOWS_MAX: usize = 6;
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let definitions = CurrentDefinitions::fetch(calls).await?;
-    let first = definitions.views().next().map(|it| it.name);
+    // A feature view has more telling keys than a table.
+    let first = definitions.views().min_by_key(|it| it.kind).map(|it| it.name);
     let Some(name) = query.get("view").or(first) else { return Ok(ConsolePage::without_rights("Entity", "view")) };
     let view = definitions.view(name)?;
     let feature = query.get("feature").or(view.features.first().map(|it| &*it.name)).unwrap_or_default();

@@ -55,6 +55,8 @@ fn of_entity(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) ->
         let windows = windows(replay, entity, result);
         let bounded = windows.iter().filter(|window| Timestamp::from_micros(window.start.0).is_some());
         lines.extend(bounded.map(|window| format!("window from {} until {}", window.start, window.end)));
+        let last_n = view.features.get(result).and_then(|feature| feature.window.last_n());
+        lines.extend(last_n.map(|n| format!("the window has only the last {n} of the counted events")));
         events(replay, entity, result, &windows)
     };
     let unlisted = records.len().saturating_sub(LISTED_MAX);

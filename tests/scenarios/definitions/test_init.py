@@ -97,12 +97,13 @@ FILES = {
 
 
 def init(servers, *arguments):
-    """Returns the file, after checking that a second run writes the same, and that it is valid without a warning."""
+    """Returns the file, after checking that a second run writes the same, and that it is valid and passes its case."""
     first, second = servers.path("definitions.yaml"), servers.path("again.yaml")
     featuregrid("init", *arguments, "-o", first)
     featuregrid("init", *arguments, "-o", second)
     assert first.read_bytes() == second.read_bytes()
     assert featuregrid("validate", first).stderr == ""
+    featuregrid("test", first)
     return first
 
 

@@ -39,7 +39,7 @@ class WheelHook(BuildHookInterface[Any]):
 
 def compile_descriptors(protos: Path, output: Path) -> None:
     options = [f"-I{protos}", "--include_imports", f"--descriptor_set_out={output}"]
-    files = ["featuregrid/v1/admin.proto", "featuregrid/v1/tables.proto"]
+    files = [f"featuregrid/v1/{name}.proto" for name in ("activity", "admin", "tables")]
     subprocess.run([sys.executable, "-m", "grpc_tools.protoc", *options, *files], check=True)
 
 

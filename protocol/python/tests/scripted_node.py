@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 from harness import DEFINITIONS, PATIENCE
 
-from featuregrid._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, PUSH
+from featuregrid._wire import APPLY, DESCRIBE, GET_DEFINITIONS, GET_FEATURES, PUSH
 from featuregrid.definitions import catalog_of
 
 DESCRIPTION = catalog_of(DEFINITIONS).description
@@ -17,6 +17,8 @@ class ScriptedNode(grpc.GenericRpcHandler):
     def __init__(self) -> None:
         self.code = grpc.StatusCode.OK
         self.frozen = False
+        self.format_level = 0
+        self.aborted_calls = 0
         self.members: list[str] = []
         self.details = "scripted failure"
         self.trailers: tuple[tuple[str, str], ...] = ()
@@ -35,7 +37,7 @@ class ScriptedNode(grpc.GenericRpcHandler):
         if path == DESCRIBE.path:
             return DESCRIBE.response(description=self.description, addresses=self.members)
         if path == GET_DEFINITIONS.path:
-            return GET_DEFINITIONS.response()
+            return GET_DEFINITIONS.response(format_level=self.format_level)
         self.calls.append(dict(context.invocation_metadata()))
         if self.frozen:
             if not context.add_callback(self.cancelled.set):
@@ -44,6 +46,10 @@ class ScriptedNode(grpc.GenericRpcHandler):
         if self.code != grpc.StatusCode.OK:
             context.set_trailing_metadata(self.trailers)
             context.abort(self.code, self.details)
+        if len(self.calls) <= self.aborted_calls:
+            context.abort(grpc.StatusCode.ABORTED, self.details)
+        if path == APPLY.path:
+            return APPLY.response()
         if path == PUSH.path:
             return PUSH.response()
         column = {"view": "merchant_sales", "feature": "sales_1h", "ints": {"values": [7]}}

@@ -367,3 +367,22 @@ def test_current_span_is_sent_as_traceparent(nodes: Nodes, kind: Any) -> None:
     with trace.use_span(trace.NonRecordingSpan(trace.SpanContext(0xAB, 0xC, False, trace.TraceFlags(1)))):
         read(client)
     assert [call.get("traceparent") for call in nodes[0].calls] == [None, f"00-{'ab':0>32}-{'c':0>16}-01"]
+
+
+@pytest.mark.parametrize("kind", [fg.Client, fg.AsyncClient])
+def test_only_the_change_of_one_owner_is_repeated_if_it_is_aborted(nodes: Nodes, kind: Any) -> None:
+    client = connect(nodes[:1], kind)
+    nodes[0].format_level, nodes[0].aborted_calls = 4, 2
+    with pytest.raises(fg.Aborted):
+        resolve(client.apply({"owner": "ads"}))
+    resolve(client.apply({"owner": "ads"}, only=True))
+    assert len(nodes[0].calls) == 3
+
+
+def test_node_that_could_ignore_dry_run_or_only_gets_no_change(nodes: Nodes) -> None:
+    client = connect(nodes[:1])
+    with pytest.raises(fg.Refused, match="featuregrid upgrade"):
+        client.plan({"owner": "ads"})
+    with pytest.raises(fg.Refused, match="needs format level 4"):
+        client.apply({"owner": "ads"}, only=True)
+    assert nodes[0].calls == []

@@ -74,6 +74,12 @@ def test_small_history_gives_the_table_of_one_machine_and_is_read_once_per_round
     assert_read_once_per_round(lab, small)
 
 
+def test_executors_get_several_files_with_variables_and_keep_the_order_of_a_service(lab, small):
+    wanted = lab.on_one_machine(STRICT, small.url, small.spine, features=[VIEWS[1], VIEWS[0]])
+    files = [STRICT, {"variables": ["FIRST"], "feature_services": {"model": ["${FIRST}", VIEWS[0]]}}]
+    assert_same(lab.on_spark(files, small.url, small.spine, service="model", variables={"FIRST": VIEWS[1]}), wanted)
+
+
 @pytest.mark.quick
 def test_error_of_a_task_is_raised_without_a_stack_of_java(lab, small):
     spine = lab.frame(small.spine).selectExpr("user_id", "as_of", "'cheap' AS price")

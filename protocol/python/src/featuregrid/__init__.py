@@ -8,16 +8,21 @@ the `featuregrid` program. `export_table` writes the files of a table. `LocalNod
 import pkgutil
 
 from ._batch import Token
+from ._recent_records import RecentRecord
+from ._usage import LastRead, Usage
 from ._values import Status
 from .aio import AsyncClient
 from .client import Client
 from .definition_types import DefinitionsDict
 from .definitions import dump, infer, plan, validate
+from .description import Description, Metadata
 from .errors import (
+    Aborted,
     Damaged,
     DataWarning,
     DeadlineExceeded,
     DefinitionsError,
+    DeprecatedWarning,
     Error,
     IncompleteHistory,
     InvalidRequest,
@@ -44,6 +49,7 @@ from .training import evaluate, training_set
 __path__ = pkgutil.extend_path(__path__, __name__)
 
 __all__ = [
+    "Aborted",
     "AsyncClient",
     "Client",
     "Damaged",
@@ -51,12 +57,16 @@ __all__ = [
     "DeadlineExceeded",
     "DefinitionsDict",
     "DefinitionsError",
+    "DeprecatedWarning",
+    "Description",
     "Error",
     "Identity",
     "IncompleteHistory",
     "InvalidRequest",
+    "LastRead",
     "LimitExceeded",
     "LocalNode",
+    "Metadata",
     "MissingValue",
     "Mistake",
     "NotFound",
@@ -67,6 +77,7 @@ __all__ = [
     "PushCounts",
     "PushResult",
     "RateLimited",
+    "RecentRecord",
     "Refused",
     "Row",
     "Rows",
@@ -76,6 +87,7 @@ __all__ = [
     "Unauthenticated",
     "Unavailable",
     "UnsupportedNode",
+    "Usage",
     "dump",
     "evaluate",
     "export_table",

@@ -9,14 +9,28 @@ from ._calls import ClusterCall, run_parallel
 from ._catalog import Catalog
 from ._changes import ApplyRequest
 from ._decoding import decode
-from ._diagnostics import log
+from ._deprecations import Deprecations
+from ._diagnostics import log, warn
 from ._nodes import NodePool
 from ._program import JSON, run_program
 from ._progress import ShowProgress
 from ._push_many import PushManyOptions, push_many
+from ._recent_records import RecentRecord, recent_record
 from ._requests import PushRequest, ReadRequest
+from ._usage import Usage, usage_of
 from ._waiting import CallContext, Steps
-from ._wire import DESCRIBE, GET_DEFINITIONS, GET_FEATURES, GET_IDENTITY, PUSH, SYNC_TABLE, WAIT_DURABLE, Message
+from ._wire import (
+    DESCRIBE,
+    GET_DEFINITIONS,
+    GET_FEATURES,
+    GET_IDENTITY,
+    GET_USAGE,
+    LIST_EVENTS,
+    PUSH,
+    SYNC_TABLE,
+    WAIT_DURABLE,
+    Message,
+)
 from .errors import (
     Error,
     InvalidRequest,
@@ -39,6 +53,8 @@ class Backend(Protocol):
     def fetch_catalog(self, context: CallContext) -> Steps[Catalog]: ...
     def fetch_versions(self, context: CallContext) -> Steps[dict[int, str]]: ...
     def fetch_identity(self, context: CallContext) -> Steps[Identity]: ...
+    def fetch_usage(self, view: str | None, context: CallContext) -> Steps[list[Usage]]: ...
+    def fetch_records(self, source: str, limit: int, context: CallContext) -> Steps[list[RecentRecord]]: ...
     def write_history(self, context: CallContext) -> Steps[None]: ...
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]: ...
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]: ...
@@ -46,6 +62,7 @@ class Backend(Protocol):
         self, table: str, compare: bool, accept: bool, prune: bool, context: CallContext
     ) -> Steps[TableLoad]: ...
     def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]: ...
+    def plan(self, request: ApplyRequest, context: CallContext) -> Steps[dict[str, Any]]: ...
 
     def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         """Unlike the others, it blocks."""
@@ -69,6 +86,7 @@ class ClusterBackend:
         self._nodes = nodes
         self._exact = exact
         self._catalog: Catalog | None = None
+        self._deprecations = Deprecations()
 
     def __repr__(self) -> str:
         return repr(",".join(self._nodes.seeds))
@@ -93,7 +111,20 @@ class ClusterBackend:
 
     def fetch_identity(self, context: CallContext) -> Steps[Identity]:
         reply = yield from ClusterCall(self._nodes, context, GET_IDENTITY, GET_IDENTITY.request()).run()
-        return Identity(reply.identity, list(reply.roles))
+        return Identity(reply.identity, list(reply.roles), dict(reply.only))
+
+    def fetch_usage(self, view: str | None, context: CallContext) -> Steps[list[Usage]]:
+        if view is not None:
+            (yield from self.fetch_catalog(context)).view(view)
+        reply = yield from ClusterCall(self._nodes, context, GET_USAGE, GET_USAGE.request()).run()
+        for warning in reply.warnings:
+            warn(warning)
+        return usage_of(entry for entry in reply.usage if view in (None, entry.view))
+
+    def fetch_records(self, source: str, limit: int, context: CallContext) -> Steps[list[RecentRecord]]:
+        request = LIST_EVENTS.request(source=source, limit=limit)
+        reply = yield from ClusterCall(self._nodes, context, LIST_EVENTS, request).run()
+        return list(map(recent_record, reply.records))
 
     def write_history(self, context: CallContext) -> Steps[None]:
         request = WAIT_DURABLE.request(history=True)
@@ -114,6 +145,9 @@ class ClusterBackend:
 
     def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         return _changes.apply(self._nodes, request, show, context)
+
+    def plan(self, request: ApplyRequest, context: CallContext) -> Steps[dict[str, Any]]:
+        return _changes.plan(self._nodes, request, context)
 
     def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         report = _changes.start_import(self._nodes, arguments, show)
@@ -136,8 +170,11 @@ class ClusterBackend:
                 replies = yield from run_parallel(calls)
                 # Under other definitions, a service may have other features, and a feature another type.
                 if all(reply.control_index == catalog.control_index for reply in replies):
+                    for reply in replies:
+                        self._deprecations.show(reply.deprecations[:])
                     return decode(batch, [(reply, rows) for reply, (_, rows) in zip(replies, parts, strict=True)])
-            except (InvalidRequest, NotFound, UnsupportedNode) as error:
+            # With limited rights, a name that no longer exists is denied.
+            except (InvalidRequest, NotFound, PermissionDenied, UnsupportedNode) as error:
                 catalog = yield from self._changed_catalog(catalog, error, context)
             else:
                 yield _ACTIVATION_POLL_SECONDS
@@ -155,8 +192,9 @@ class ClusterBackend:
         if reply.warning:
             # Not a `DataWarning`: as an exception, it would suggest that the event was not appended.
             log.warning("push to `%s`: %s", request.source, reply.warning)
+        self._deprecations.show_after_push([*reply.deprecations, *reply.before.deprecations, *reply.after.deprecations])
         try:
-            if message.views and reply.after.control_index != catalog.control_index:
+            if (message.views or message.service) and reply.after.control_index != catalog.control_index:
                 catalog = yield from self.fetch_catalog(context)
             before = self._pushed_row(request, catalog, reply.before)
             after = self._pushed_row(request, catalog, reply.after)

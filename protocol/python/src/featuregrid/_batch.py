@@ -12,6 +12,7 @@ from ._columns import Column
 from ._packed import PackedReply
 from ._times import from_micros
 from ._values import Status
+from .errors import PermissionDenied
 
 Token: TypeAlias = dict[int, int]
 """The next offset of each partition."""
@@ -107,6 +108,9 @@ class Batch:
         # Each view has its own entry, because the entities of a row are read at different offsets and times.
         tokens = {view.name: self._position(view.name, None, row) for view in self.selection.views}
         for view in self.selection.views:
+            if view.hidden_joins:
+                joined = f"the spine of `{view.name}` has the offsets of `{view.hidden_joins[0]}`"
+                raise PermissionDenied(f"{joined}, which this client may not read; add that view to its grant")
             tokens |= {read: self._position(read, source, row) for read, source in view.sources.items()}
         return {name: values[row] for name, values in self.inputs.items()} | {
             "as_of": from_micros(self.as_of(row)).isoformat(),

@@ -11,10 +11,12 @@ from ._diagnostics import log
 from ._nodes import NodePool
 from ._waiting import CallContext, Steps
 from ._wire import Message, Method, error_of
-from .errors import DeadlineExceeded, Error, Overloaded, RateLimited, Unavailable, UnsupportedNode
+from .errors import Aborted, DeadlineExceeded, Error, Overloaded, RateLimited, Unavailable, UnsupportedNode
 
 HEDGE_SECONDS = 0.05
 _PARALLEL_MAX = 4
+# If nodes fail in several ways, the call raises the first of these.
+_FAILURES = (DeadlineExceeded, Overloaded, Unavailable, Aborted, UnsupportedNode)
 
 
 class ClusterCall:
@@ -88,7 +90,7 @@ class ClusterCall:
             self._start_next()
         elif not self._running:
             kinds = {type(failure) for failure in self._failures}
-            kind = next(kind for kind in (DeadlineExceeded, Overloaded, Unavailable, UnsupportedNode) if kind in kinds)
+            kind = next(kind for kind in _FAILURES if kind in kinds)
             combined = kind("; ".join(map(str, self._failures)))
             combined.outcome = error.outcome
             raise combined

@@ -2,16 +2,36 @@
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import TypeAlias
 
 from ._diagnostics import suggest
 from ._schema import ResultType, sequences_of, types_by_name
 from ._wire import Message
-from .errors import NotFound
+from .errors import InvalidRequest, NotFound
 
 Features: TypeAlias = str | Sequence[str]
+
+_REFERENCES_MAX = 4096
+
+
+@dataclass(frozen=True)
+class ServiceName:
+    """A name that cannot mean a view."""
+
+    name: str
+
+
+Requested: TypeAlias = Features | ServiceName
+
+
+def requested(features: Features | None, service: str | None) -> Requested:
+    if service is None:
+        return () if features is None else features
+    if features:
+        raise InvalidRequest("both `features` and `service` are set; pass one, and the entities as `entities=`")
+    return ServiceName(service)
 
 
 @dataclass(frozen=True)
@@ -39,6 +59,8 @@ class View:
     keys: list[str]
     request: dict[str, ResultType]
     results: dict[str, ResultType]
+    hidden_joins: Sequence[str] = ()
+    """The views that it joins and that the caller may not see. `sources` lacks them."""
 
 
 def full_name(view: View, result: str) -> str:
@@ -48,7 +70,14 @@ def full_name(view: View, result: str) -> str:
 class Selection:
     """Results by column name. As in training sets, a name that several views have becomes `VIEW__RESULT`."""
 
-    def __init__(self, results: Iterable[tuple[View, str]], full_names: bool = False) -> None:
+    def __init__(
+        self,
+        results: Iterable[tuple[View, str]],
+        full_names: bool = False,
+        service: str = "",
+        named: Sequence[str] = (),
+    ) -> None:
+        self.service = service
         unique = dict.fromkeys(results)
         uses = Counter(name for _, name in unique)
         self.columns = {
@@ -64,9 +93,11 @@ class Selection:
         # By the layout of a packed reply, the index of each column among its features.
         self.layouts: dict[int, list[int]] = {}
         self.known_layout = 0
-        # For requests: the name of a view stands for all its results.
-        counts = Counter(view for view, _ in unique)
-        entries = (view.name if counts[view] == len(view.results) else f"{view.name}:{name}" for view, name in unique)
+        # A grant may have only some features of a view, so a request names a view only if it is `named`, or to fit.
+        if len(unique) > _REFERENCES_MAX:
+            counts = Counter(view for view, _ in unique)
+            named = [view.name for view, count in counts.items() if count == len(view.results)]
+        entries = (view.name if view.name in named else f"{view.name}:{name}" for view, name in unique)
         self.references = list(dict.fromkeys(entries))
 
 
@@ -86,17 +117,30 @@ class Catalog:
             raise NotFound(f"there is no source `{name}`; {suggest(name, self.sources)}")
         return self.sources[name]
 
-    def select(self, features: Features, full_names: bool = False) -> Selection:
+    def view(self, name: str) -> View:
+        if name not in self.views:
+            raise NotFound(f"there is no view `{name}`; {suggest(name, self.views)}")
+        return self.views[name]
+
+    def select(self, features: Requested, full_names: bool = False) -> Selection:
         """Resolves services, views and `VIEW:RESULT`. A service takes precedence over a view of the same name."""
+        if isinstance(features, ServiceName):
+            if features.name not in self.services:
+                raise NotFound(f"there is no service `{features.name}`; {suggest(features.name, self.services)}")
+            features = features.name
         return self._select_cached((features,) if isinstance(features, str) else tuple(features), full_names)
 
     def _select(self, names: tuple[str, ...], full_names: bool) -> Selection:
-        entries = (entry for name in names for entry in self.services.get(name, [name]))
-        return Selection((result for entry in entries for result in self._resolve(entry)), full_names)
+        entries = [entry for name in names for entry in self.services.get(name, [name])]
+        # A node must get the name of a service to count its reads, and to report its deprecation.
+        service = names[0] if len(names) == 1 and names[0] in self.services else ""
+        return Selection((result for entry in entries for result in self._resolve(entry)), full_names, service, entries)
 
     def select_keyed_by(self, columns: Sequence[str], full_names: bool) -> Selection:
         views = (view for view in self.views.values() if all(key in columns for key in view.keys))
-        return Selection(((view, result) for view in views for result in view.results), full_names)
+        return Selection(
+            ((view, result) for view in views for result in view.results), full_names, named=list(self.views)
+        )
 
     def _resolve(self, entry: str) -> list[tuple[View, str]]:
         name, separator, result = entry.partition(":")
@@ -115,7 +159,12 @@ class Catalog:
         return _view(view, {view.name: self.sources[view.source]})
 
     def _joined_view(self, view: Message) -> View:
-        return _view(view, {join.read: self.views[join.view].sources[join.view] for join in view.joins})
+        sources = {
+            join.read: self.views[join.view].sources[join.view] for join in view.joins if join.view in self.views
+        }
+        return replace(
+            _view(view, sources), hidden_joins=[join.view for join in view.joins if join.read not in sources]
+        )
 
 
 def _view(view: Message, sources: dict[str, Source]) -> View:

@@ -6,14 +6,16 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._calls import ClusterCall
-from ._definitions_text import DefinitionsText
+from ._definition_set import DefinitionSet
 from ._diagnostics import warn
 from ._nodes import NodePool
 from ._program import run_program
 from ._progress import ShowProgress
+from ._usage import usage_of
 from ._waiting import CallContext, Steps
 from ._wire import APPLY, GET_BACKFILL, GET_DEFINITIONS, Message
 from .errors import (
+    Aborted,
     DeadlineExceeded,
     DefinitionsError,
     Error,
@@ -25,6 +27,9 @@ from .errors import (
 )
 
 _BACKFILL_LEVEL = 3
+_OWNERS_LEVEL = 4
+# What the errors of a node call them.
+_ALL_FILES = "the definitions"
 _POLL_SECONDS = 0.2
 _ACTIVATION_SECONDS = 60
 # Long enough for a node to restart.
@@ -33,42 +38,89 @@ _SILENCE_SECONDS = 120
 
 @dataclass(frozen=True)
 class ApplyRequest:
-    definitions: DefinitionsText
+    definitions: DefinitionSet
+    only: bool = False
     from_now: bool = False
     rebuild: Sequence[str] = ()
     allow_gap: bool = False
 
+    def message(self, format_level: int, dry_run: bool) -> Message:
+        # Below that level, a node may be one that ignores the fields for backfills, and would carry out a dry run.
+        backfill = format_level >= _BACKFILL_LEVEL and not self.from_now
+        if dry_run and format_level < _BACKFILL_LEVEL:
+            raise Refused(
+                "the format level is too old for a plan; use `featuregrid.plan`, or run `featuregrid upgrade`"
+            )
+        if self.only and format_level < _OWNERS_LEVEL:
+            raise Refused(f"`only` needs format level {_OWNERS_LEVEL}; run `featuregrid upgrade`")
+        if self.rebuild and not backfill:
+            raise InvalidRequest("`rebuild` needs a backfill; omit `from_now`, or run `featuregrid upgrade`")
+        return APPLY.request(
+            **self._files(),
+            backfill=backfill,
+            dry_run=dry_run,
+            rebuild=[self.rebuild] if isinstance(self.rebuild, str) else self.rebuild,
+            allow_gap=backfill and self.allow_gap,
+        )
+
+    def _files(self) -> dict[str, Any]:
+        """A node of an earlier release reads the first form, and refuses the second."""
+        files, variables = self.definitions.files, self.definitions.variables
+        if len(files) == 1 and not variables and not self.only:
+            return {"definitions": files[0].text, "file": files[0].name}
+        named = [{"name": file.name, "text": file.text} for file in files]
+        return {"file": _ALL_FILES, "files": named, "variables": variables, "only": self.only}
+
+
+def plan(nodes: NodePool, request: ApplyRequest, context: CallContext) -> Steps[dict[str, Any]]:
+    return _report((yield from _send(nodes, request, context, dry_run=True)))
+
 
 def apply(nodes: NodePool, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
-    call = CallContext(min(context.timeout, _ACTIVATION_SECONDS), context.wake)
+    reply = yield from _send_in_turn(nodes, request, show, context)
+    index = (yield from follow(nodes, reply.control_index, show, context)) if reply.backfills else reply.control_index
+    for warning in reply.warnings:
+        warn(warning)
+    return {"control_index": index, **_report(reply)}
+
+
+def _send_in_turn(nodes: NodePool, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[Message]:
+    """Repeats only the change of one owner, which cannot undo the change that was in its way."""
+    while True:
+        try:
+            return (yield from _send(nodes, request, context, dry_run=False))
+        except Aborted:
+            if not request.only or context.remaining() <= 2 * _POLL_SECONDS:
+                raise
+        show("waiting for the change of another owner", 0, 0)
+        yield _POLL_SECONDS
+
+
+def _send(nodes: NodePool, request: ApplyRequest, context: CallContext, dry_run: bool) -> Steps[Message]:
+    call = CallContext(min(context.remaining(), _ACTIVATION_SECONDS), context.wake)
     versions = yield from ClusterCall(nodes, call, GET_DEFINITIONS, GET_DEFINITIONS.request()).run()
-    # Below that level, a node may be one that ignores the fields for backfills.
-    backfill = versions.format_level >= _BACKFILL_LEVEL and not request.from_now
-    if request.rebuild and not backfill:
-        raise InvalidRequest("`rebuild` needs a backfill; omit `from_now`, or run `featuregrid upgrade`")
-    message = APPLY.request(
-        definitions=request.definitions.text,
-        file=request.definitions.origin,
-        backfill=backfill,
-        rebuild=[request.rebuild] if isinstance(request.rebuild, str) else request.rebuild,
-        allow_gap=backfill and request.allow_gap,
-    )
+    message = request.message(versions.format_level, dry_run)
     try:
         reply = yield from ClusterCall(nodes, call, APPLY, message, repeatable=False).run()
     except (InvalidRequest, Refused) as error:
         raise _as_refusal(error, request.definitions) from None
-    index = (yield from follow(nodes, reply.control_index, show, context)) if reply.backfills else reply.control_index
-    for warning in reply.warnings:
-        warn(warning)
+    if dry_run and versions.format_level < _OWNERS_LEVEL:
+        reply.warnings.append(f"below format level {_OWNERS_LEVEL}, `usage` may lack reads; run `featuregrid upgrade`")
+    return reply
+
+
+def _report(reply: Message) -> dict[str, Any]:
     changes = [{"change": it.change, "subject": it.subject, "effect": it.effect} for it in reply.changes]
-    return {"control_index": index, "changes": changes, "warnings": list(reply.warnings)}
+    return {"changes": changes, "warnings": list(reply.warnings), "usage": usage_of(reply.usage)}
 
 
-def _as_refusal(error: Error, definitions: DefinitionsText) -> DefinitionsError:
+def _as_refusal(error: Error, definitions: DefinitionSet) -> DefinitionsError:
     """A node reports each mistake in the documented form `FILE:LINE:COLUMN: MESSAGE`."""
-    found = re.findall(rf"{re.escape(definitions.origin)}:(\d+):(\d+): (.*)", str(error))
-    if found:
-        return definitions.error([Mistake(int(line), int(column), message) for line, column, message in found])
+    names = "|".join(re.escape(file.name) for file in definitions.files)
+    if found := re.findall(rf"({names}):(\d+):(\d+): (.*)", str(error)):
+        return definitions.error([Mistake(int(line), int(column), text, file) for file, line, column, text in found])
+    if f"{_ALL_FILES}:1:1: " in str(error):
+        return DefinitionsError(f"{error}\na node before 0.3.0 needs one file without variables, as `dump` returns it")
     return DefinitionsError(str(error))
 
 

@@ -11,7 +11,7 @@ from uuid import UUID
 
 from ._backend import Backend, ClusterBackend
 from ._batch import Batch, Token
-from ._catalog import Features
+from ._catalog import Features, requested
 from ._column_dict import listed_key
 from ._credentials import BearerToken, Credentials, FilePath
 from ._diagnostics import optional_import
@@ -32,6 +32,7 @@ from .results import PushCounts, Row, Rows
 
 
 class ReadOptions(TypedDict, total=False):
+    service: str | None
     request: Mapping[str, Any] | None
     full_names: bool
     as_of: Time | None
@@ -41,6 +42,7 @@ class ReadOptions(TypedDict, total=False):
 
 
 class ApplyOptions(TypedDict, total=False):
+    only: bool
     from_now: bool
     rebuild: Sequence[str]
     allow_gap: bool
@@ -126,7 +128,7 @@ class ClientBase:
 
     def _read(self, features: Features, entities: Any, **options: Any) -> Callable[[CallContext], Steps[Row | Rows]]:
         table = entities if isinstance(entities, Mapping) else InputTable(entities, "entities")
-        request = ReadRequest(features, table, **options)
+        request = ReadRequest(requested(features, options.pop("service", None)), table, **options)
 
         def operation(context: CallContext) -> Steps[Row | Rows]:
             return _result((yield from self._backend.read(request, context)), entities)

@@ -26,14 +26,14 @@ def suggest(name: str, candidates: Iterable[str]) -> str:
     return f"available: {', '.join(names) or 'none'}"
 
 
-def warn(message: str) -> None:
+def warn(message: str, category: type[Warning] = DataWarning) -> None:
     """Warns at the first line of the stack that is outside of this package."""
     frame = inspect.currentframe()
     level = 1
     while frame and frame.f_globals.get("__name__", "").startswith("featuregrid."):
         frame = frame.f_back
         level += 1
-    warnings.warn(message, DataWarning, stacklevel=level)
+    warnings.warn(message, category, stacklevel=level)
 
 
 def optional_import(module: str) -> Any:

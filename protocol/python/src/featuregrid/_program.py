@@ -14,7 +14,7 @@ from typing import Any
 from ._diagnostics import log, warn
 from ._scratch import without_scratch_paths
 from ._times import from_micros, to_micros
-from .errors import IncompleteHistory, PermissionDenied, ProgramFailed, ProgramNotFound
+from .errors import DataWarning, DeprecatedWarning, IncompleteHistory, PermissionDenied, ProgramFailed, ProgramNotFound
 
 JSON = "--output=json"
 PROGRESS_LINES = ('{"progress"', '{"waiting"')
@@ -68,13 +68,17 @@ def flags(**values: object) -> list[str]:
     return [flag if value is True else f"{flag}={value}" for flag, value in named]
 
 
+def _warn(message: str) -> None:
+    warn(message, DeprecatedWarning if "` is deprecated: " in message else DataWarning)
+
+
 def run_program(
     command: str,
     *arguments: str,
     on_line: Callable[[str], None] | None = None,
     environment: Mapping[str, str] | None = None,
     has_report: bool = True,
-    on_warning: Callable[[str], None] = warn,
+    on_warning: Callable[[str], None] = _warn,
     ends_gracefully: bool = False,
 ) -> dict[str, Any]:
     """Returns the command's JSON report. One of mistakes in definitions, or of a failed check, is returned too.
@@ -107,6 +111,11 @@ def run_program(
     failure = ProgramFailed(f"`featuregrid {command}` failed: {process.stderr.strip().removeprefix('error: ')}")
     failure.reason = report.get("error", {}).get("reason")
     raise failure
+
+
+def run_for_text(*arguments: str) -> subprocess.CompletedProcess[str]:
+    """For a command without a JSON report. Its exit code is not checked."""
+    return _execute(find_program(), *arguments)
 
 
 def _in_python_terms(message: str) -> str:

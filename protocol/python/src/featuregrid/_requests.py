@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
 from ._batch import Batch, Token
-from ._catalog import Catalog, Features, Selection
+from ._catalog import Catalog, Requested, Selection
 from ._column_dict import dict_table
 from ._encoding import event_json, key_texts, plain
 from ._read_parts import is_shared, split_rows
@@ -33,7 +33,7 @@ _NULL_KEY = "\0null"
 
 @dataclass(frozen=True)
 class ReadRequest:
-    features: Features
+    features: Requested
     entities: InputTable | Mapping[str, Any]
     request: Mapping[str, Any] | None = None
     as_of: Time | None = None
@@ -57,6 +57,7 @@ class ReadRequest:
         """The message of each call, and the number of its rows."""
         selection = batch.selection
         options = self._options() | {"packed": True, "known_layout": selection.known_layout}
+        options |= {"service": selection.service} if selection.service else {"features": selection.references}
         if selection.has_vectors:
             options["packed_vectors"] = True
         for rows in split_rows(batch):
@@ -66,7 +67,7 @@ class ReadRequest:
             else:
                 options["entities"] = [{}] * len(rows)
             request = _wire_columns(selection, inputs)
-            yield GET_FEATURES.request(features=selection.references, request=request, **options), len(rows)
+            yield GET_FEATURES.request(request=request, **options), len(rows)
 
     def _options(self) -> dict[str, Any]:
         options: dict[str, Any] = {}
@@ -86,7 +87,7 @@ class ReadRequest:
 class PushRequest:
     source: str
     event: Event
-    features: Features = ()
+    features: Requested = ()
     request: Mapping[str, Any] | None = None
     key: str | bytes | None = None
     headers: Mapping[str, str | bytes] | None = None
@@ -104,7 +105,8 @@ class PushRequest:
             key=_bytes(self.key),
             delete=self.deletes,
             headers=[{"name": name, "value": _bytes(value)} for name, value in (self.headers or {}).items()],
-            views=[view.name for view in batch.selection.views],
+            service=batch.selection.service,
+            views=[] if batch.selection.service else [view.name for view in batch.selection.views],
             request=_wire_columns(batch.selection, batch.inputs),
         )
 

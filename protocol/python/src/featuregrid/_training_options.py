@@ -6,7 +6,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
-from ._definitions_text import DefinitionsText
+from ._catalog import Features, Requested, requested
+from ._definition_set import DefinitionSet, of_cluster
 from ._diagnostics import log
 from ._program import flags
 from ._times import Duration, to_seconds
@@ -29,14 +30,19 @@ def program_flags(known: str, incomplete: str, lists: str, **others: object) -> 
     return flags(known=known, incomplete=incomplete, full_names=True, report="json", end_with_stdin=True, **others)
 
 
-def served_version(client: Client, rows_by_index: Iterable[tuple[Any, int]]) -> DefinitionsText | None:
+def wanted_features(features: Features | None, service: str | None) -> Requested | None:
+    """None stands for all views whose join keys the spine has."""
+    return features if service is None else requested(features, service)
+
+
+def served_version(client: Client, rows_by_index: Iterable[tuple[Any, int]]) -> DefinitionSet | None:
     """The definitions that served most rows."""
     versions = client._versions()
     by_text: Counter[str] = Counter()
     for index, rows in rows_by_index:
         if index in versions:
             by_text[versions[index]] += rows
-    return DefinitionsText(repr(client), by_text.most_common(1)[0][0]) if by_text else None
+    return of_cluster(repr(client), by_text.most_common(1)[0][0]) if by_text else None
 
 
 def begin_waiting(definitions: Definitions, events: Any, wait: Duration | None) -> float:

@@ -44,9 +44,11 @@ PUSH = _method("FeatureGrid", "Push")
 DESCRIBE = _method("FeatureGrid", "Describe")
 GET_IDENTITY = _method("FeatureGrid", "GetIdentity")
 GET_DEFINITIONS = _method("Admin", "GetDefinitions")
+GET_USAGE = _method("Admin", "GetUsage")
 APPLY = _method("Admin", "Apply")
 GET_BACKFILL = _method("Admin", "GetBackfill")
 WAIT_DURABLE = _method("Admin", "WaitDurable")
+LIST_EVENTS = _method("Activity", "ListEvents")
 SYNC_TABLE = _method("Tables", "SyncTable")
 
 _ERRORS: dict[StatusCode, type[errors.Error]] = {
@@ -56,7 +58,7 @@ _ERRORS: dict[StatusCode, type[errors.Error]] = {
     StatusCode.DATA_LOSS: errors.Damaged,
     StatusCode.DEADLINE_EXCEEDED: errors.DeadlineExceeded,
     StatusCode.UNAVAILABLE: errors.Unavailable,
-    StatusCode.ABORTED: errors.Unavailable,
+    StatusCode.ABORTED: errors.Aborted,
     StatusCode.CANCELLED: errors.Unavailable,
     StatusCode.UNAUTHENTICATED: errors.Unauthenticated,
     StatusCode.PERMISSION_DENIED: errors.PermissionDenied,

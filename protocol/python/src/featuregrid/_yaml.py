@@ -82,16 +82,22 @@ def _from_numpy(value: Any) -> Any:
 
 
 def _scalar(value: object, path: tuple[str, ...]) -> str:
+    if value is None:
+        return "null"
+    if (text := scalar_text(value)) is None:
+        advice = "use text, a number, a boolean, a timedelta, a list or a dict"
+        raise DefinitionsError(f"{'.'.join(path)}: a {type(value).__name__} is no value of definitions; {advice}")
+    is_plain = isinstance(value, int | float | Decimal) or (_PLAIN.fullmatch(text) and text.lower() not in _KEYWORDS)
+    return text if is_plain else json.dumps(text, ensure_ascii=False)
+
+
+def scalar_text(value: object) -> str | None:
+    """Without quotes. None for null, and for what is no scalar."""
     if isinstance(value, timedelta):
         micros = value // timedelta(microseconds=1)
-        value = next(f"{micros // size}{unit}" for unit, size in _MICROS.items() if micros % size == 0)
+        return next(f"{micros // size}{unit}" for unit, size in _MICROS.items() if micros % size == 0)
     if isinstance(value, str | os.PathLike):
-        text = str(value)
-        is_plain = _PLAIN.fullmatch(text) and text.lower() not in _KEYWORDS
-        return text if is_plain else json.dumps(text, ensure_ascii=False)
+        return str(value)
     if isinstance(value, float | Decimal):
         return format(Decimal(str(value)), "f")
-    if value is None or isinstance(value, int):
-        return json.dumps(value)
-    advice = "use text, a number, a boolean, a timedelta, a list or a dict"
-    raise DefinitionsError(f"{'.'.join(path)}: a {type(value).__name__} is no value of definitions; {advice}")
+    return json.dumps(value) if isinstance(value, int) else None

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, overload
 
-from ._catalog import Catalog, Features
+from ._catalog import Catalog, Features, requested
 from ._changes import ApplyRequest
 from ._client_base import (
     NO_KEYS,
@@ -20,13 +20,17 @@ from ._client_base import (
     SingleValues,
 )
 from ._credentials import FilePath
-from ._definitions_text import WrittenDefinitions, read
+from ._definition_files import WrittenDefinitions
+from ._definition_set import Variables, read
 from ._progress import progress_bar
 from ._push_many import PushManyOptions
+from ._recent_records import RecentRecord
 from ._requests import Event, PushRequest
 from ._tables import Table
 from ._times import Duration, Time
+from ._usage import Usage
 from ._waiting import run_async
+from .description import Description, description_of
 from .results import Identity, PushCounts, PushResult, Row, Rows, TableLoad
 
 if TYPE_CHECKING:
@@ -37,12 +41,20 @@ class AsyncClient(ClientBase):
     """`Client` for asyncio. It is not bound to one event loop, and cancelling a task cancels its calls."""
 
     @overload
-    async def get(self, features: Features, entities: SingleValues = ..., **options: Unpack[ReadOptions]) -> Row: ...
+    async def get(
+        self, features: Features = ..., entities: SingleValues = ..., **options: Unpack[ReadOptions]
+    ) -> Row: ...
     @overload
-    async def get(self, features: Features, entities: Mapping[str, Any], **options: Unpack[ReadOptions]) -> Any: ...
+    async def get(
+        self, features: Features = ..., entities: Mapping[str, Any] = ..., **options: Unpack[ReadOptions]
+    ) -> Any: ...
     @overload
     async def get(self, features: Features, entities: Table, **options: Unpack[ReadOptions]) -> Rows: ...
-    async def get(self, features: Features, entities: object = NO_KEYS, **options: Unpack[ReadOptions]) -> Row | Rows:
+    @overload
+    async def get(self, *, entities: Table, **options: Unpack[ReadOptions]) -> Rows: ...
+    async def get(
+        self, features: Features = (), entities: object = NO_KEYS, **options: Unpack[ReadOptions]
+    ) -> Row | Rows:
         """See `Client.get`."""
         timeout = self._seconds(options.pop("timeout", None))
         return await run_async(self._read(features, entities, **options), timeout)
@@ -53,14 +65,15 @@ class AsyncClient(ClientBase):
         event: Event,
         *,
         features: Features = (),
+        service: str | None = None,
         request: Mapping[str, Any] | None = None,
         key: str | bytes | None = None,
         headers: Mapping[str, str | bytes] | None = None,
         timeout: Duration | None = None,
     ) -> PushResult:
         """See `Client.push`. A cancelled push may have appended its event."""
-        operation = partial(self._backend.push, PushRequest(source, event, features, request, key, headers))
-        return await run_async(operation, self._seconds(timeout))
+        push = PushRequest(source, event, requested(features, service), request, key, headers)
+        return await run_async(partial(self._backend.push, push), self._seconds(timeout))
 
     async def push_many(
         self, source: str, events: Any, *, progress: bool | None = None, **options: Unpack[PushManyOptions]
@@ -84,14 +97,27 @@ class AsyncClient(ClientBase):
         self,
         definitions: WrittenDefinitions,
         *,
+        variables: Variables | None = None,
         timeout: Duration = UNLIMITED,
         progress: bool | None = None,
         **options: Unpack[ApplyOptions],
     ) -> dict[str, Any]:
         """See `Client.apply`."""
-        request = ApplyRequest(read(definitions), **options)
+        request = ApplyRequest(read(definitions, variables), **options)
         with progress_bar(progress, "applying the definitions", "records") as show:
             return await run_async(partial(self._backend.apply, request, show), self._seconds(timeout))
+
+    async def plan(
+        self,
+        definitions: WrittenDefinitions,
+        *,
+        variables: Variables | None = None,
+        timeout: Duration = 60,
+        **options: Unpack[ApplyOptions],
+    ) -> dict[str, Any]:
+        """See `Client.plan`."""
+        request = ApplyRequest(read(definitions, variables), **options)
+        return await run_async(partial(self._backend.plan, request), self._seconds(timeout))
 
     async def import_events(
         self,
@@ -116,6 +142,10 @@ class AsyncClient(ClientBase):
         """See `Client.explain`. It runs in a thread, which cancelling does not end."""
         return await asyncio.to_thread(self._explain, feature, entity, options)
 
+    async def newest_events(self, source: str, *, limit: int = 20, timeout: Duration = 60) -> list[RecentRecord]:
+        """See `Client.newest_events`."""
+        return await run_async(partial(self._backend.fetch_records, source, limit), self._seconds(timeout))
+
     async def health(self, view: str | None = None) -> dict[str, Any]:
         """See `Client.health`."""
         return await asyncio.to_thread(self._health, view)
@@ -132,6 +162,14 @@ class AsyncClient(ClientBase):
         """Returns the active definitions of the cluster, as YAML."""
         versions = await run_async(self._backend.fetch_versions, self._timeout)
         return versions[max(versions)]
+
+    async def describe(self) -> Description:
+        """See `Client.describe`."""
+        return description_of((await self._catalog()).description)
+
+    async def usage(self, view: str | None = None, *, timeout: Duration = 60) -> list[Usage]:
+        """See `Client.usage`."""
+        return await run_async(partial(self._backend.fetch_usage, view), self._seconds(timeout))
 
     async def whoami(self) -> Identity:
         """See `Client.whoami`."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, overload
 
-from ._catalog import Catalog, Features
+from ._catalog import Catalog, Features, requested
 from ._changes import ApplyRequest
 from ._client_base import (
     NO_KEYS,
@@ -19,13 +19,17 @@ from ._client_base import (
     SingleValues,
 )
 from ._credentials import FilePath
-from ._definitions_text import WrittenDefinitions, read
+from ._definition_files import WrittenDefinitions
+from ._definition_set import Variables, read
 from ._progress import progress_bar
 from ._push_many import PushManyOptions
+from ._recent_records import RecentRecord
 from ._requests import Event, PushRequest
 from ._tables import Table
 from ._times import Duration, Time
+from ._usage import Usage
 from ._waiting import run_blocking
+from .description import Description, description_of
 from .results import Identity, PushCounts, PushResult, Row, Rows, TableLoad
 
 if TYPE_CHECKING:
@@ -36,12 +40,16 @@ class Client(ClientBase):
     """Reads features and pushes events. Threads can share a client, and it can be used after a fork."""
 
     @overload
-    def get(self, features: Features, entities: SingleValues = ..., **options: Unpack[ReadOptions]) -> Row: ...
+    def get(self, features: Features = ..., entities: SingleValues = ..., **options: Unpack[ReadOptions]) -> Row: ...
     @overload
-    def get(self, features: Features, entities: Mapping[str, Any], **options: Unpack[ReadOptions]) -> Any: ...
+    def get(
+        self, features: Features = ..., entities: Mapping[str, Any] = ..., **options: Unpack[ReadOptions]
+    ) -> Any: ...
     @overload
     def get(self, features: Features, entities: Table, **options: Unpack[ReadOptions]) -> Rows: ...
-    def get(self, features: Features, entities: object = NO_KEYS, **options: Unpack[ReadOptions]) -> Row | Rows:
+    @overload
+    def get(self, *, entities: Table, **options: Unpack[ReadOptions]) -> Rows: ...
+    def get(self, features: Features = (), entities: object = NO_KEYS, **options: Unpack[ReadOptions]) -> Row | Rows:
         """Returns a `Row` for the dict of an entity, and `Rows` for a list of dicts, a frame or a dict of columns.
 
         A read fails over if a node is unavailable. After 50 ms it is also sent to a second node, in the long run for
@@ -49,8 +57,9 @@ class Client(ClientBase):
         long lists, it is split, and each part has its own evaluation time.
 
         Args:
-            features: One or several of SERVICE, VIEW and VIEW:FEATURE. A feature name that several of the views
-                have becomes VIEW__FEATURE. VIEW:SEQUENCE stands for all fields of a sequence.
+            features: One or several of SERVICE, VIEW and VIEW:FEATURE, in the order of the result. A feature name that
+                several of the views have becomes VIEW__FEATURE. VIEW:SEQUENCE stands for all fields of a sequence.
+            service: The name of a service, instead of `features`.
             entities: Join keys and request values by name. Other columns are ignored. The views whose key is null
                 are NOT_FOUND in that row. A dict has columns if one of the join keys is a list or an array; a single
                 value in it then holds for all rows. Views without join keys need no entities.
@@ -71,6 +80,7 @@ class Client(ClientBase):
         event: Event,
         *,
         features: Features = (),
+        service: str | None = None,
         request: Mapping[str, Any] | None = None,
         key: str | bytes | None = None,
         headers: Mapping[str, str | bytes] | None = None,
@@ -80,9 +90,10 @@ class Client(ClientBase):
 
         A push is retried only if its JSON has the `event_id` of its source. After an error, `Error.outcome` tells
         whether the event may have been appended. `key` selects the partition; the default is the join key.
+        `service` is as in `get`.
         """
-        operation = partial(self._backend.push, PushRequest(source, event, features, request, key, headers))
-        return run_blocking(operation, self._seconds(timeout))
+        push = PushRequest(source, event, requested(features, service), request, key, headers)
+        return run_blocking(partial(self._backend.push, push), self._seconds(timeout))
 
     def push_many(
         self, source: str, events: Any, *, progress: bool | None = None, **options: Unpack[PushManyOptions]
@@ -126,26 +137,42 @@ class Client(ClientBase):
         self,
         definitions: WrittenDefinitions,
         *,
+        variables: Variables | None = None,
         timeout: Duration = UNLIMITED,
         progress: bool | None = None,
         **options: Unpack[ApplyOptions],
     ) -> dict[str, Any]:
-        """Changes the definitions of the cluster, and returns `control_index`, `changes` and `warnings`.
+        """Changes the definitions of the cluster, and returns `control_index`, `changes`, `warnings` and `usage`.
 
         It returns when they answer, which is after new features were computed from past events. A refused change
-        raises `DefinitionsError`. After an interrupt or `DeadlineExceeded`, the backfill continues.
+        raises `DefinitionsError`. After an interrupt or `DeadlineExceeded`, the backfill continues. `usage` has the
+        last reads of what was removed or redefined.
 
         Args:
-            definitions: A dict, a path or YAML text.
+            definitions: A dict, YAML text, the path of a file or a folder, or a list of these, which are merged.
+            variables: The values of the variables that they declare.
+            only: Whether to replace only the objects of their owner. It then waits for the backfill of another owner.
             timeout: Seconds. Default: as long as the backfill runs.
             progress: Whether to show a bar. Default: in terminals and notebooks, after a second.
             from_now: Whether new features begin empty, without a backfill.
             rebuild: Views to compute again from past events.
             allow_gap: Whether to continue although whole features become partial.
         """
-        request = ApplyRequest(read(definitions), **options)
+        request = ApplyRequest(read(definitions, variables), **options)
         with progress_bar(progress, "applying the definitions", "records") as show:
             return run_blocking(partial(self._backend.apply, request, show), self._seconds(timeout))
+
+    def plan(
+        self,
+        definitions: WrittenDefinitions,
+        *,
+        variables: Variables | None = None,
+        timeout: Duration = 60,
+        **options: Unpack[ApplyOptions],
+    ) -> dict[str, Any]:
+        """Returns the `changes`, `warnings` and `usage` of `apply` with these arguments, and changes nothing."""
+        request = ApplyRequest(read(definitions, variables), **options)
+        return run_blocking(partial(self._backend.plan, request), self._seconds(timeout))
 
     def import_events(
         self,
@@ -196,6 +223,10 @@ class Client(ClientBase):
         """
         return self._explain(feature, entity, options)
 
+    def newest_events(self, source: str, *, limit: int = 20, timeout: Duration = 60) -> list[RecentRecord]:
+        """Returns up to 100 records of a source or table with their decoded fields, newest first."""
+        return run_blocking(partial(self._backend.fetch_records, source, limit), self._seconds(timeout))
+
     def health(self, view: str | None = None) -> dict[str, Any]:
         """Returns the report of `featuregrid health`: the distribution and drift of each served feature."""
         return self._health(view)
@@ -217,6 +248,14 @@ class Client(ClientBase):
         """Returns the active definitions of the cluster, as YAML."""
         versions = self._versions()
         return versions[max(versions)]
+
+    def describe(self) -> Description:
+        """Returns the objects and features of the cluster, with their descriptions, owners and tags."""
+        return description_of(self._catalog().description)
+
+    def usage(self, view: str | None = None, *, timeout: Duration = 60) -> list[Usage]:
+        """Returns when each feature and service was last read, and by whom. It warns if reads may be missing."""
+        return run_blocking(partial(self._backend.fetch_usage, view), self._seconds(timeout))
 
     def whoami(self) -> Identity:
         """Returns the identity and the roles that a node gives to the credential of this client."""

@@ -13,18 +13,25 @@ Duration: TypeAlias = str | timedelta
 
 
 class DefinitionsDict(TypedDict, total=False):
-    project: Required[str]
-    entities: Required[dict[str, EntityDict]]
+    project: str
+    owner: str
+    variables: list[str] | dict[str, str | SupportsFloat | bool | None]
+    entities: dict[str, EntityDict]
     sources: dict[str, SourceDict]
     feature_views: dict[str, ViewDict]
     tables: dict[str, TableDict]
     joined_views: dict[str, JoinedViewDict]
     sinks: dict[str, SinkDict]
-    feature_services: dict[str, list[str]]
+    feature_services: dict[str, list[str] | ServiceDict]
 
 
 class EntityDict(TypedDict, total=False):
     join_keys: Required[list[str]]
+    description: str
+    owner: str
+    tags: dict[str, str | SupportsFloat | bool] | list[str]
+    protected: bool
+    deprecated: str
 
 
 class SourceDict(TypedDict, total=False):
@@ -43,6 +50,11 @@ class SourceDict(TypedDict, total=False):
     late_policy: Literal["dead_letter", "side_output", "drop"]
     undated: Literal["accept", "reject"]
     nulls: list[str | SupportsFloat | None]
+    description: str
+    owner: str
+    tags: dict[str, str | SupportsFloat | bool] | list[str]
+    protected: bool
+    deprecated: str
 
 
 class KafkaDict(TypedDict, total=False):
@@ -80,6 +92,11 @@ FieldDict = TypedDict(
         "on_error": 'Literal["reject", "ignore"]',
         "expr": 'str',
         "nulls": 'list[str | SupportsFloat | None]',
+        "description": 'str',
+        "owner": 'str',
+        "tags": 'dict[str, str | SupportsFloat | bool] | list[str]',
+        "protected": 'bool',
+        "deprecated": 'str',
     },
     total=False,
 )
@@ -127,6 +144,11 @@ class ViewDict(TypedDict, total=False):
     request: dict[str, str | ListTypeDict]
     derived: dict[str, str | DerivedDict]
     missing: Literal["not_found", "empty"]
+    description: str
+    owner: str
+    tags: dict[str, str | SupportsFloat | bool] | list[str]
+    protected: bool
+    deprecated: str
 
 
 class FeatureDict(TypedDict, total=False):
@@ -183,11 +205,21 @@ class FeatureDict(TypedDict, total=False):
     exclude_current: bool
     offset: Duration
     default: SupportsFloat | str | bool
+    description: str
+    owner: str
+    tags: dict[str, str | SupportsFloat | bool] | list[str]
+    protected: bool
+    deprecated: str
 
 
 class DerivedDict(TypedDict, total=False):
     expr: Required[str]
     default: SupportsFloat | str | bool
+    description: str
+    owner: str
+    tags: dict[str, str | SupportsFloat | bool] | list[str]
+    protected: bool
+    deprecated: str
 
 
 class RollingDict(TypedDict, total=False):
@@ -244,6 +276,11 @@ class TableDict(TypedDict, total=False):
     max_rejected: SupportsFloat | str
     keep: Duration
     nulls: list[str | SupportsFloat | None]
+    description: str
+    owner: str
+    tags: dict[str, str | SupportsFloat | bool] | list[str]
+    protected: bool
+    deprecated: str
 
 
 class TableFilesDict(TypedDict, total=False):
@@ -256,11 +293,25 @@ class JoinedViewDict(TypedDict, total=False):
     joins: Required[dict[str, str | JoinDict]]
     request: dict[str, str | ListTypeDict]
     derived: Required[dict[str, str | DerivedDict]]
+    description: str
+    owner: str
+    tags: dict[str, str | SupportsFloat | bool] | list[str]
+    protected: bool
+    deprecated: str
 
 
 class JoinDict(TypedDict, total=False):
     view: Required[str]
     key: dict[str, str]
+
+
+class ServiceDict(TypedDict, total=False):
+    features: Required[list[str]]
+    description: str
+    owner: str
+    tags: dict[str, str | SupportsFloat | bool] | list[str]
+    protected: bool
+    deprecated: str
 
 
 SinkDict = TypedDict(
@@ -280,6 +331,11 @@ SinkDict = TypedDict(
         "http": 'SinkHttpDict',
         "redis": 'SinkRedisDict',
         "parquet": 'SinkParquetDict',
+        "description": 'str',
+        "owner": 'str',
+        "tags": 'dict[str, str | SupportsFloat | bool] | list[str]',
+        "protected": 'bool',
+        "deprecated": 'str',
     },
     total=False,
 )

@@ -1,6 +1,7 @@
 """Infers, checks and saves definitions, with the `featuregrid` program."""
 
 import os
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal, TypeAlias
@@ -8,7 +9,8 @@ from typing import Any, Literal, TypeAlias
 from google.protobuf import json_format
 
 from ._catalog import Catalog
-from ._definitions_text import DefinitionsText, WrittenDefinitions, read
+from ._definition_files import DefinitionFile, WrittenDefinitions
+from ._definition_set import DefinitionSet, Variables, of_cluster, read
 from ._diagnostics import optional_import
 from ._program import flags, run_program
 from ._scratch import scratch_folder
@@ -17,10 +19,10 @@ from ._tables import Table
 from ._wire import DESCRIBE
 from .client import Client
 from .definition_types import DefinitionsDict
-from .errors import Mistake
+from .errors import DefinitionsError, Mistake, ProgramFailed
 
 Definitions: TypeAlias = WrittenDefinitions | Client
-"""A path, YAML text, a dict of the same structure, or a client, which stands for its cluster's active definitions."""
+"""A file, a folder, YAML text, a dict, a list of these, or a client, for the active definitions of its cluster."""
 
 
 def infer(
@@ -58,29 +60,40 @@ def infer(
     return inferred
 
 
-def dump(definitions: Definitions, path: str | os.PathLike[str] | None = None) -> str:
-    """Returns definitions as YAML, and writes that to `path`. Raises `DefinitionsError` unless they are valid."""
-    loaded = load(definitions)
-    run_check("validate", loaded)
+def dump(
+    definitions: Definitions, path: str | os.PathLike[str] | None = None, *, variables: Variables | None = None
+) -> str:
+    """Returns definitions as the YAML that a cluster stores, and writes that to `path`. Raises `DefinitionsError`."""
+    text = _resolved(load(definitions, variables)).files[0].text
     if path is not None:
-        Path(path).write_text(loaded.text, encoding="utf-8")
-    return loaded.text
+        Path(path).write_text(text, encoding="utf-8")
+    return text
 
 
-def validate(definitions: Definitions) -> dict[str, Any]:
+def validate(definitions: Definitions, *, variables: Variables | None = None) -> dict[str, Any]:
     """Returns the report of `featuregrid validate`: views, services and state sizes. Raises `DefinitionsError`."""
-    return run_check("validate", load(definitions))
+    report = run_check("validate", load(definitions, variables))
+    del report["definitions"]
+    return report
 
 
-def plan(old: Definitions, new: Definitions) -> dict[str, Any]:
-    """Returns the report of `featuregrid plan`: `changes`, `warnings` and `memory`. Raises `DefinitionsError`."""
-    current = load(old)
-    run_check("validate", current)
-    return run_check("plan", current, load(new))
+def plan(old: Definitions, new: Definitions, *, variables: Variables | None = None) -> dict[str, Any]:
+    """Returns the report of `featuregrid plan OLD NEW`: `changes`, `warnings` and `memory`. Raises `DefinitionsError`.
+
+    `variables` hold for each version that is no client. `Client.plan` asks a cluster, and also tells who reads what.
+    """
+    current, changed = (load(it, None if isinstance(it, Client) else variables) for it in (old, new))
+    # The program gives variables to both versions, of which one may not declare them.
+    report = run_check("plan", _resolved(current), _resolved(changed) if changed.variables else changed)
+    # An empty list would say that nobody reads what is removed.
+    report.pop("usage", None)
+    return report
 
 
-def catalog_of(definitions: Definitions) -> Catalog:
-    return definitions._catalog() if isinstance(definitions, Client) else catalog_in(validate(definitions))
+def catalog_of(definitions: Definitions, variables: Variables | None = None) -> Catalog:
+    if isinstance(definitions, Client) and not variables:
+        return definitions._catalog()
+    return catalog_in(validate(definitions, variables=variables))
 
 
 def catalog_in(report: Mapping[str, Any]) -> Catalog:
@@ -89,19 +102,39 @@ def catalog_in(report: Mapping[str, Any]) -> Catalog:
     return Catalog(json_format.ParseDict(report["description"], description, ignore_unknown_fields=True))
 
 
-def load(definitions: Definitions) -> DefinitionsText:
-    if isinstance(definitions, Client):
-        return DefinitionsText(repr(definitions), definitions.definitions())
-    return read(definitions)
+def load(definitions: Definitions, variables: Variables | None = None) -> DefinitionSet:
+    if not isinstance(definitions, Client):
+        return read(definitions, variables)
+    if variables:
+        raise DefinitionsError("the variables in the definitions of a cluster are replaced already; omit `variables`")
+    return of_cluster(repr(definitions), definitions.definitions())
 
 
-def run_check(command: str, *versions: DefinitionsText) -> dict[str, Any]:
-    """Runs a command on definitions. Mistakes are attributed to the last version."""
+def run_check(command: str, *versions: DefinitionSet) -> dict[str, Any]:
+    """Runs a command on definitions. Variables and mistakes are those of the last version."""
+    last = versions[-1]
     with scratch_folder() as folder:
-        paths = [Path(folder, f"{number}.yaml") for number in range(len(versions))]
-        for path, version in zip(paths, versions, strict=True):
-            path.write_text(version.text, encoding="utf-8")
-        report = run_program(command, *map(str, paths), "--output=json")
-    if mistakes := [Mistake(found["line"], found["column"], found["message"]) for found in report.get("mistakes", ())]:
-        raise versions[-1].error(mistakes, report["more"])
+        paths = [version.write(folder / str(number)) for number, version in enumerate(versions)]
+        try:
+            report = run_program(command, *map(str, paths), *last.flags(), "--output=json")
+        except ProgramFailed as error:
+            if undeclared := re.search(r"--var .*: no file of .* (declares .*)", str(error)):
+                raise DefinitionsError(f"no file of the definitions {undeclared[1]}") from None
+            raise
+    if mistakes := [_mistake(found, last.copies(paths[-1])) for found in report.get("mistakes", ())]:
+        raise last.error(mistakes, report["more"])
     return report
+
+
+def _resolved(definitions: DefinitionSet) -> DefinitionSet:
+    """One valid file without variables."""
+    return DefinitionSet([DefinitionFile("<dump>", run_check("validate", definitions)["definitions"])])
+
+
+def _mistake(found: Mapping[str, Any], copies: Mapping[Path, DefinitionFile]) -> Mistake:
+    """With the names of the original files."""
+    message = found["message"]
+    for path, file in copies.items():
+        message = message.replace(str(path), file.name)
+    original = copies.get(Path(found["file"]))
+    return Mistake(found["line"], found["column"], message, original.name if original else "")

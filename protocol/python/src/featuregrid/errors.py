@@ -1,7 +1,7 @@
-"""The exceptions and the warning of the package."""
+"""The exceptions and the warnings of the package."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
@@ -31,6 +31,10 @@ class Unavailable(Error):
 
 class Overloaded(Unavailable):
     """Nodes have refused the read because they are overloaded. The client has used the retries that it may."""
+
+
+class Aborted(Unavailable):
+    """Another change of the cluster was in the way. The call can be repeated."""
 
 
 class Refused(Error):
@@ -96,6 +100,7 @@ class Mistake:
     line: int
     column: int
     message: str
+    file: str = field(default="", compare=False)
 
 
 class DefinitionsError(Error):
@@ -108,3 +113,7 @@ class DefinitionsError(Error):
 
 class DataWarning(UserWarning):
     """Input was accepted, but the values may not be the intended ones."""
+
+
+class DeprecatedWarning(FutureWarning):
+    """A call uses something that is `deprecated`. Unlike a `DeprecationWarning`, it is shown by default."""

@@ -12,7 +12,8 @@ from pathlib import Path
 from . import _program
 from ._backend import ClusterBackend
 from ._credentials import Credentials
-from ._definitions_text import WrittenDefinitions, read
+from ._definition_files import WrittenDefinitions
+from ._definition_set import Variables, read
 from ._diagnostics import log
 from ._nodes import NodePool
 from ._progress import is_watched
@@ -48,6 +49,7 @@ class LocalNode(Client):
         self,
         definitions: WrittenDefinitions,
         *,
+        variables: Variables | None = None,
         flags: Mapping[str, object] | None = None,
         timeout: Duration = 30,
         decimals: Decimals = "float",
@@ -55,22 +57,22 @@ class LocalNode(Client):
         """Returns when the node answers. Otherwise it raises `DefinitionsError` or `ProgramFailed`.
 
         Args:
-            definitions: A dict, a path or YAML text.
+            definitions, variables: As in `Client.apply`.
             flags: Flags of `featuregrid serve`, such as `{"config": "grid.yaml"}`. Settings in the environment are
                 ignored, because they may be those of a real cluster.
             timeout, decimals: As in `Client`.
         """
         self._timeout = to_seconds(timeout, "timeout")
-        text = read(definitions)
-        run_check("validate", text)
+        loaded = read(definitions, variables)
+        run_check("validate", loaded)
         with ExitStack() as stack:
             folder = stack.enter_context(scratch_folder())
-            (file := folder / "definitions.yaml").write_text(text.text, encoding="utf-8")
+            files = loaded.write(folder / "definitions")
             (store := folder / "store").mkdir()
-            values = {"definitions": file, "data": folder / "data", "store": store.as_uri(), "ranges": _RANGES}
+            values = {"definitions": files, "data": folder / "data", "store": store.as_uri(), "ranges": _RANGES}
             values |= {"listen": _FREE_PORT, "feast": _FREE_PORT, "console": _FREE_PORT, "metrics": "off"}
             values |= flags or {}
-            self._process = _NodeProcess(folder, _program.flags(**values))
+            self._process = _NodeProcess(folder, _program.flags(**values) + loaded.flags())
             stack.callback(self._process.stop)
             addresses = self._process.await_addresses()
             self.address: str = addresses["address"]

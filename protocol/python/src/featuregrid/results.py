@@ -1,7 +1,7 @@
 """The results of reads and pushes."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
@@ -175,6 +175,8 @@ class Identity:
     """`token:NAME`, `ISSUER:sub=SUBJECT` or `certificate:NAME`; `anonymous` if the node needs no credential."""
     roles: list[str]
     """Some of read, push, define and operate."""
+    only: dict[str, str] = field(default_factory=dict)
+    """The roles that it has only for some objects, each with a phrase that names them."""
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,7 @@
-"""Clients for tests of applications. They need no network."""
+"""Clients for tests of applications, and the test cases of definitions. They need no network."""
 
 import json
+import os
 import time
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
@@ -10,14 +11,18 @@ from ._batch import Batch, ServedView
 from ._catalog import Catalog, View
 from ._changes import ApplyRequest
 from ._client_base import ClientBase
+from ._definition_set import DefinitionSet, Variables, variable_flags
 from ._diagnostics import suggest
 from ._encoding import as_list, event_json, plain
+from ._program import run_for_text
 from ._progress import ShowProgress
 from ._push_many import PushManyOptions
+from ._recent_records import RecentRecord
 from ._requests import PushRequest, ReadRequest
 from ._schema import ResultType
 from ._tables import InputTable
 from ._times import to_micros
+from ._usage import Usage
 from ._values import Decimals, Status, is_exact, number
 from ._waiting import CallContext, Steps
 from .aio import AsyncClient
@@ -26,21 +31,35 @@ from .definitions import Definitions, catalog_in, catalog_of, load, run_check
 from .errors import Error, InvalidRequest, NotFound
 from .results import Identity, PushCounts, PushResult, Row, TableLoad
 
-__all__ = ["AsyncFake", "Fake"]
+__all__ = ["AsyncFake", "Fake", "run_cases"]
+
+
+def run_cases(*paths: str | os.PathLike[str], variables: Variables | None = None) -> None:
+    """Runs `featuregrid test` on files and folders. Raises `AssertionError` with its output unless all cases pass."""
+    done = run_for_text("test", *variable_flags(variables), "--", *(os.fspath(path) for path in paths))
+    if done.returncode:
+        raise AssertionError(done.stdout + done.stderr)
 
 
 class _FakeBackend:
-    def __init__(self, definitions: Definitions, exact: bool) -> None:
+    def __init__(self, definitions: Definitions, variables: Variables | None, exact: bool) -> None:
         if isinstance(definitions, Mapping) and "valid" in definitions:
-            self.text = None
+            self.text: str | None = None
             self.catalog = catalog_in(definitions)
+        elif isinstance(definitions, Client):
+            self.text = definitions.definitions()
+            self.catalog = catalog_of(definitions, variables)
         else:
-            self.text = load(definitions).text
-            self.catalog = catalog_of(definitions)
+            self._define(load(definitions, variables))
         self.exact = exact
         self.entities: dict[tuple[str, ...], dict[str, tuple[Any, Status]]] = {}
         self.errors: list[Error] = []
         self.pushed: list[tuple[str, Any]] = []
+
+    def _define(self, definitions: DefinitionSet) -> None:
+        report = run_check("validate", definitions)
+        self.text = report["definitions"]
+        self.catalog = catalog_in(report)
 
     def __repr__(self) -> str:
         return f"views={list(self.catalog.views)}"
@@ -76,15 +95,25 @@ class _FakeBackend:
 
     def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         yield from self.fetch_catalog(context)
-        self.catalog = catalog_in(run_check("validate", request.definitions))
-        self.text = request.definitions.text
-        return {"control_index": self.catalog.control_index, "changes": [], "warnings": []}
+        if request.only:
+            raise _needs_node("only")
+        self._define(request.definitions)
+        return {"control_index": self.catalog.control_index, "changes": [], "warnings": [], "usage": []}
+
+    def plan(self, request: ApplyRequest, context: CallContext) -> Steps[dict[str, Any]]:
+        raise _needs_node("plan")
+
+    def fetch_usage(self, view: str | None, context: CallContext) -> Steps[list[Usage]]:
+        raise _needs_node("usage")
+
+    def fetch_records(self, source: str, limit: int, context: CallContext) -> Steps[list[RecentRecord]]:
+        raise _needs_node("newest_events")
 
     def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         return {"control_index": (yield from self.fetch_catalog(context)).control_index}
 
     def run_command(self, command: Sequence[str], arguments: Sequence[str]) -> dict[str, Any]:
-        raise InvalidRequest(f"a fake computes nothing, so it has no `{' '.join(command)}`; use a node")
+        raise _needs_node(" ".join(command))
 
     def read(self, request: ReadRequest, context: CallContext) -> Steps[Batch]:
         batch = request.empty_batch((yield from self.fetch_catalog(context)), self.exact)
@@ -128,8 +157,10 @@ class _FakeBackend:
 
 
 class _FakeControls(ClientBase):
-    def __init__(self, definitions: Definitions, *, decimals: Decimals = "float") -> None:
-        self._fake = _FakeBackend(definitions, is_exact(decimals))
+    def __init__(
+        self, definitions: Definitions, *, variables: Variables | None = None, decimals: Decimals = "float"
+    ) -> None:
+        self._fake = _FakeBackend(definitions, variables, is_exact(decimals))
         self._backend = self._fake
         self._timeout = 1.0
 
@@ -170,6 +201,10 @@ class Fake(_FakeControls, Client):
 
 class AsyncFake(_FakeControls, AsyncClient):
     """`Fake` in place of an `AsyncClient`."""
+
+
+def _needs_node(subject: str) -> InvalidRequest:
+    return InvalidRequest(f"a fake computes nothing, so it has no `{subject}`; use a node")
 
 
 def _entity_id(view: View, batch: Batch, row: int) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, overload
 
 from ._catalog import Features
-from ._definitions_text import DefinitionsText
+from ._definition_set import DefinitionSet, Variables
 from ._diagnostics import log, optional_import
 from ._encoding import plain
 from ._program import PROGRESS_LINES, flags, run_program
@@ -18,7 +18,7 @@ from ._scratch import scratch_folder
 from ._streams import ArrowStream
 from ._tables import InputTable, Table
 from ._times import Duration
-from ._training_options import begin_waiting, program_flags, served_version, wait_flags
+from ._training_options import begin_waiting, program_flags, served_version, wait_flags, wanted_features
 from ._values import Decimals, is_exact
 from .client import Client
 from .definitions import Definitions, catalog_in, load, run_check
@@ -37,6 +37,8 @@ class LazyFrame(Protocol):
 
 class EvaluateOptions(TypedDict, total=False):
     features: Features | None
+    service: str | None
+    variables: Variables | None
     as_of_column: str
     full_names: bool
     status: bool
@@ -82,6 +84,8 @@ def training_set(
     spine: Any,
     *,
     features: Features | None = None,
+    service: str | None = None,
+    variables: Variables | None = None,
     known: Literal["as-known", "as-happened"] = "as-known",
     as_of_column: str = "as_of",
     full_names: bool = False,
@@ -105,7 +109,7 @@ def training_set(
     Event files and frames are not checked.
 
     Args:
-        definitions: A path, YAML text, a dict or a `Client`. A client stands for the version that served most rows
+        definitions: As in `Client.apply`, or a `Client`. A client stands for the version that served most rows
             if the spine is a frame with `control_index`, and else for the active one.
         events: The event history (`s3://BUCKET/PREFIX`, `file:///FOLDER`), one or several files, a frame or an Arrow
             stream; with several sources, a dict of these by source. A frame has a column for each field, the event time
@@ -119,7 +123,8 @@ def training_set(
             milliseconds, microseconds or nanoseconds, by its size. A `LazyFrame` is collected. For a file, the
             result is a frame of pandas, or a table of Arrow if pandas is not installed. An Arrow stream is held in
             memory, and the result is a table of Arrow.
-        features: As in `Client.get`. Default: all views whose join keys the spine has, in order of name.
+        features, service: As in `Client.get`. Default: all views whose join keys the spine has, in order of name.
+        variables: The values of the variables that the definitions declare.
         known: "as-known" counts the events that a read saw at the time, "as-happened" all events before `as_of`.
         as_of_column: The column of the spine that has the times.
         full_names: As in `Client.get`.
@@ -148,9 +153,10 @@ def training_set(
     options += flags(decimal_mark=decimal_mark, date_order=date_order, zone=zone, progress="json")
     added = AddedColumns(prefix, is_exact(decimals), status)
     table = None if isinstance(spine, str | os.PathLike) else InputTable(spine, "spine", zone)
-    loaded = _served_version(definitions, table) or load(definitions)
+    active = load(definitions, variables)
+    loaded = _served_version(definitions, table) or active
     catalog = catalog_in(run_check("validate", loaded))
-    wanted = SpineOptions(features, full_names, as_of_column)
+    wanted = SpineOptions(wanted_features(features, service), full_names, as_of_column)
     rows: Spine
     if table is None:
         rows = FileSpine(os.fspath(spine), catalog, wanted)
@@ -160,14 +166,13 @@ def training_set(
     options += wait_flags(begin_waiting(definitions, events, wait))
 
     with scratch_folder() as folder, progress_bar(progress, "reading the spine", "rows") as show:
-        definitions_file = folder / "definitions.yaml"
-        definitions_file.write_text(loaded.text, encoding="utf-8")
+        files = loaded.write(folder / "definitions")
         output = folder / "output.parquet"
-        options += flags(output=output)
+        options += flags(output=output) + loaded.flags()
         options += event_arguments(events, catalog, rows, known == "as-known", zone, folder, show)
         if (of_spine := rows.arguments(folder)) is None:
             return added.add_to(rows, None)
-        report = run_program("training-set", str(definitions_file), *of_spine, *options, on_line=partial(_show, show))
+        report = run_program("training-set", str(files), *of_spine, *options, on_line=partial(_show, show))
         log.info("training set: %s", report)
         return added.add_to(rows, output)
 
@@ -200,7 +205,7 @@ def _show(show: ShowProgress, line: str) -> None:
         show(f"{counts['records']:,} events read", counts["evaluated"], counts["queries"])
 
 
-def _served_version(definitions: Definitions, spine: InputTable | None) -> DefinitionsText | None:
+def _served_version(definitions: Definitions, spine: InputTable | None) -> DefinitionSet | None:
     if not isinstance(definitions, Client) or spine is None or "control_index" not in spine.names:
         return None
     return served_version(definitions, Counter(map(plain, spine.values("control_index"))).items())

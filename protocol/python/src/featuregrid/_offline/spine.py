@@ -9,7 +9,7 @@ from typing import Any, Protocol
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from .._catalog import Catalog, Features, Selection, full_name
+from .._catalog import Catalog, Requested, Selection, full_name
 from .._diagnostics import log, nearest, warn
 from .._encoding import convert_column
 from .._request_values import convert_request, program_text, request_columns
@@ -20,7 +20,7 @@ from .arrays import key_array, time_array, vector_array
 
 @dataclass(frozen=True)
 class SpineOptions:
-    features: Features | None
+    features: Requested | None
     full_names: bool
     as_of_column: str
 
@@ -52,16 +52,15 @@ class FileSpine:
         self.selection = _select(catalog, options, _all_keys(catalog))
 
     def arguments(self, folder: Path) -> list[str] | None:
-        views = view_arguments(self.selection) if self.has_selected else []
-        return [f"--spine={self._path}", f"--as-of-column={self._options.as_of_column}", *views]
+        selected = selection_arguments(self.selection) if self.has_selected else []
+        return [f"--spine={self._path}", f"--as-of-column={self._options.as_of_column}", *selected]
 
     def labels(self, output: Any) -> InputTable:
-        names = output.column_names
-        views = [view for view in self.selection.views if full_name(view, next(iter(view.results))) in names]
-        results = (result for result in self.selection.columns.values() if result[0] in views)
+        names = set(output.column_names)
+        results = (result for result in self.selection.columns.values() if full_name(*result) in names)
         self.selection = Selection(results, self._options.full_names)
         # Each result has a value and a status, and the flags come last.
-        labels = output.select(range(len(names) - 2 * sum(len(view.results) for view in views) - 1))
+        labels = output.select(range(output.num_columns - 2 * len(self.selection.columns) - 1))
         return InputTable(labels.to_pandas() if find_spec("pandas") else labels, "spine")
 
 
@@ -79,7 +78,7 @@ class FrameSpine:
 
     def arguments(self, folder: Path) -> list[str] | None:
         pq.write_table(self.converted, path := folder / "spine.parquet")
-        return [f"--spine={path}", *view_arguments(self.selection)] if len(self._labels) else None
+        return [f"--spine={path}", *selection_arguments(self.selection)] if len(self._labels) else None
 
     def labels(self, output: Any) -> InputTable:
         return self._labels
@@ -107,8 +106,10 @@ def _select(catalog: Catalog, options: SpineOptions, keys: list[str]) -> Selecti
     return selection
 
 
-def view_arguments(selection: Selection) -> list[str]:
-    return [f"--views={view.name}" for view in selection.views]
+def selection_arguments(selection: Selection) -> list[str]:
+    if selection.service:
+        return [f"--service={selection.service}"]
+    return [f"--features={reference}" for reference in selection.references]
 
 
 def _all_keys(catalog: Catalog) -> list[str]:

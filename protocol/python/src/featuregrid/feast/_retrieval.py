@@ -99,11 +99,11 @@ class TrainingSetJob(RetrievalJob):
 
     def _grid_columns(self, table: Any) -> Iterator[tuple[str, Any]]:
         settings = offline_settings(self._config)
-        options = settings.model_dump(include={"known", "wait", "incomplete", "memory"}, exclude_none=True)
+        options = settings.model_dump(include={"variables", "known", "wait", "incomplete", "memory"}, exclude_none=True)
         inputs = {name: table[name] for name in table.column_names} | {"as_of": table[self._time_column]}
         events = _events(self._config)
         with _definitions(self._config) as definitions:
-            catalog = catalog_of(definitions)
+            catalog = catalog_of(definitions, settings.variables)
             for group in self._groups:
                 features = references(group.views)
                 spine = pa.table(inputs | {key: table[column] for key, column in group.columns.items()})

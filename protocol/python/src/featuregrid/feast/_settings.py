@@ -32,7 +32,8 @@ class OfflineSettings(FeastConfigBaseModel):
 
     events: str | dict[str, str]
     definitions: str | None = None
-    """A path. Default: the definitions of the online store's cluster."""
+    """A file or a folder. Default: the definitions of the online store's cluster."""
+    variables: dict[str, str | int] | None = None
     known: Literal["as-known", "as-happened"] | None = None
     wait: float | None = None
     incomplete: Literal["refuse", "allow"] | None = None

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal
 
 from .._diagnostics import log, optional_import
-from .._training_options import begin_waiting, program_flags, served_version
+from .._training_options import begin_waiting, program_flags, served_version, wanted_features
 from .._values import is_exact
 from ..client import Client
 from ..definitions import load, run_check
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
     from .._catalog import Features
+    from .._definition_set import Variables
     from .._times import Duration
     from .._values import Decimals
     from ..definitions import Definitions
@@ -35,6 +36,8 @@ def training_set(
     spine: DataFrame,
     *,
     features: Features | None = None,
+    service: str | None = None,
+    variables: Variables | None = None,
     known: Literal["as-known", "as-happened"] = "as-known",
     as_of_column: str = "as_of",
     full_names: bool = False,
@@ -76,7 +79,7 @@ def training_set(
     optional_import("pyspark")
     optional_import("pyarrow")
     from .._offline.output import AddedColumns
-    from .._offline.spine import SpineOptions, view_arguments
+    from .._offline.spine import SpineOptions, selection_arguments
     from ._inputs import SparkEvents, SparkSpine, schema_table
     from ._job import TrainingJob
     from ._program_steps import ProgramSteps
@@ -99,15 +102,15 @@ def training_set(
             raise InvalidRequest(f"`{name}` is {value!r}; use a whole number above 0")
     added = AddedColumns(prefix, is_exact(decimals), status)
     columns = schema_table(spine, "spine", zone)
-    served = None
+    loaded = load(definitions, variables)
     if isinstance(definitions, Client) and "control_index" in columns.names:
-        served = served_version(definitions, spine.groupBy("control_index").count().collect())
-    loaded = served or load(definitions)
+        loaded = served_version(definitions, spine.groupBy("control_index").count().collect()) or loaded
     conversion = RowConversion(run_check("validate", loaded), zone)
-    rows = SparkSpine(spine, columns, conversion, SpineOptions(features, full_names, as_of_column), added)
+    wanted = SpineOptions(wanted_features(features, service), full_names, as_of_column)
+    rows = SparkSpine(spine, columns, conversion, wanted, added)
     sources = SparkEvents(events, rows.empty, conversion, known == "as-known")
     wait_until = time.time() + seconds if (seconds := begin_waiting(definitions, events, wait)) else 0
-    steps = ProgramSteps(loaded.text, options + view_arguments(rows.empty.selection), sources.arguments, wait_until)
+    steps = ProgramSteps(loaded, options + selection_arguments(rows.empty.selection), sources.arguments, wait_until)
 
     table, report = TrainingJob(spark, steps, rows, sources, known == "as-known").run(buckets, part_rows)
     if report:

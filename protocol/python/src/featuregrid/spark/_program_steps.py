@@ -11,6 +11,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from .._definition_set import DefinitionSet
 from .._program import flags, run_program
 from .._training_options import wait_flags
 from ..errors import ProgramFailed
@@ -27,7 +28,7 @@ _INBOX = pa.schema({"data": pa.binary()})
 class ProgramSteps:
     """What the steps of a round have in common."""
 
-    definitions: str
+    definitions: DefinitionSet
     options: Sequence[str]
     events: Sequence[str]
     wait_until: float
@@ -41,7 +42,7 @@ class ProgramSteps:
 
     def run(self, step: str, folder: Path, own: Iterable[bytes] = (), task: int = 0) -> dict[str, Any]:
         """Returns the report. The folder has `SPINE` once `own` has ended, and gets `OUTPUT` and the outbox."""
-        (definitions := folder / "definitions.yaml").write_text(self.definitions, encoding="utf-8")
+        definitions = self.definitions.write(folder / "definitions")
         with pa.ipc.new_stream(str(inbox := folder / "inbox"), _INBOX) as writer:
             for messages in (self.shared.get("all", ()), self.shared.get(step, ()), own):
                 for data in messages:
@@ -50,7 +51,7 @@ class ProgramSteps:
         arguments += flags(inbox=inbox, outbox=folder / "outbox", spine=folder / SPINE, output=folder / OUTPUT)
         arguments += [f"--events={events}" for events in self.events] + wait_flags(self.wait_until - time.time())
         try:
-            return run_program("training-set", str(definitions), *self.options, *arguments)
+            return run_program("training-set", str(definitions), *self.definitions.flags(), *self.options, *arguments)
         except ProgramFailed as error:
             if error.reason != "spine_too_large":
                 raise

@@ -11,6 +11,17 @@ replicas: 3
 # Text of the definitions file. `helm upgrade` applies changed definitions to the running grid without a restart.
 definitions: ""
 
+# Several files, instead of that one or beside it, which are merged. Each text has a name without .yaml, as in
+# --set-file definitionFiles.ads=ads.yaml. This and the next two values need an image of 0.3.0 or later.
+definitionFiles: {}
+
+# The values of the variables that the files declare, for example { ENV: staging }. They are readable in a ConfigMap.
+variables: {}
+
+# Limit nodes, jobs and test to the owner of these files, so that an upgrade or a restart removes nothing that another
+# team has applied. It needs format level 4; see examples/teams.yaml.
+only: false
+
 # Settings of featuregrid under their own names, see `featuregrid config show`. Settings that the chart makes itself (names, addresses,
 # folders) are refused. Write "off" in quotes: YAML reads it as false otherwise.
 config: {}

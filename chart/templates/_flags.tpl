@@ -7,7 +7,8 @@
 {{- $any := .Values.ipv6 | default false | ternary "[::]" "0.0.0.0" -}}
 - serve
 - --config=/etc/featuregrid/config.yaml
-- --definitions=/etc/featuregrid/definitions.yaml
+- --definitions={{ include "featuregrid.definitions.path" . }}
+{{- include "featuregrid.definitions.flags" . }}
 - --data=/data
 - --listen={{ $any }}:7450
 - --feast={{ if include "featuregrid.has_feast" . }}{{ $any }}:6566{{ else }}off{{ end }}
@@ -55,6 +56,7 @@
 {{- define "featuregrid.mounts" -}}
 - { name: config, mountPath: /etc/featuregrid, readOnly: true }
 {{- include "featuregrid.certificates.mount" . }}
+{{- include "featuregrid.definitions.mount" . }}
 {{- if .Values.secrets.files }}
 - { name: secret-files, mountPath: /etc/featuregrid-secrets, readOnly: true }
 {{- end }}

@@ -107,8 +107,10 @@ securityContext:
 {{- define "featuregrid.files" -}}
 config.yaml: |
   {{- toYaml .Values.config | nindent 2 }}
+{{- if not (include "featuregrid.definitions.folder" .) }}
 definitions.yaml: |
   {{- .Values.definitions | nindent 2 }}
+{{- end }}
 {{- if .Values.access }}
 access.yaml: |
   {{- include "featuregrid.access" . | nindent 2 }}

@@ -8,8 +8,21 @@
 {{- $nodes := include "featuregrid.nodes" . | int -}}
 {{- $copies := $gossip.copies | default 2 | int -}}
 
-{{- if not .Values.definitions }}
+{{- if not (or .Values.definitions (.Values.definitionFiles | default dict | values | compact)) }}
   {{- fail "definitions are missing: name their file with --set-file definitions=definitions.yaml" }}
+{{- end }}
+{{- range $name, $text := .Values.definitionFiles }}
+  {{- if not (regexMatch "^[\\w-]+$" $name) }}
+    {{- fail (printf "definitionFiles has the name %q: use only letters, digits, - and _, without .yaml" $name) }}
+  {{- end }}
+  {{- if and (eq $name "definitions") $.Values.definitions }}
+    {{- fail "definitionFiles.definitions and definitions would be the same file: rename the first" }}
+  {{- end }}
+{{- end }}
+{{- range $setting, $value := dict "var" "variables" "vars" "variables" "only" "only" }}
+  {{- if hasKey ($config.node | default dict) $setting }}
+    {{- fail (printf "config.node.%s would not reach the jobs: set the chart's value `%s` instead" $setting $value) }}
+  {{- end }}
 {{- end }}
 {{- if eq .Values.mode "grid" }}
   {{- if not $kafka.brokers }}

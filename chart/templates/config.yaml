@@ -4,6 +4,15 @@ metadata:
   name: {{ include "featuregrid.name" . }}
   labels: {{- include "featuregrid.labels" . | nindent 4 }}
 data: {{- include "featuregrid.files" . | nindent 2 }}
+{{- if include "featuregrid.definitions.folder" . }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "featuregrid.name" . }}-definitions
+  labels: {{- include "featuregrid.labels" . | nindent 4 }}
+data: {{- include "featuregrid.definitions.files" . | nindent 2 }}
+{{- end }}
 {{- if and (eq .Values.mode "grid") (not .Values.secrets.gossip) }}
 {{- $name := include "featuregrid.gossip" . }}
 {{- $kept := lookup "v1" "Secret" .Release.Namespace $name }}

@@ -26,7 +26,12 @@ spec:
         - name: apply
           {{- include "featuregrid.container" . | nindent 10 }}
           {{- include "featuregrid.small" . | nindent 10 }}
-          args: [apply, /etc/featuregrid/definitions.yaml, --address, "{{ include "featuregrid.name" . }}:7450"]
+          args:
+            - apply
+            - {{ include "featuregrid.definitions.path" . }}
+            {{- include "featuregrid.definitions.flags" . | nindent 12 }}
+            - --address
+            - "{{ include "featuregrid.name" . }}:7450"
           env:
             # An earlier image would refuse these as flags. The first ends the job when a backfill has begun.
             - { name: FEATUREGRID_DETACH, value: "true" }
@@ -37,7 +42,9 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/featuregrid, readOnly: true }
             {{- include "featuregrid.certificates.mount" . | nindent 12 }}
+            {{- include "featuregrid.definitions.mount" . | nindent 12 }}
       volumes:
         - name: config
           configMap: { name: {{ include "featuregrid.name" . }} }
         {{- include "featuregrid.certificates.volume" . | nindent 8 }}
+        {{- include "featuregrid.definitions.volume" . | nindent 8 }}

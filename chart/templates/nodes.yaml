@@ -119,6 +119,7 @@ spec:
         - name: config
           configMap: { name: {{ $name }} }
         {{- include "featuregrid.certificates.volume" . | nindent 8 }}
+        {{- include "featuregrid.definitions.volume" . | nindent 8 }}
         {{- if $reloads_gossip }}
         - name: gossip-keys
           secret: { secretName: {{ include "featuregrid.gossip" . | quote }} }

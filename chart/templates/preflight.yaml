@@ -1,18 +1,24 @@
 {{- if include "featuregrid.has_preflight" . }}
 {{- $name := printf "%s-preflight" (include "featuregrid.name" .) }}
+{{- $files := dict $name (include "featuregrid.files" .) }}
+{{- if include "featuregrid.definitions.folder" . }}
+{{- $_ := set $files (print $name "-definitions") (include "featuregrid.definitions.files" .) }}
+{{- end }}
 # Checks the new settings, access rules and definitions with the new image, before anything changes. At a first installation no other object
 # of the release exists, so the job has its own files, uses no service account, and takes every Secret as optional.
+{{- range $map, $data := $files }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name }}
-  labels: {{- include "featuregrid.labels" . | nindent 4 }}
+  name: {{ $map }}
+  labels: {{- include "featuregrid.labels" $ | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-data: {{- include "featuregrid.files" . | nindent 2 }}
+data: {{- $data | nindent 2 }}
 ---
+{{- end }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -36,7 +42,10 @@ spec:
         - name: preflight
           {{- include "featuregrid.container" . | nindent 10 }}
           {{- include "featuregrid.small" . | nindent 10 }}
-          args: [validate, /etc/featuregrid/definitions.yaml]
+          args:
+            - validate
+            - {{ include "featuregrid.definitions.path" . }}
+            {{- include "featuregrid.definitions.flags" . | nindent 12 }}
           env:
             # An earlier image would refuse the flag --preflight. It ignores the variable, and checks the definitions alone.
             - { name: FEATUREGRID_PREFLIGHT, value: "{{ include "featuregrid.name" . }}:7450" }
@@ -70,6 +79,10 @@ spec:
       volumes:
         - name: config
           configMap: { name: {{ $name }} }
+        {{- if include "featuregrid.definitions.folder" . }}
+        - name: definitions
+          configMap: { name: {{ $name }}-definitions }
+        {{- end }}
         {{- with .Values.secrets.tls }}
         - name: tls
           secret: { secretName: {{ . | quote }}, optional: true }

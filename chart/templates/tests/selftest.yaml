@@ -25,16 +25,19 @@ spec:
         - selftest
         - grid
         - --address={{ include "featuregrid.name" . }}:7450
+        {{- include "featuregrid.definitions.flags" . | nindent 8 }}
         {{- with .Values.selftest.source }}
         - --push={{ . }}
         {{- end }}
       env:
-        - { name: FEATUREGRID_EXPECTED_DEFINITIONS, value: /etc/featuregrid/definitions.yaml }
+        - { name: FEATUREGRID_EXPECTED_DEFINITIONS, value: {{ include "featuregrid.definitions.path" . }} }
         {{- include "featuregrid.certificates" . | nindent 8 }}
       volumeMounts:
         - { name: config, mountPath: /etc/featuregrid, readOnly: true }
         {{- include "featuregrid.certificates.mount" . | nindent 8 }}
+        {{- include "featuregrid.definitions.mount" . | nindent 8 }}
   volumes:
     - name: config
       configMap: { name: {{ include "featuregrid.name" . }} }
     {{- include "featuregrid.certificates.volume" . | nindent 4 }}
+    {{- include "featuregrid.definitions.volume" . | nindent 4 }}

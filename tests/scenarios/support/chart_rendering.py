@@ -1,6 +1,7 @@
 """The objects and notes that the chart renders, without a cluster."""
 
 import json
+from pathlib import Path
 
 import yaml
 
@@ -23,6 +24,24 @@ class Rendering:
             it for it in self.objects if (it["kind"], it["metadata"]["name"]) == (kind, f"grid-featuregrid{suffix}")
         )
 
+    def hook(self, suffix):
+        """The spec of the pod of a job or of the test."""
+        if suffix == "-selftest":
+            return self.object("Pod", suffix)["spec"]
+        return self.object("Job", suffix)["spec"]["template"]["spec"]
+
+    def mount(self, pod, folder):
+        """Returns the pod's containers with `folder` as /etc, where its ConfigMaps are laid out as in Kubernetes."""
+        maps = {it["name"]: it["configMap"]["name"] for it in pod["volumes"] if "configMap" in it}
+        containers = json.loads(json.dumps(pod["containers"]).replace("/etc", str(folder)))
+        for mount in (it for it in containers[0]["volumeMounts"] if it["name"] in maps):
+            files = self.object("ConfigMap", maps[mount["name"]].removeprefix("grid-featuregrid"))["data"]
+            (data := Path(mount["mountPath"], "..data")).mkdir(parents=True)
+            for name, text in files.items():
+                (data / name).write_text(text.replace("/etc", str(folder)))
+                (data.parent / name).symlink_to(f"..data/{name}")
+        return containers
+
     def probe_schemes(self):
         return {self.node[f"{probe}Probe"]["httpGet"]["scheme"] for probe in ("startup", "liveness", "readiness")}
 
@@ -31,12 +50,8 @@ class Rendering:
 
     def preflight(self, folder):
         """The errors of the job's commands, with `folder` as /etc, and without Secrets and nodes."""
-        (folder / "featuregrid").mkdir()
-        for name, text in self.object("ConfigMap", "-preflight")["data"].items():
-            (folder / "featuregrid" / name).write_text(text.replace("/etc", str(folder)))
         errors = ""
-        for container in self.object("Job", "-preflight")["spec"]["template"]["spec"]["containers"]:
-            container = json.loads(json.dumps(container).replace("/etc", str(folder)))
+        for container in self.mount(self.hook("-preflight"), folder):
             env = {it["name"]: it["value"] for it in container.get("env", []) if "value" in it}
             env |= {"FEATUREGRID_PREFLIGHT": free_address(), "FEATUREGRID_GOSSIP__ADVERTISE": "127.0.0.1"}
             done = featuregrid(*container["args"], env=env, check=False)

@@ -40,6 +40,12 @@ GUARDED = {"config": GRID, "access": {"grants": []}, "secrets": {"tls": "certifi
 # Values that cannot work, each with a part of the expected message.
 REFUSED: list[tuple[dict[str, Any], str]] = [
     ({"config": GRID, "definitions": ""}, "definitions are missing"),
+    ({"config": GRID, "definitions": "", "definitionFiles": {"ads": ""}}, "definitions are missing"),
+    ({"config": GRID, "definitionFiles": {"ads.test": "x"}}, "without .yaml"),
+    ({"config": GRID, "definitionFiles": {"definitions": "x"}}, "would be the same file"),
+    ({"config": GRID, "variables": {"RATE": 1.10}}, "/variables/RATE"),
+    ({"config": {**GRID, "node": {"only": True}}}, "set the chart's value `only`"),
+    ({**GUARDED, "access": {"grants": [{"to": "token:a", "may": ["read"], "only": {"view": "a"}}]}}, "/grants/0/only"),
     ({}, "config.kafka.brokers is missing"),
     ({"config": {"kafka": GRID["kafka"]}}, "config.store.url must be s3://"),
     ({"config": GRID, "replicas": 1}, "config.gossip.copies is 2, but there may be only 1 nodes"),

@@ -7,7 +7,10 @@ import pytest
 from .actions import (
     ACTIONS,
     AddTable,
+    Amend,
     Apply,
+    ApplyFolder,
+    ApplyOnly,
     CancelTableChange,
     ChangeTable,
     Crash,
@@ -17,8 +20,10 @@ from .actions import (
     Overload,
     PushRows,
     Rebuild,
+    RemoveProtected,
     Rest,
     Split,
+    UsageAfterRestart,
 )
 from .generator import Mixed, MostlyTables, generate
 from .soak import Ledger, chosen_seeds, run_seeds
@@ -61,6 +66,14 @@ def test_lists_outlast_each_change(request, form):
     tables = [AddTable(table="topic", has_list=True), PushRows(), AddTable(), ChangeTable(what="list")]
     changes = [Apply(subject="sink", which=1), Import(), Crash(during=Split(), millis=60), Evict(), OnTime()]
     outcome = request.getfixturevalue(form).run([OnTime(count=4), *views, *tables, *changes])
+    assert not outcome.fault, outcome
+
+
+@pytest.mark.parametrize("form", ["one_node", "three_nodes"])
+def test_changes_of_teams_leave_the_values(request, form):
+    amendments = [Amend(then=Import()), Amend(then=Split(), kill=True), RemoveProtected()]
+    others = [ApplyFolder(), ApplyOnly(then=Import(mode="append"), kill=True), UsageAfterRestart()]
+    outcome = request.getfixturevalue(form).run([OnTime(count=4), AddTable(), *amendments, *others])
     assert not outcome.fault, outcome
 
 

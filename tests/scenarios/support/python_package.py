@@ -15,7 +15,7 @@ def import_package():
     folder = Path(tempfile.mkdtemp())
     package = shutil.copytree(ROOT / "protocol/python/src/featuregrid", folder / "featuregrid")
     protoc = [sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT}/protocol/proto", "--include_imports"]
-    files = ["featuregrid/v1/admin.proto", "featuregrid/v1/tables.proto"]
+    files = ROOT.glob("protocol/proto/featuregrid/v1/*.proto")
     run(*protoc, f"--descriptor_set_out={package}/descriptors.binpb", *files)
     (metadata := folder / "featuregrid.dist-info").mkdir()
     (metadata / "METADATA").write_text(f"Name: featuregrid\nVersion: {featuregrid('--version').stdout.split()[1]}\n")

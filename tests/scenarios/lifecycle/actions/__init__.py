@@ -16,6 +16,7 @@ from .table_sources import (
     WriteAgain,
     WriteFile,
 )
+from .teams import Amend, ApplyFolder, ApplyOnly, RemoveProtected, UsageAfterRestart
 
 TABLE_ACTIONS = (
     *(WriteFile, WriteAgain, DeleteFile, ReplaceDay, UnfinishedExport, DeltaLog, SyncTable, PushRows),
@@ -27,5 +28,6 @@ ACTIONS = (
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),
     *(Restart, LaggingPartition, Split, Evict, KeepHistory, CopyStore, Damage),
     *(Detach, Crash, Panic, Overload),
+    *(Amend, ApplyFolder, ApplyOnly, RemoveProtected, UsageAfterRestart),
     *TABLE_ACTIONS,
 )

@@ -17,10 +17,8 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto
 Schema = dict[str, Any]
 
 DEFINITIONS = "protocol/src/definition/schema.json"
-PROTO_FILES = [
-    f"featuregrid/{name}.proto"
-    for name in ("v1/featuregrid", "v1/admin", "v1/explain", "v1/health", "v1/sinks", "v1/tables", "peer/v1/peer")
-]
+CLIENT_PROTOS = ("featuregrid", "admin", "explain", "health", "sinks", "tables", "activity")
+PROTO_FILES = [*(f"featuregrid/v1/{name}.proto" for name in CLIENT_PROTOS), "featuregrid/peer/v1/peer.proto"]
 # The maps of the schema in the order of the page, with their headings.
 HEADINGS = {
     "file": "File",
@@ -48,6 +46,7 @@ HEADINGS = {
     "table_files": "Files of a table",
     "joined_view": "Joined view",
     "join": "Join",
+    "service": "Feature service",
     "sink": "Sink",
     "sink_model": "Model of a sink",
     "sink_kafka": "Kafka destination",

@@ -6,9 +6,21 @@
 # in force and where each was set. `~` means: not set.
 
 node:
-  # The definitions file: sources, views and feature services. Required.
-  # Range: path of a YAML file. Default: not set. Flag: --definitions.
+  # The definitions: sources, views and feature services. Required.
+  # Range: path of a YAML file, or of a folder of them. Default: not set. Flag: --definitions.
   definitions: ~
+
+  # Values for the variables of the definitions. They win over those of node.vars.
+  # Range: NAME=VALUE, one per line. Default: not set. Flag: --var.
+  var: ~
+
+  # Files with values for the variables of the definitions. The last one wins.
+  # Range: paths of YAML files, one per line. Default: not set. Flag: --vars.
+  vars: ~
+
+  # The definitions stand only for the objects of their owner, so that a start changes nothing of other owners.
+  # Range: true or false. Default: false. Flag: --only.
+  only: false
 
   # The data folder of this node: caches, and everything that has no other place (log without Kafka, objects without store.url,
   # dead letters without kafka.dead_letters). Created if it is missing; only one process can use it at a time. Required.

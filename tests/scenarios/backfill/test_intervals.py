@@ -1,17 +1,15 @@
 """Imports add up: `--append` adds an interval of time, and `--from` replaces one."""
 
 import json
-import os
-import pty
 import shutil
-import subprocess
 import time
 from pathlib import Path
 
 import pytest
 
 from past_payments import DAY, LONG, PastPayments, iso, refused, seconds_of, view, write_history
-from servers import PROGRAM, featuregrid, json_lines, until
+from servers import featuregrid, json_lines, until
+from terminals import on_terminal
 
 # Sums, sketches, lists and the rows of exact windows are all merged in their own way.
 WIDE = LONG | {
@@ -52,22 +50,6 @@ def trained(payments, file, events):
     flags = ["--spine", spine, "-o", output, "--known", "as-happened", "--wait", "5m"]
     featuregrid("training-set", file, "--events", events, *flags)
     return json_lines(output.read_text())
-
-
-def on_terminal(node, answer, *arguments):
-    """The exit code and the output of a command whose user types `answer`."""
-    leader, follower = pty.openpty()
-    command = [PROGRAM, *map(str, arguments), "--address", node.address]
-    process = subprocess.Popen(command, stdin=follower, stdout=follower, stderr=follower)
-    os.close(follower)
-    os.write(leader, f"{answer}\n".encode())
-    output = b""
-    with open(leader, "rb", buffering=0) as terminal:
-        while True:
-            try:
-                output += terminal.read(4096)
-            except OSError:
-                return process.wait(), output.decode()
 
 
 @pytest.mark.parametrize("budget", [[], ["--memory-budget", "1MiB"]], ids=["in memory", "evicted"])

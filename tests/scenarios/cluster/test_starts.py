@@ -1,12 +1,13 @@
 """Nodes that start with a wrong store, a wrong file, or together."""
 
 import re
+import time
 
 import pytest
 
 from clusters import Cluster
 from kafka_topics import Topic, payment, spend, wait_for_records
-from servers import featuregrid, free_address, until
+from servers import PATIENCE_SECONDS, PUSH, featuregrid, free_address, until
 
 
 def cluster_of(servers, kafka, **options):
@@ -123,3 +124,12 @@ def test_preflight_and_apply_tell_a_refusal_from_silence(servers, kafka):
     node.command("selftest", "grid", "--definitions", servers.write("same.yaml", "# a comment\n" + file.read_text()))
     other = servers.write("other.yaml", file.read_text().replace("[lifetime]", "[1h, lifetime]"))
     assert "differ from" in node.command("selftest", "grid", "--definitions", other, check=False).stderr
+
+
+def test_stop_just_before_the_node_listens_is_not_lost(servers):
+    node = servers.node("--definitions", PUSH, "--ranges", 2)
+    # `until` pauses for longer than the rest of the start takes.
+    while node.is_alive() and "replicas restored" not in node.log():
+        time.sleep(0.001)
+    node.process.terminate()
+    assert node.process.wait(PATIENCE_SECONDS) == 0

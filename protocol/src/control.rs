@@ -61,8 +61,8 @@ pub enum ControlChange {
     Split { definitions: String, ranges: u32 },
     /// Like [`Self::Backfill`], for an import from format level 4 on.
     Import { definitions: String, request: Box<BackfillRequest>, import: Box<ImportChange> },
-    /// Replaces the definitions by ones that differ only in metadata. No state depends on that, so the entry is in force
-    /// as soon as it exists: it has no decision, pauses nothing, and the plan keeps its index.
+    /// Replaces the definitions by ones that differ only in metadata. No state depends on that, so the entry is in
+    /// force as soon as it exists: it has no decision, pauses nothing, and the plan keeps its index.
     Amendment { definitions: String },
 }
 

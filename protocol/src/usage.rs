@@ -53,6 +53,19 @@ impl UsageSubject {
     }
 }
 
+#[cfg(feature = "wire")]
+impl crate::wire::v1::FeatureUsage {
+    /// The identities that have read it within [`IN_USE`].
+    #[must_use]
+    pub fn recent_readers(&self, now: Timestamp) -> BTreeSet<&str> {
+        self.reads
+            .iter()
+            .filter(|read| now < Timestamp(read.time_micros) + IN_USE)
+            .map(|read| &*read.identity)
+            .collect()
+    }
+}
+
 impl UsageRecord {
     #[must_use]
     pub fn reads(&self, subject: &UsageSubject) -> &[LastRead] {

@@ -147,6 +147,9 @@ def counted(bench, program):
         until("all ranges have an owner", lambda: all(it["owner"] for it in node.json("ranges")))
         run("callgrind_control", "--instr=on", node.process.pid)
 
+        def last_dump():
+            return max(out.parent.glob(f"{out.name}.*"), key=lambda it: int(it.suffix[1:]))
+
         def count(work):
             """The instructions and the seconds of the node during `work`."""
             run("callgrind_control", "--zero", node.process.pid)
@@ -154,8 +157,7 @@ def counted(bench, program):
             work()
             seconds = time.monotonic() - began
             run("callgrind_control", "--dump", node.process.pid)
-            dump = max(out.parent.glob(f"{out.name}.*"), key=lambda it: int(it.suffix[1:]))
-            return int(re.search(r"^totals: (\d+)", dump.read_text(), re.M)[1]), seconds
+            return int(re.search(r"^totals: (\d+)", last_dump().read_text(), re.M)[1]), seconds
 
         def ingest():
             run(*produce, "--count", events, "--seed", 1)
@@ -170,6 +172,8 @@ def counted(bench, program):
         # The first snapshots of all ranges are no cost of an event.
         node.command("snapshot", "wait", check=False)
         per_event, idle, per_read = count(ingest), count(lambda: time.sleep(20)), count(read)
+        functions = run("callgrind_annotate", "--inclusive=yes", "--threshold=100", "--auto=no", last_dump()).stdout
+        recording = re.search(r"^ *([\d,]+) .*::record_use", functions, re.M)
 
     def without_timers(instructions, seconds):
         return instructions - idle[0] * seconds / idle[1]
@@ -178,6 +182,7 @@ def counted(bench, program):
         "per event": without_timers(*per_event) / events,
         "per read of 30 features": without_timers(*per_read) / reads,
         "per idle second": idle[0] / idle[1],
+        **({"per read, to record its use": int(recording[1].replace(",", "")) / reads} if recording else {}),
     }
 
 

@@ -26,7 +26,7 @@ pub struct DefinitionInput {
 #[derive(Clone, Debug)]
 pub struct LoadedDefinitions {
     pub set: DefinitionSet,
-    /// About values in files of variables that nothing uses. Such a file may serve several teams.
+    /// About empty files, and unused values in a file of variables, which may serve several teams.
     pub warnings: Vec<String>,
     files: Vec<DefinitionFile>,
     values: VariableValues,
@@ -59,7 +59,8 @@ impl DefinitionInput {
             values.insert(name.to_owned(), value.to_owned());
         }
         let set = DefinitionSet::merge(&self.name(), &files, &values, self.is_only)?;
-        let mut warnings = Vec::new();
+        let empty = files.iter().filter(|file| files.len() > 1 && file.text.trim().is_empty());
+        let mut warnings: Vec<_> = empty.map(|file| format!("{}: warning: the file is empty", file.name)).collect();
         for name in values.keys() {
             let Err(why) = set.require_variable(name) else { continue };
             let place = places.get(name).ok_or_else(|| anyhow!("--var {name}: {why}"))?;
@@ -96,7 +97,8 @@ impl DefinitionInput {
             paths.extend(found);
         }
         ensure!(!paths.is_empty(), "{}: {NO_DEFINITIONS}", self.name());
-        let mut seen = BTreeSet::new();
+        // A file of variables has no definitions, whatever its name.
+        let mut seen: BTreeSet<_> = self.variable_files.iter().flat_map(|path| path.canonicalize()).collect();
         paths.retain(|path| seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone())));
         paths
             .iter()

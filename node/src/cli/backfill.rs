@@ -50,9 +50,14 @@ impl ChangeArguments {
         if !self.rebuild.is_empty() {
             level.require(FormatLevel::THREE, "--rebuild")?;
         }
+        let request = definitions.request();
+        // A node of an earlier release would report the lines of the merged text.
+        if level < FormatLevel::FOUR && !request.files.is_empty() {
+            definitions.set.plan_at(level)?;
+        }
         let backfill = level >= FormatLevel::THREE && !self.from_now;
         let allow_gap = backfill && self.allow_gap;
-        Ok(ApplyRequest { backfill, rebuild: self.rebuild.clone(), allow_gap, ..definitions.request() })
+        Ok(ApplyRequest { backfill, rebuild: self.rebuild.clone(), allow_gap, ..request })
     }
 }
 

@@ -75,7 +75,8 @@ pub(super) async fn run(
         warn_if_unoptimized();
     }
     let collector = TraceExporter::start(effective.get("node.name"));
-    let stop = shutdown_signal();
+    // One listener for all stages, because a signal between two would be lost.
+    let mut stop = std::pin::pin!(shutdown_signal());
     let prepared = PreparedNode::new(&config)?.with_faults(faults);
     let security = PortSecurity::start(prepared.tls.clone(), config.client_certificates, config.access.as_ref(), data)?;
     let monitoring = match &config.metrics {
@@ -85,7 +86,7 @@ pub(super) async fn run(
     let starting = prepared.start(data, OutagePolicy::Wait);
     let node = tokio::select! {
         node = starting => Arc::new(node?),
-        () = stop => return Ok(ExitCode::SUCCESS),
+        () = &mut stop => return Ok(ExitCode::SUCCESS),
         why = tasks::fatal_failure() => bail!(why),
     };
     if let Some(monitoring) = &monitoring {
@@ -96,7 +97,7 @@ pub(super) async fn run(
     let _huge_pages = tasks::spawn(TaskKind::HugePages, router, move |router| {
         huge_pages.enable_when_large(move || router.upgrade().map_or(0, |router| router.bytes()))
     });
-    let served = serve(&config, &node, &security, monitoring.as_ref(), arguments.child).await;
+    let served = serve(&config, &node, &security, monitoring.as_ref(), arguments.child, stop).await;
     if let Some(monitoring) = monitoring {
         monitoring.stop().await;
     }
@@ -116,11 +117,12 @@ async fn serve(
     security: &PortSecurity,
     monitoring: Option<&MonitoringServer>,
     prints_addresses: bool,
+    stop: impl Future<Output = ()>,
 ) -> anyhow::Result<ExitCode> {
     let server = GrpcServer::start_secured(Arc::clone(node), &config.listen, security).await?;
     let mut servers = ClientServers { server, feast: None, console: None, prints_addresses };
     let served = match servers.start_optional(config, node, security).await {
-        Ok(()) => serve_until_stopped(node, &servers, security, monitoring).await,
+        Ok(()) => serve_until_stopped(node, &servers, security, monitoring, stop).await,
         Err(error) => Err(error.into()),
     };
     servers.stop().await;
@@ -172,6 +174,7 @@ async fn serve_until_stopped(
     ClientServers { server, feast, console, prints_addresses }: &ClientServers,
     security: &PortSecurity,
     monitoring: Option<&MonitoringServer>,
+    stop: impl Future<Output = ()>,
 ) -> anyhow::Result<ExitCode> {
     let set_leaving = async |is_leaving| {
         server.set_leaving(is_leaving).await;
@@ -229,7 +232,7 @@ async fn serve_until_stopped(
         }
     };
     tokio::select! {
-        () = shutdown_signal() => {
+        () = stop => {
             set_leaving(true).await;
             node.leave().await;
             Ok(ExitCode::SUCCESS)

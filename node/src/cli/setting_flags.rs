@@ -35,10 +35,17 @@ fn argument(setting: &SettingSpec, flag: SettingFlag) -> Arg {
     let argument = Arg::new(id(flag)).long(id(flag)).help(help).long_help(long_help);
     match setting.kind {
         SettingKind::Switch => argument.num_args(0).default_missing_value("true").action(ArgAction::Set),
-        SettingKind::KafkaSettings | SettingKind::Lines => {
-            argument.value_name(flag.value_name).action(ArgAction::Append)
-        }
+        SettingKind::Lines => argument.value_name(flag.value_name).action(ArgAction::Append).value_parser(one_line),
+        SettingKind::KafkaSettings => argument.value_name(flag.value_name).action(ArgAction::Append),
         _ => argument.value_name(flag.value_name),
+    }
+}
+
+fn one_line(text: &str) -> Result<String, &'static str> {
+    if text.contains('\n') {
+        Err("a line break would begin another value; write it in a file")
+    } else {
+        Ok(text.to_owned())
     }
 }
 

@@ -1,12 +1,13 @@
 //! `featuregrid usage`: when features and services were last read. `plan` and `apply` print the same for a change.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::ensure;
 use featuregrid_base::{clock, say};
+use featuregrid_protocol::diagnostics::suggest;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::usage::IN_USE;
 use featuregrid_protocol::wire::v1::{FeatureUsage, GetUsageRequest, GetUsageResponse, LastRead};
 use featuregrid_server::client;
 use serde_json::{Value, json};
@@ -34,11 +35,13 @@ pub(super) async fn run(UsageArguments { view, unread, address, output }: UsageA
     let reply = client::admin(&address, Duration::ZERO).await?.get_usage(GetUsageRequest {}).await;
     let GetUsageResponse { mut usage, warnings } = reply.map_err(needing("`featuregrid usage`"))?.into_inner();
     if let Some(name) = view {
+        let known: BTreeSet<&str> =
+            usage.iter().map(|it| if it.view.is_empty() { &*it.service } else { &*it.view }).collect();
+        ensure!(known.contains(&*name), "there is no view or service `{name}`; {}", suggest::advice(&name, known));
         usage.retain(|it| it.view == name || it.service == name);
-        ensure!(!usage.is_empty(), "there is no view or service `{name}`; `featuregrid usage` lists all");
     }
-    let since = clock::wall() - IN_USE;
-    usage.retain(|it| !unread || it.reads.iter().all(|read| read.time_micros <= since.0));
+
+    usage.retain(|it| !unread || it.recent_readers(clock::wall()).is_empty());
     match output {
         OutputFormat::Json => say!("{}", json!({ "usage": as_json(&usage), "warnings": warnings })),
         OutputFormat::Table => {

@@ -10,7 +10,7 @@ use featuregrid_files::past::HistoryReader;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
-use featuregrid_protocol::plan::{FeaturePlan, Plan, SourcePast};
+use featuregrid_protocol::plan::{FeaturePlan, Plan, SourcePast, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -35,13 +35,21 @@ pub(crate) fn rows_of_other_definitions(
         // Entries are numbered without gaps, so no later one exists.
         let Some(entry) = reader.control_entry(ControlIndex(index))? else { break };
         let served = definition::compile(entry.change.definitions(), "the control log", None, plan.index);
-        if !served.is_ok_and(|served| {
-            (&served.sources, &served.views, &served.joined_views) == (&plan.sources, &plan.views, &plan.joined_views)
-        }) {
+        if !served.is_ok_and(|served| is_part_of(plan, &served)) {
             other.insert(index, count);
         }
     }
     Ok(other)
+}
+
+/// Whether `served` has the sources and views of `plan`. It may have more, such as those of other teams.
+fn is_part_of(plan: &Plan, served: &Plan) -> bool {
+    let is_served = |view: &ViewPlan| {
+        served.view(&view.name).is_some_and(|it| *view == ViewPlan { source: view.source, ..it.clone() })
+    };
+    plan.sources.iter().all(|source| served.sources.contains(source))
+        && plan.views.iter().all(is_served)
+        && definition::redefined_results(plan, served).is_empty()
 }
 
 /// The number of rows that were served while a feature lacked events that it has in `plan`, as after `--from-now`.

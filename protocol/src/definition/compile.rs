@@ -33,7 +33,7 @@ use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
-use crate::plan::{Plan, SourcePast, SourcePlan};
+use crate::plan::{ObjectKind, Plan, SourcePast, SourcePlan};
 
 /// Returns `None` if a required part is missing. Errors are added to `errors`.
 pub(super) fn plan(
@@ -126,7 +126,9 @@ fn sources_by_id<'d>(
             "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
             quoted(&source.name)
         );
-        errors.add(drafts.first().map_or(TextLocation::START, |source| source.name.at), message);
+        let has_owner = previous.is_some_and(|plan| !plan.metadata.owner(ObjectKind::Source, &source.name).is_empty());
+        let advice = if has_owner { "; for the files of one owner, add --only" } else { "" };
+        errors.add(drafts.first().map_or(TextLocation::START, |source| source.name.at), message + advice);
     }
     let mut new: Vec<&SourceDraft> =
         drafts.iter().filter(|source| !known.iter().any(|known| known.name == source.name.value)).collect();

@@ -37,6 +37,30 @@ pub(super) struct ObjectReference<'n> {
     pub(super) name: &'n str,
 }
 
+/// Where an object reads or writes its records.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum DataPlace<'n> {
+    Topic(&'n str),
+    /// The connection, and the steps of the path.
+    Files(Vec<&'n str>),
+}
+
+impl DataPlace<'_> {
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Files(one), Self::Files(other)) => one.starts_with(other) || other.starts_with(one),
+            _ => self == other,
+        }
+    }
+
+    pub(super) fn label(&self) -> String {
+        match self {
+            Self::Topic(topic) => format!("topic {}", quoted(topic)),
+            Self::Files(steps) => format!("the files {}", quoted(&steps.join("/"))),
+        }
+    }
+}
+
 /// A text that is no YAML has no objects.
 pub(super) fn tree(text: &str) -> YamlNode {
     document::parse(text.trim_start_matches('\u{feff}'), &mut ErrorCollector::default()).unwrap_or_else(empty_tree)
@@ -93,8 +117,11 @@ impl<'n> WrittenObject<'n> {
         self.node.member("owner").filter(|it| !it.is_empty()).and_then(YamlNode::text).unwrap_or_default()
     }
 
-    pub(super) fn topic(self) -> Option<&'n str> {
-        self.node.member("kafka")?.member("topic")?.text()
+    pub(super) fn place(self) -> Option<DataPlace<'n>> {
+        let text = |section, key| self.node.member(section)?.member(key)?.text();
+        let Some(connection) = text("files", "connection") else { return text("kafka", "topic").map(DataPlace::Topic) };
+        let path = text("files", "path").unwrap_or_default().split('/').filter(|step| !["", "."].contains(step));
+        Some(DataPlace::Files([connection].into_iter().chain(path).collect()))
     }
 
     pub(super) fn is_covered(self, scope: &ObjectScope) -> bool {

@@ -69,7 +69,7 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
         };
         errors.add(
             objects::find(root, place).map_or(TextLocation::START, |object| object.name.at),
-            format!("{subject} is protected, and this change {what}; first apply the definitions in force without its `protected`"),
+            format!("{subject} is protected, and this change {what}; its owner must first lift `protected`, with an `apply` that changes nothing else of it"),
         );
     };
     for kind in ObjectKind::ALL {
@@ -100,7 +100,7 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
 /// The results that an object has or reads.
 fn results_of(plan: &Plan, ObjectReference { kind, name }: ObjectReference<'_>) -> Vec<ServiceResult> {
     match kind {
-        ObjectKind::View => plan.readable_index(name).into_iter().flat_map(|view| plan.results_of(view)).collect(),
+        ObjectKind::View => plan.readable_index(name).into_iter().flat_map(|view| plan.results_of_view(view)).collect(),
         ObjectKind::Service => plan.service(name).map(|service| service.results.clone()).unwrap_or_default(),
         ObjectKind::Sink => plan.sink(name).into_iter().flat_map(|sink| sink.results()).collect(),
         ObjectKind::Entity | ObjectKind::Source => Vec::new(),
@@ -117,7 +117,9 @@ fn meanings(plan: &Plan, view: ReadableView<'_>) -> Vec<String> {
             .collect(),
         ReadableView::Stored(view @ ViewPlan { table: Some(row), .. }) => table_meanings(plan, view, row),
         ReadableView::Stored(view @ ViewPlan { id, max_age, missing, .. }) => {
-            signatures(view).into_iter().map(|(_, result)| format!("{id:?} {max_age:?} {missing:?} {result}")).collect()
+            // Another event id drops other events as duplicates.
+            let rows = format!("{id:?} {max_age:?} {missing:?} {:?}", plan.source_of(view).event_id);
+            signatures(view).into_iter().map(|(_, result)| format!("{rows} {result}")).collect()
         }
     }
 }

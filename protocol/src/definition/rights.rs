@@ -76,6 +76,24 @@ impl ChangeRights<'_> {
         Ok(())
     }
 
+    /// The rows of a table and the dead letters of a sink outlast them, and go with the name. `history` has the oldest
+    /// plan first.
+    pub fn check_former_names(self, history: &[&Plan], target: &Plan) -> Result<(), String> {
+        let tables = target.tables().map(|table| (ObjectKind::View, &table.name));
+        for (kind, name) in tables.chain(target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name))) {
+            let has_it =
+                |plan: &Plan| if kind == ObjectKind::Sink { plan.sink(name).is_some() } else { plan.has_table(name) };
+            let was_of_others =
+                history.iter().rfind(|plan| has_it(plan)).is_some_and(|last| !self.define.covers(last, kind, name));
+            if was_of_others && self.define.covers(target, kind, name) {
+                return Err(format!(
+                    "take the name `{name}`, under which records of others are stored; choose another one"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn check_names(self, object: WrittenObject<'_>, before: &YamlNode, after: &YamlNode) -> Result<(), String> {
         // An entity has no data.
         for reference in object
@@ -93,17 +111,15 @@ impl ChangeRights<'_> {
             }
         }
         // Otherwise a table could read the events of others, and a sink could write them.
-        let is_new = |topic: &&str| object.namesake(before).is_none_or(|earlier| earlier.topic() != Some(topic));
-        let Some(topic) = object.topic().filter(is_new) else { return Ok(()) };
+        let is_new = object.namesake(before).is_none_or(|earlier| earlier.place() != object.place());
+        let Some(place) = object.place().filter(|_| is_new) else { return Ok(()) };
         let is_allowed = |other: WrittenObject<'_>| match object.is(ObjectKind::Sink) {
             true => other.is_covered(self.define),
             false => self.may_read(other),
         };
-        match objects::all(before).filter(|other| other.topic() == Some(topic)).all(is_allowed) {
+        match objects::all(before).filter(|other| other.place().is_some_and(|it| it.overlaps(&place))).all(is_allowed) {
             true => Ok(()),
-            false => {
-                Err(format!("use topic {} for {}, because an object of others has it", quoted(topic), object.label()))
-            }
+            false => Err(format!("use {} for {}, because an object of others does", place.label(), object.label())),
         }
     }
 

@@ -17,7 +17,7 @@ use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::limits::DEFINITIONS_BYTES_MAX;
 use crate::plan::Plan;
-use crate::yaml;
+use crate::yaml::{self, YamlNode};
 
 /// A plan is always compiled from the text that a cluster stores. The files only give its errors their places.
 #[derive(Clone, Debug, Default)]
@@ -141,7 +141,12 @@ impl DefinitionSet {
 
     /// Compiles it as the first plan of a cluster.
     pub fn plan(&self) -> Result<Plan, DefinitionErrors> {
-        self.compile(EntryCompiler::new(None, ControlIndex(0)))
+        self.plan_at(FormatLevel::NEWEST)
+    }
+
+    /// Like [`Self::plan`]. Whatever needs a higher level is an error.
+    pub fn plan_at(&self, level: FormatLevel) -> Result<Plan, DefinitionErrors> {
+        self.compile(EntryCompiler { level, ..EntryCompiler::new(None, ControlIndex(0)) })
     }
 
     /// Compiles it as the next plan of a cluster at `level`.
@@ -180,7 +185,16 @@ impl DefinitionSet {
         let mut errors = ErrorCollector::at_level(compiler.level);
         errors.files.clone_from(&merged.starts);
         compiler.compile_tree(&merged.root, &SourceText::new(&merged.text), &mut errors);
+        if merged.root.member("project").is_none() && objects::all(&merged.root).any(|it| !it.owner().is_empty()) {
+            errors.add(
+                TextLocation::START,
+                "if these are the files of one team, name the shared files too, or use --only with a running cluster",
+            );
+        }
         if self.conceals_others {
+            // A join key is looked up in the fields of all who use its entity.
+            let join_keys = objects::all(&merged.root).filter_map(|object| object.node.member("join_keys"));
+            join_keys.flat_map(YamlNode::items).for_each(|key| errors.drop_advice(key.at));
             errors.conceal(CLUSTER_FILE, "this change removes or alters something that an object of another owner needs; keep it until that object has changed");
         }
         merged.check(errors, &self.name).and(compiled)

@@ -82,7 +82,10 @@ impl ErrorCollector {
     /// Reports `what`, a key, type or function that older releases cannot compile, if the cluster is below `needed`.
     pub(crate) fn require_level(&mut self, needed: FormatLevel, at: TextLocation, what: impl fmt::Display) {
         if let Some(Err(too_low)) = self.level.map(|level| level.require(needed, what)) {
-            self.add(at, too_low.to_string());
+            // The `owner` of a file is that of many objects.
+            if !self.list.contains(&(at, too_low.to_string())) {
+                self.add(at, too_low.to_string());
+            }
         }
     }
 
@@ -123,6 +126,13 @@ impl ErrorCollector {
         self.list = all.iter().filter(|(at, _)| self.file_of(*at).is_none_or(|it| it.name != file)).cloned().collect();
         if self.list.is_empty() && !all.is_empty() {
             self.add(TextLocation::START, message);
+        }
+    }
+
+    /// Keeps only the problem of the errors at one place, without the names that they suggest.
+    pub(crate) fn drop_advice(&mut self, place: TextLocation) {
+        for (_, message) in self.list.iter_mut().filter(|(at, _)| *at == place) {
+            message.truncate(message.find("; ").unwrap_or(message.len()));
         }
     }
 

@@ -7,13 +7,8 @@ use super::{FormulaInput, JoinedViewPlan, Plan, ReadableView, ServiceResult};
 use crate::expression::Expression;
 
 impl Plan {
-    /// The results of the view with this read index.
-    pub fn results_of(&self, view: usize) -> impl Iterator<Item = ServiceResult> + use<> {
-        (0..self.readable(view).results().count()).map(move |result| ServiceResult { view, result })
-    }
-
     pub fn all_results(&self) -> impl Iterator<Item = ServiceResult> {
-        (0..self.readable_views().count()).flat_map(|view| self.results_of(view))
+        (0..self.readable_views().count()).flat_map(|view| self.results_of_view(view))
     }
 
     #[must_use]

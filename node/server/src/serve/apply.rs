@@ -61,7 +61,8 @@ pub(super) async fn apply(
         match attempt.run().await {
             // The objects of one owner can be merged with newer definitions.
             Err(error) if error.code() == Code::Aborted && request.only && began.elapsed() < patience => {
-                let _ = tokio::time::timeout(RETRY_DELAY, node.plans.wait_for_change(served)).await;
+                let left = patience.saturating_sub(began.elapsed());
+                let _ = tokio::time::timeout(RETRY_DELAY.min(left), node.plans.wait_for_change(served)).await;
             }
             Err(error) => return Err(redacted(error, rights)),
             Ok(mut reply) => {
@@ -117,7 +118,7 @@ impl ApplyAttempt<'_> {
         }
         if must_wait && !request.dry_run {
             return Err(ClassifiedError::aborted(
-                "a backfill or an import of another owner is running; apply this change after it",
+                "a backfill or an import of another owner is running, and nothing was applied; repeat this after it",
             ));
         }
         let mut planned = if request.backfill {
@@ -126,20 +127,36 @@ impl ApplyAttempt<'_> {
             let target = change.definitions.plan_from_now(served, node.plans.format_level())?;
             PlannedChange::immediate(Arc::clone(served), target, change.definitions.text())
         };
-        self.check_rights(|limits| limits.check_effects(served, &planned.target))?;
+        self.check_rights(|limits| {
+            limits.check_effects(served, &planned.target)?;
+            limits.check_former_names(&Vec::from_iter(node.plans.history().iter().map(|it| &*it.plan)), &planned.target)
+        })?;
         planned.warnings.extend(definition::deprecated_uses(&planned.target));
         for owner in definition::removed_owners(served, &planned.target).filter(|_| !request.only) {
             planned.losses.push(format!("this change removes all objects of owner `{owner}`; --only would keep them"));
         }
         if must_wait {
             planned.warnings.push("this change has to wait for a backfill or an import of another owner".to_owned());
-        } else if let Some(source) = served.running_import() {
-            planned.losses.push(format!(
+        } else {
+            planned.losses.extend(self.ended_backfill());
+        }
+        carry_out(node, rights, planned, request.dry_run, deadline).await
+    }
+
+    /// What is lost with the running backfill. Replacing one's own is no loss.
+    fn ended_backfill(self) -> Option<String> {
+        if let Some(source) = self.served.running_import() {
+            return Some(format!(
                 "this change cancels the running import of `{}`, so its events do not count; wait until it has ended (`featuregrid status`), or repeat the import afterwards",
                 source.name
             ));
         }
-        carry_out(node, rights, planned, request.dry_run, deadline).await
+        let owners = self.served.backfill().filter(|_| !self.request.only)?.target.metadata.owners();
+        let owner =
+            owners.iter().find(|owner| is_backfill_within(self.served, self.text, &ObjectScope::of_owner(owner)))?;
+        Some(format!(
+            "this change cancels the running backfill of owner `{owner}`, whose change is lost unless these files have it; wait until it has ended (`featuregrid status`)"
+        ))
     }
 
     async fn cancel(self) -> Result<v1::ApplyResponse, ClassifiedError> {
@@ -177,7 +194,10 @@ impl ApplyAttempt<'_> {
         let text = change.definitions.text();
         let is_served = self.text == text && change.rebuild.is_empty();
         let Some(running) = served.backfill().filter(|_| !is_backfill_of_others) else {
-            return is_served.then(|| in_force(node, served, served));
+            return is_served.then(|| v1::ApplyResponse {
+                warnings: definition::deprecated_uses(served),
+                ..in_force(node, served, served)
+            });
         };
         let is_running = running.request.definitions == text && change.rebuild.is_subset(&running.request.rebuild);
         (is_running && (self.request.backfill || is_served))

@@ -10,6 +10,7 @@ use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_files::import::{find_source, put_file, stored_rows};
 use featuregrid_protocol::codec;
+use featuregrid_protocol::definition::is_backfill_within;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::import::{ImportId, ImportIndex, ImportInterval, ImportedPast};
 use featuregrid_protocol::plan::{ObjectKind, Plan, SourcePlan};
@@ -74,9 +75,13 @@ async fn check_or_begin(
     if let Some(running) = served.backfill() {
         let is_same = running.request.import.as_ref().is_some_and(|it| (it.source, it.id) == (source, id));
         if !is_same || !has_it(running.target.sources[usize::from(source.0)].past.import.as_ref()) {
-            return Err(ClassifiedError::refused(
-                "a backfill is running; wait for it (`featuregrid status`), or end it with `featuregrid apply --cancel`",
-            ));
+            let is_own =
+                rights.scope().is_none_or(|scope| is_backfill_within(&served, &node.plans.text(served.index), scope));
+            let otherwise =
+                if is_own { "or end it with `featuregrid apply --cancel`" } else { "and repeat the import" };
+            return Err(ClassifiedError::refused(format!(
+                "a backfill is running; wait for it (`featuregrid status`), {otherwise}"
+            )));
         }
         response.change = Some(v1::ApplyResponse { backfills: true, ..in_force(node, &served, &running.target) });
         return Ok(response);

@@ -17,6 +17,8 @@ use crate::node::Node;
 
 /// Each of these lets a caller see the definitions and the status of an object.
 pub(super) const SEEING: &[AccessRole] = &[AccessRole::Read, AccessRole::Define, AccessRole::Operate];
+/// Stands for a name or a phrase that a caller may not see.
+pub(super) const HIDDEN: &str = "(hidden)";
 /// Stands for a reason that may name the objects of others.
 const WITHHELD: &str = "the details need a grant without `only`";
 
@@ -161,6 +163,6 @@ impl HiddenNames<'_> {
     }
 
     pub(super) fn redact(&self, message: &str) -> String {
-        message.split('`').map(|part| if self.contains(part) { "(hidden)" } else { part }).collect::<Vec<_>>().join("`")
+        message.split('`').map(|part| if self.contains(part) { HIDDEN } else { part }).collect::<Vec<_>>().join("`")
     }
 }

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use featuregrid_base::clock;
 use featuregrid_protocol::definition::{redefined_results, redefined_services};
 use featuregrid_protocol::plan::{ObjectKind, Plan};
-use featuregrid_protocol::usage::{IN_USE, LastRead, UsageSubject};
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::usage::{LastRead, UsageSubject};
 use featuregrid_protocol::wire::v1;
 
-use super::rights::CallerRights;
+use super::rights::{CallerRights, HIDDEN};
 use crate::node::Node;
 use crate::usage::ClusterUsage;
 
@@ -38,7 +39,7 @@ pub(super) async fn of_change(
         return v1::GetUsageResponse::default();
     }
     let mut reply = report(node, rights, served, target, subjects).await;
-    reply.warnings.extend(in_use(&reply.usage, (clock::wall() - IN_USE).0));
+    reply.warnings.extend(in_use(&reply.usage, clock::wall()));
     reply
 }
 
@@ -52,7 +53,7 @@ async fn report(
 ) -> v1::GetUsageResponse {
     let ClusterUsage { mut record, warnings } = node.usage.of_cluster().await;
     for sink in served.sinks.iter().filter(|sink| sink.follows_log() && target.sink(&sink.name).is_some()) {
-        let name = if rights.covers(ObjectKind::Sink, &sink.name) { &sink.name } else { "(hidden)" };
+        let name = if rights.covers(ObjectKind::Sink, &sink.name) { &sink.name } else { HIDDEN };
         record.add_results(served, sink.results(), &LastRead { time: clock::wall(), identity: format!("sink:{name}") });
     }
     let visible = |subject: UsageSubject| {
@@ -70,15 +71,14 @@ async fn report(
     v1::GetUsageResponse { usage: subjects.into_iter().filter_map(visible).collect(), warnings }
 }
 
-/// One warning for each view and service with reads after `since`, and for each set of readers.
-fn in_use(usage: &[v1::FeatureUsage], since: i64) -> Vec<String> {
+/// One warning for each view and service that is in use, and for each set of readers.
+fn in_use(usage: &[v1::FeatureUsage], now: Timestamp) -> Vec<String> {
     let mut warnings = Vec::new();
     for object in usage.chunk_by(|one, next| one.view == next.view && one.service == next.service) {
         let mut by_readers: BTreeMap<BTreeSet<&str>, Vec<String>> = BTreeMap::new();
-        for v1::FeatureUsage { view, feature, service, reads } in object {
-            let readers = reads.iter().filter(|read| read.time_micros > since).map(|read| &*read.identity).collect();
+        for it @ v1::FeatureUsage { view, feature, service, .. } in object {
             let name = if view.is_empty() { format!("service `{service}`") } else { format!("`{view}:{feature}`") };
-            by_readers.entry(readers).or_default().push(name);
+            by_readers.entry(it.recent_readers(now)).or_default().push(name);
         }
         for (readers, names) in by_readers.into_iter().filter(|(readers, _)| !readers.is_empty()) {
             let (named, others) = names.split_at(names.len().min(NAMED_MAX));
@@ -95,6 +95,8 @@ fn in_use(usage: &[v1::FeatureUsage], since: i64) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use featuregrid_protocol::usage::IN_USE;
+
     use super::*;
 
     #[test]
@@ -106,7 +108,7 @@ mod tests {
             reads: vec![v1::LastRead { identity: "token:ads".to_owned(), time_micros }],
         });
         let expected = "this change removes or redefines `v:f101`, `v:f102`, `v:f103` and 1 more, read in the last seven days by token:ads";
-        assert_eq!(in_use(&usage, 100), [expected]);
-        assert!(in_use(&usage, 104).is_empty());
+        assert_eq!(in_use(&usage, Timestamp(100) + IN_USE), [expected]);
+        assert!(in_use(&usage, Timestamp(104) + IN_USE).is_empty());
     }
 }

@@ -102,6 +102,9 @@ fn an_owner_neither_takes_nor_breaks_what_another_has() {
     assert_refused(apply(&ADS.replace("both", "risk")), "`risk` belongs to another owner");
     assert_refused(apply("owner: fraud"), "`spend` is missing, but joined view `both` of another owner uses it");
     assert_refused(apply(&FRAUD_TEAM.replace("twice", "double")), "a:1:1: this change removes or alters something");
+    let other_key = apply(&SHARED.replace("[id]", "[x]")).unwrap_err().to_string();
+    assert!(!other_key.contains("score"), "{other_key}");
+    assert_refused(all(&[ADS]).plan(), "name the shared files too");
     assert_refused(merge(&[SHARED, ADS], &[], true), "files of one owner");
 }
 
@@ -147,9 +150,11 @@ fn protection_reaches_all_inputs_and_allows_additions() {
     assert_refused(change("ranking", "renamed"), "removes it");
     assert_refused(change("[both]", "[both, risk]"), "redefines it");
     assert_refused(change("event_timestamp", "late_policy: drop, event_timestamp"), "source `s` is protected");
+    assert_refused(change("event_timestamp", "event_id: x, event_timestamp"), "redefines `spend:total`");
     change("count: true", "min: x").unwrap();
     change("{ id: id,", "{ first: { path: first, type: int }, id: id,").unwrap();
-    change("derived: { d:", "derived: { c: a.n, d:").unwrap();
+    // The service lists the whole view, so it would get another column.
+    assert_refused(change("derived: { d:", "derived: { c: a.n, d:"), "redefines it");
 }
 
 #[test]
@@ -175,6 +180,27 @@ fn limited_rights_name_only_what_they_may_read() {
     effects(&[SHARED, FRAUD_TEAM, &sink("")]).unwrap();
     assert_refused(effects(&[SHARED, FRAUD_TEAM, &sink("fields: [x],")]), "read source `s`");
     assert_refused(effects(&[&SHARED.replace("path: x", "path: y"), FRAUD_TEAM, ADS]), "features of others");
+}
+
+#[test]
+fn limited_rights_reach_neither_the_files_nor_the_removed_tables_of_others() {
+    let define = &ObjectScope::of_owner("ads");
+    let rights = ChangeRights { define, read: Some(define) };
+    let table = |owner, path| {
+        only(&format!("owner: {owner}\ntables: {{ {owner}: {{ files: {{ connection: c, path: {path} }} }} }}"))
+    };
+    let check = |path| rights.check(table("fraud", "daily/risk").text(), &table("ads", path));
+    for path in ["daily", "/daily//risk/", "./daily/risk/1.csv"] {
+        assert_refused(check(path), "use the files");
+    }
+    check("daily/risky").unwrap();
+
+    let first = cluster().plan().unwrap();
+    let after = |text: &str, served| all(&[SHARED, text]).plan_after(served, FormatLevel::NEWEST).unwrap();
+    let served = after(FRAUD_TEAM.split("tables").next().unwrap(), &first);
+    let target = after(&FRAUD_TEAM.replace("risk: {", "risk: { owner: ads,"), &served);
+    assert_refused(rights.check_former_names(&[&first, &served], &target), "`risk`");
+    rights.check_former_names(&[&target, &served], &target).unwrap();
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{FeatureHealth, FeatureUsage, Metadata, TypedName};
 use maud::{Markup, html};
 
@@ -29,7 +30,7 @@ struct FeatureFilter {
 
 const FILTERS: [FeatureFilter; 3] = [
     FeatureFilter { name: "drifted", holds: |it| it.health.is_some_and(|health| health.has_drifted) },
-    FeatureFilter { name: "unread", holds: |it| it.usage.is_some_and(|usage| usage.reads.is_empty()) },
+    FeatureFilter { name: "unread", holds: |it| it.usage.is_some_and(is_unread) },
     FeatureFilter { name: "deprecated", holds: |it| !it.metadata.deprecated.is_empty() },
 ];
 
@@ -76,6 +77,10 @@ pub(super) fn section(
     };
     features.retain(|it| chosen.is_none_or(|filter| (filter.holds)(it)));
     html! { (owners) (card("Features", choices, feature_table(query, definitions, &features))) }
+}
+
+fn is_unread(usage: &FeatureUsage) -> bool {
+    usage.recent_readers(Timestamp(format::now_micros())).is_empty()
 }
 
 fn owner_choices(query: &PageQuery, features: &[ListedFeature<'_>]) -> Markup {

@@ -10,7 +10,7 @@ use crate::serve::requested::RequestedResults;
 use crate::serve::resolved::ResolvedRead;
 use crate::serve::rights::CallerRights;
 
-/// Proxies refuse long headers.
+/// Before percent-encoding. Proxies refuse long headers.
 const HEADER_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
@@ -34,16 +34,12 @@ impl FeastNames {
         let encoded = names(plan, &requested, full)?.iter().flat_map(|name| [",\"", name, "\""]).collect();
         let resolved = ResolvedRead::new(plan, requested).of_service(service);
         let sentences = resolved.deprecations(plan).join("; ");
-        let ascii = sentences.chars().map(|c| {
-            if c.is_ascii_graphic() {
-                c
-            } else if c.is_whitespace() {
-                ' '
-            } else {
-                '?'
-            }
-        });
-        let deprecations = HeaderValue::try_from(ascii.take(HEADER_BYTES_MAX).collect::<String>().trim_end()).ok();
+        let encoded_byte = |byte: u8| match byte {
+            b' '..=b'~' if byte != b'%' => char::from(byte).to_string(),
+            _ => format!("%{byte:02X}"),
+        };
+        let ascii = sentences[..sentences.floor_char_boundary(HEADER_BYTES_MAX)].bytes().map(encoded_byte);
+        let deprecations = HeaderValue::try_from(ascii.collect::<String>().trim_end()).ok();
         Ok(Self { resolved, encoded, deprecations: deprecations.filter(|header| !header.is_empty()) })
     }
 }

@@ -3,7 +3,7 @@
 use featuregrid_protocol::plan::ObjectKind;
 use featuregrid_protocol::wire::v1;
 
-use super::{CallerRights, WITHHELD};
+use super::{CallerRights, HIDDEN, WITHHELD};
 
 impl CallerRights<'_> {
     /// `sources` are the rights for those, which include the role `push`.
@@ -56,8 +56,8 @@ impl CallerRights<'_> {
         status.input_problems.retain(|problem| !hidden.occur_in(problem));
         status.schema_conflicts.clear();
         for obstacle in &mut status.obstacles {
-            withhold(&mut obstacle.waiting_for);
-            obstacle.help.clear();
+            obstacle.waiting_for.clone_from(&obstacle.cause);
+            withhold(&mut obstacle.help);
         }
     }
 
@@ -69,7 +69,7 @@ impl CallerRights<'_> {
         }
         let hidden = self.hidden_names();
         for reason in status.nodes.iter_mut().map(|node| &mut node.waiting_for).chain([&mut status.failure]) {
-            if is_own { *reason = hidden.redact(reason) } else { withhold(reason) }
+            *reason = if is_own || reason.is_empty() { hidden.redact(reason) } else { HIDDEN.to_owned() };
         }
     }
 
@@ -77,7 +77,13 @@ impl CallerRights<'_> {
     pub(in crate::serve) fn restrict_change(&self, reply: &mut v1::ApplyResponse) {
         let hidden = self.hidden_names();
         reply.at.retain(|at| !hidden.contains(&at.source));
+        let all = reply.changes.len();
         reply.changes.retain(|change| !change.subject.rsplit(' ').next().is_some_and(|name| hidden.contains(name)));
+        if reply.changes.len() < all {
+            reply
+                .warnings
+                .push("this also changes views, services or sinks of others, which are not listed".to_owned());
+        }
         reply
             .partial_features
             .retain(|it| self.plan.view(&it.view).is_none() || self.sees_feature(&it.view, &it.feature));

@@ -66,6 +66,7 @@ impl OwnershipEventLoop {
         };
         let reason = match file.reason_to_ignore() {
             Some(reason) => reason,
+            None if lacks_an_owner(files, &active) => "the files lack all objects of an owner, which --only would keep",
             None if settings.awaited_log.is_some()
                 || active.running_import().is_some()
                 || files.owner().is_some()
@@ -216,6 +217,10 @@ impl OwnershipEventLoop {
         }
         Ok(())
     }
+}
+
+fn lacks_an_owner(files: &DefinitionSet, active: &Plan) -> bool {
+    files.owner().is_none() && files.plan().is_ok_and(|plan| definition::removed_owners(active, &plan).next().is_some())
 }
 
 /// Whether the files have a feature that the state lacks, or a new source; or lack something protected. The planner

@@ -182,6 +182,8 @@ pub struct Node {
     /// How old events are when they become visible.
     pub freshness: Arc<FreshnessTracker>,
     pub dead_letters: Arc<dyn DeadLetterStore>,
+    /// `None` if they go to a file.
+    pub(crate) dead_letter_topic: Option<String>,
     /// Records which dead letters were replayed.
     pub dead_letter_file: Arc<DeadLetterFile>,
     pub recovery: Arc<RecoveryTracker>,

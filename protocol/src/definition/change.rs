@@ -251,8 +251,6 @@ impl ChangeCollector {
     }
 
     fn sinks(&mut self, old: &Plan, new: &Plan) {
-        // Indexes of views, results and fields shift when others are added. The slots have their names.
-        let declared = |sink: &SinkPlan| SinkPlan { views: Vec::new(), inputs: Vec::new(), ..sink.clone() };
         for sink in &new.sinks {
             let subject = format!("sink {}", sink.name);
             match old.sink(&sink.name) {
@@ -260,7 +258,7 @@ impl ChangeCollector {
                 Some(before) if !sink.continues(before) => {
                     self.add(ChangeKind::Changed, subject, ChangeEffect::FromActivation)
                 }
-                Some(before) if declared(before) != declared(sink) => {
+                Some(before) if declared_sink(before) != declared_sink(sink) => {
                     self.add(ChangeKind::Changed, subject, ChangeEffect::Immediate)
                 }
                 Some(_) => {}
@@ -349,6 +347,11 @@ impl ChangeCollector {
             self.add(ChangeKind::Removed, format!("service {}", service.name), ChangeEffect::Immediate);
         }
     }
+}
+
+/// Without the indexes of views, results and fields, which shift when others are added. The slots have their names.
+pub(super) fn declared_sink(sink: &SinkPlan) -> SinkPlan {
+    SinkPlan { views: Vec::new(), inputs: Vec::new(), ..sink.clone() }
 }
 
 /// The name and signature of each result. Equal signatures mean equal semantics.

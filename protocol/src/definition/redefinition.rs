@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::change::signatures;
+use super::change::{declared_sink, signatures};
 use super::metadata;
 use super::objects::{self, ObjectReference};
 use crate::diagnostics::errors::ErrorCollector;
@@ -82,6 +82,7 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
                 let is_changed = match kind {
                     ObjectKind::View => false,
                     ObjectKind::Service => redefined_services(old, new).any(|service| service.name == *name),
+                    ObjectKind::Sink if has_other_records(old, new, name) => true,
                     _ => objects::find(root, object)
                         .is_some_and(|it| !metadata.protected_parts.is_subset(&metadata::parts(it))),
                 };
@@ -95,6 +96,15 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
             }
         }
     }
+}
+
+/// The text of a sink does not show what it takes from a service or from another sink.
+fn has_other_records(old: &Plan, new: &Plan, sink: &str) -> bool {
+    let [before, now] = [old, new].map(|plan| {
+        plan.sink(sink)
+            .map(|sink| (declared_sink(sink), Vec::from_iter(sink.results().map(|it| plan.feature_reference(it)))))
+    });
+    before != now
 }
 
 /// The results that an object has or reads.

@@ -5,6 +5,8 @@ use super::objects::{self, ObjectReference, WrittenObject};
 use super::redefinition::redefined_results;
 use super::set::DefinitionSet;
 use crate::diagnostics::errors::quoted;
+use crate::limits::VIEWS_MAX;
+use crate::plan::sink::SinkPlan;
 use crate::plan::{ObjectKind, ObjectScope, Plan};
 use crate::yaml::{self, YamlNode};
 
@@ -20,6 +22,10 @@ impl ChangeRights<'_> {
     /// Checks a change of the text `served`. It comes before the compiler, whose errors list names.
     pub fn check(self, served: &str, proposed: &DefinitionSet) -> Result<(), String> {
         let [before, after] = [served, proposed.text()].map(objects::tree);
+        // The checks compare each object with all others.
+        if after.members().any(|(_, section)| section.entries().len() > VIEWS_MAX) {
+            return Err(format!("define more than {VIEWS_MAX} objects of one kind, the limit"));
+        }
         if let Some(owner) = proposed.owner().filter(|owner| !self.define.owners.contains(*owner))
             && !objects::all(&after).any(|object| object.is_covered(self.define))
         {
@@ -66,6 +72,7 @@ impl ChangeRights<'_> {
             );
         }
         for sink in target.sinks.iter().filter(|sink| self.define.covers(target, ObjectKind::Sink, &sink.name)) {
+            self.check_sink_results(served, target, sink)?;
             let source = &target.sources[usize::from(sink.source.0)].name;
             let is_known = served.sink(&sink.name).is_some_and(|it| it.continues(sink) && it.slots == sink.slots);
             let covers = |scope: &ObjectScope| scope.covers(target, ObjectKind::Source, source);
@@ -89,6 +96,23 @@ impl ChangeRights<'_> {
                 return Err(format!(
                     "take the name `{name}`, under which records of others are stored; choose another one"
                 ));
+            }
+        }
+        Ok(())
+    }
+
+    /// An unchanged name in a sink stands for a view once the service of that name is gone.
+    fn check_sink_results(self, served: &Plan, target: &Plan, sink: &SinkPlan) -> Result<(), String> {
+        let may_read = |kind, name| {
+            self.define.covers(target, kind, name) || self.read.is_none_or(|read| read.covers(target, kind, name))
+        };
+        let services = target.services.iter().filter(|service| may_read(ObjectKind::Service, &service.name));
+        let earlier = served.sink(&sink.name).into_iter().flat_map(|before| &before.views).map(|view| &view.name);
+        for view in sink.views.iter().filter(|view| earlier.clone().all(|name| *name != view.name)) {
+            if !may_read(ObjectKind::View, &view.name)
+                && services.clone().flat_map(|it| &it.results).all(|it| it.view != view.view)
+            {
+                return Err(format!("read all views of sink `{}`; check its `features`", sink.name));
             }
         }
         Ok(())

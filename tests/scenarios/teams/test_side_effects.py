@@ -7,12 +7,13 @@ from team_folders import TOTAL, edited, file_of, folder_of, in_force, one_node, 
 
 PLATFORM = shop(owner="platform")
 ADS = {"owner": "ads", "feature_views": {"buyers": view(total=TOTAL)}}
+ROLES = ["read", "define", "operate"]
 UNTIL = ["--until", "2026-01-02T00:00:00Z", "--allow-gap"]
 
 
 def limited_to_platform(access):
     token = access.token("platform")
-    access.rules["grants"].append({"to": "token:platform", "may": ["read", "define"], "only": {"owner": "platform"}})
+    access.rules["grants"].append({"to": "token:platform", "may": ROLES, "only": {"owner": "platform"}})
     return access.environment(token)
 
 
@@ -31,6 +32,11 @@ def test_backfill_of_a_team_is_not_cancelled_in_silence(servers, kafka):
     assert "may not cancel" in refusal(node, "apply", "--cancel", env=environment)
     assert "repeat the import" in refusal(node, "import", "payments", old_events(servers), *UNTIL, env=environment)
     assert node.json("status")[0]["backfill"]["state"] == "running"
+
+    # This backfill ends with a newer version of the platform's view, so the served one would not last.
+    both = folder_of(servers, {"shop.yaml": described.read_text(), "ads.yaml": ADS})
+    node.command("apply", both, "--detach")
+    assert "nothing was applied" in refusal(node, "apply", "--only", file_of(servers, PLATFORM), "--wait", "10s")
 
 
 def test_owner_of_a_source_learns_that_its_import_reaches_others(servers):
@@ -70,3 +76,22 @@ def test_empty_file_and_line_break_in_a_flag_are_named(servers):
     folder = folder_of(servers, {"shop.yaml": PLATFORM, "ads.yaml": ""})
     assert "ads.yaml: warning: the file is empty" in featuregrid("validate", folder).stderr
     assert "line break" in featuregrid("serve", "--var", "A=1\nB=2", check=False).stderr
+
+
+def test_team_cannot_use_the_topic_of_dead_letters(servers, kafka):
+    Topic(kafka, name="payments")
+    environment = limited_to_platform(access := Access(servers))
+    node = access.node("--brokers", kafka.address, "--dead-letters", "dead", definitions=file_of(servers, PLATFORM))
+    copy = edited(PLATFORM["sources"]["payments"], {"kafka.topic": "dead"})
+    file = file_of(servers, edited(PLATFORM, {"sources.copy": copy}))
+    assert "dead letters of all sources" in refusal(node, "apply", "--only", file, env=environment)
+
+
+def test_error_about_a_joined_view_lists_no_view_of_others(servers):
+    environment = limited_to_platform(access := Access(servers))
+    own = edited(PLATFORM, {"joined_views.copy": {"joins": {"it": "spend"}, "derived": {"sum": "it.total"}}})
+    node = access.node(definitions=folder_of(servers, {"shop.yaml": own, "ads.yaml": ADS}))
+    rebuild = ["apply", "--only", file_of(servers, own), "--rebuild", "copy"]
+    for command in (rebuild, ["actor", "show", "copy", "user_id=u1"]):
+        said = refusal(node, *command, env=environment)
+        assert "`copy`" in said and "buyers" not in said

@@ -191,6 +191,7 @@ impl Node {
             services,
             freshness: context.freshness,
             dead_letters,
+            dead_letter_topic: settings.dead_letters.map(|topic| topic.name),
             dead_letter_file,
             recovery: parts.recovery,
             clock,

@@ -53,7 +53,8 @@ fn views(plan: &Plan, rights: &CallerRights<'_>, request: &v1::GetActorRequest) 
     let keys = |view: &ViewPlan| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
     if !request.view.is_empty() {
         rights.require(ObjectKind::View, &request.view)?;
-        let view = find_view(plan, &request.view)?;
+        let view = find_view(plan, &request.view)
+            .map_err(|unknown| Status::not_found(rights.hidden_names().redact(&unknown.to_string())))?;
         let name = &request.view;
         let keys = keys(&plan.views[view]);
         let wrong = || Status::invalid_argument(format!("the join keys of `{name}` are: {keys}"));

@@ -1,5 +1,6 @@
 //! The `Apply` and `GetDefinitions` calls. New definitions are validated here and activated by the ownership task.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::{ChangeRights, DefinitionFile, DefinitionSet, is_backfill_within};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::sink::SinkDestination;
 use featuregrid_protocol::plan::{CoverageStart, ObjectKind, ObjectScope, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
@@ -113,7 +115,9 @@ impl ApplyAttempt<'_> {
         };
         let own = files.owner().map(ObjectScope::of_owner);
         let must_wait = own.iter().chain(defining.scope()).any(|scope| !is_backfill_within(served, text, scope));
-        if let Some(reply) = self.repeated(&change, must_wait) {
+        // That backfill may have other versions of these objects, and would replace them.
+        let is_lasting = !must_wait || served.backfill().is_some_and(|it| files.is_in(&it.request.definitions));
+        if let Some(reply) = self.repeated(&change, must_wait).filter(|_| is_lasting) {
             return Ok(reply);
         }
         if must_wait && !request.dry_run {
@@ -129,6 +133,7 @@ impl ApplyAttempt<'_> {
         };
         self.check_rights(|limits| {
             limits.check_effects(served, &planned.target)?;
+            self.check_dead_letter_topic(&planned.target)?;
             limits.check_former_names(&Vec::from_iter(node.plans.history().iter().map(|it| &*it.plan)), &planned.target)
         })?;
         planned.warnings.extend(definition::deprecated_uses(&planned.target));
@@ -186,6 +191,25 @@ impl ApplyAttempt<'_> {
         let Some(define) = self.caller.scope(&[AccessRole::Define]) else { return Ok(()) };
         let read = self.caller.scope(&[AccessRole::Read]);
         check(ChangeRights { define: &define, read: read.as_deref() }).map_err(|action| self.rights.denial(action))
+    }
+
+    /// That topic has the records of all sources, so limited rights cannot add an object on it.
+    fn check_dead_letter_topic(self, target: &Plan) -> Result<(), String> {
+        let Some(topic) = &self.node.dead_letter_topic else { return Ok(()) };
+        let users = |plan: &Plan| -> BTreeSet<String> {
+            let sinks = plan
+                .sinks
+                .iter()
+                .filter(|sink| matches!(&sink.destination, SinkDestination::Kafka(it) if it.topic == *topic));
+            let sources = plan.sources.iter().filter(|source| source.topic == *topic && !source.past.is_pending);
+            sources.map(|source| source.name.clone()).chain(sinks.map(|sink| sink.name.clone())).collect()
+        };
+        match users(target).difference(&users(self.served)).next() {
+            Some(name) => {
+                Err(format!("use topic `{topic}` for `{name}`, because it has the dead letters of all sources"))
+            }
+            None => Ok(()),
+        }
     }
 
     /// A repeated deployment neither pauses ingest nor begins its backfill again.

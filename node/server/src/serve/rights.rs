@@ -1,7 +1,9 @@
-//! Keeps a call to the objects that the grants of its caller have. `replies` removes all others from its reply.
+//! Keeps a call to the objects that the grants of its caller have. `replies` removes all others from its reply, and
+//! `hidden_names` from its messages.
 //!
 //! A name is checked before it is looked up, so that a hidden object and a missing one get the same error.
 
+mod hidden_names;
 mod replies;
 
 use std::collections::BTreeSet;
@@ -13,12 +15,12 @@ use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_protocol::plan::{ObjectKind, ObjectScope, Plan, ServiceResult};
 use tonic::Status;
 
+pub(super) use self::hidden_names::HIDDEN;
+use self::hidden_names::HiddenNames;
 use crate::node::Node;
 
 /// Each of these lets a caller see the definitions and the status of an object.
 pub(super) const SEEING: &[AccessRole] = &[AccessRole::Read, AccessRole::Define, AccessRole::Operate];
-/// Stands for a name or a phrase that a caller may not see.
-pub(super) const HIDDEN: &str = "(hidden)";
 /// Stands for a reason that may name the objects of others.
 const WITHHELD: &str = "the details need a grant without `only`";
 
@@ -29,9 +31,6 @@ pub(super) struct CallerRights<'p> {
     scope: Option<Arc<ObjectScope>>,
     plan: &'p Plan,
 }
-
-/// The names and topics that a caller must not learn from a message, where they stand in backticks.
-pub(super) struct HiddenNames<'p>(BTreeSet<&'p str>);
 
 impl<'p> CallerRights<'p> {
     /// Any one of `roles` suffices for an object.
@@ -148,21 +147,6 @@ impl<'p> CallerRights<'p> {
             let views = plan.views.iter().filter(|view| self.covers(ObjectKind::View, &view.name));
             visible.extend(views.flat_map(|view| [&*view.entity, &plan.source_of(view).name]));
         }
-        HiddenNames(&hidden - &visible)
-    }
-}
-
-impl HiddenNames<'_> {
-    /// `name` may be `VIEW:FEATURE`.
-    pub(super) fn contains(&self, name: &str) -> bool {
-        name.split(':').next().is_some_and(|name| !name.is_empty() && self.0.contains(name))
-    }
-
-    pub(super) fn occur_in(&self, message: &str) -> bool {
-        message.split('`').any(|part| self.contains(part))
-    }
-
-    pub(super) fn redact(&self, message: &str) -> String {
-        message.split('`').map(|part| if self.contains(part) { HIDDEN } else { part }).collect::<Vec<_>>().join("`")
+        HiddenNames::new(&hidden, visible)
     }
 }

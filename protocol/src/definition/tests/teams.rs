@@ -204,6 +204,29 @@ fn limited_rights_reach_neither_the_files_nor_the_removed_tables_of_others() {
 }
 
 #[test]
+fn a_sink_is_guarded_through_its_service() {
+    let sink = |is_protected| {
+        format!(
+            "owner: ads\nsinks: {{ out: {{ trigger: event, features: [x], kafka: {{ topic: o }}, protected: {is_protected} }} }}"
+        )
+    };
+    let service = "owner: ads\nfeature_services: { x: [spend:total] }";
+    let view = "feature_views: { x: { entity: user, source: s, features: { n: { count: true, window: 1h } } } }";
+    let served = all(&[SHARED, FRAUD_TEAM, &sink(true), service]).plan().unwrap();
+    let change = |service| all(&[SHARED, FRAUD_TEAM, &sink(false), view, service]);
+    change(service).plan_after(&served, FormatLevel::NEWEST).unwrap();
+    let other = service.replace("total", "n");
+    assert_refused(change(&other).plan_after(&served, FormatLevel::NEWEST), "sink `out` is protected");
+
+    let define = &ObjectScope::of_owner("ads");
+    let without_service = change("").plan().unwrap();
+    assert_refused(
+        ChangeRights { define, read: Some(define) }.check_effects(&served, &without_service),
+        "views of sink `out`",
+    );
+}
+
+#[test]
 fn the_visible_part_always_compiles() {
     for (owner, sources) in [("platform", "s"), ("fraud", "risk"), ("ads", ""), ("nobody", "")] {
         let text = visible_text(cluster().text(), &ObjectScope::of_owner(owner));

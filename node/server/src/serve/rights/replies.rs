@@ -87,7 +87,8 @@ impl CallerRights<'_> {
         reply
             .partial_features
             .retain(|it| self.plan.view(&it.view).is_none() || self.sees_feature(&it.view, &it.feature));
-        reply.warnings.retain(|warning| !hidden.occur_in(warning));
+        reply.warnings =
+            reply.warnings.iter().filter(|it| !hidden.are_all_in(it)).map(|it| hidden.redact(it)).collect();
     }
 }
 

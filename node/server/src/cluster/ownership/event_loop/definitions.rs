@@ -220,7 +220,9 @@ impl OwnershipEventLoop {
 }
 
 fn lacks_an_owner(files: &DefinitionSet, active: &Plan) -> bool {
-    files.owner().is_none() && files.plan().is_ok_and(|plan| definition::removed_owners(active, &plan).next().is_some())
+    let mut versions = [active].into_iter().chain(active.backfill().map(|backfill| &backfill.target));
+    files.owner().is_none()
+        && files.plan().is_ok_and(|plan| versions.any(|it| definition::removed_owners(it, &plan).next().is_some()))
 }
 
 /// Whether the files have a feature that the state lacks, or a new source; or lack something protected. The planner

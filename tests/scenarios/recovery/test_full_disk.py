@@ -53,7 +53,6 @@ def test_dead_letters_wait_for_space_and_reads_continue(servers, kafka, s3):
     until("no obstacle is left", lambda: not causes(node))
 
 
-@pytest.mark.quick
 def test_push_fails_and_then_works_and_counts_each_acknowledged_event(servers):
     node = start(servers)
     numbers = itertools.count()

@@ -4,6 +4,7 @@ import pandas as pd
 import pytest
 from featuregrid.feast import objects
 from python_feast_repository import offline_store, repository
+
 from servers import ROOT
 
 TEAMS = ROOT / "protocol/python/tests/teams"

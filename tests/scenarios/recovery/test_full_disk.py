@@ -6,8 +6,6 @@ import json
 import resource
 import time
 
-import pytest
-
 from kafka_topics import Topic
 from servers import PUSH, WAIT, until
 

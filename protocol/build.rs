@@ -32,6 +32,7 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         "Description",
         "SourceDescription",
         "SourceField",
+        "LookupDescription",
         "ViewDescription",
         "JoinedViewDescription",
         "JoinDescription",
@@ -42,20 +43,29 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         "SinkSummary",
         "TableSummary",
         "TableLoad",
+        "DerivedSummary",
     ] {
         builder = builder.type_attribute(format!(".featuregrid.v1.{name}"), "#[derive(serde::Serialize)]");
     }
-    builder = builder
-        .field_attribute(".featuregrid.v1.TypedName.sequence", r#"#[serde(skip_serializing_if = "String::is_empty")]"#);
+    for name in ["TypedName.sequence", "SourceDescription.parent"] {
+        let field = format!(".featuregrid.v1.{name}");
+        builder = builder.field_attribute(field, r#"#[serde(skip_serializing_if = "String::is_empty")]"#);
+    }
     for name in ["SourceDescription", "ViewDescription", "JoinedViewDescription", "TypedName", "ServiceDescription"] {
         let field = format!(".featuregrid.v1.{name}.metadata");
         builder = builder.field_attribute(field, r#"#[serde(skip_serializing_if = "Option::is_none")]"#);
     }
-    for name in ["entities", "sinks"] {
-        let field = format!(".featuregrid.v1.Description.{name}");
+    builder = builder.field_attribute(
+        ".featuregrid.v1.TableSummary.derived",
+        r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
+    );
+    for name in ["Description.entities", "Description.sinks", "SourceDescription.lookups"] {
+        let field = format!(".featuregrid.v1.{name}");
         builder = builder.field_attribute(field, r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#);
     }
-    for map in ["Metadata.tags", "ApplyRequest.variables", "GetIdentityResponse.only"] {
+    for map in
+        ["GetStatusResponse.derived_sources", "Metadata.tags", "ApplyRequest.variables", "GetIdentityResponse.only"]
+    {
         builder = builder.btree_map(format!(".featuregrid.v1.{map}"));
     }
     builder.compile_fds(compiler.file_descriptor_set())?;

@@ -8,6 +8,7 @@
 //! `seam` compares an import with the topic. `start` finds where a partition is read from, `stretch` what a node reads
 //! next, `progress` how far it is, and `switch` when all can switch.
 
+pub mod fills;
 mod progress;
 mod seam;
 mod start;

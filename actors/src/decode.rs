@@ -35,6 +35,7 @@ pub use headers::{LazyHeaders, RecordHeader, RecordHeaders};
 pub use json::lenient::{quote_non_finite, without_prefix};
 pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
+pub(crate) use project::LookupArguments;
 pub(crate) use record_decoder::DraftTimes;
 pub use record_decoder::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 pub use rounding::RoundingTally;

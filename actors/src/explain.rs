@@ -1,7 +1,9 @@
 //! Replays the events of one entity through a shard, and lists what became of each.
 //!
 //! Records are decoded for three views: the entity's own, one without any filter, and one with only the filters. The
-//! rows that a record lacks tell why it did not count.
+//! rows that a record lacks tell why it did not count. `lookups` has what a derived source adds.
+
+mod lookups;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,6 +12,7 @@ use std::sync::Arc;
 use featuregrid_protocol::frame::DecodedChunk;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::lookups::RecordLookups;
 use featuregrid_protocol::plan::{BackfillLog, Measure, MissingPolicy, Plan, ViewBackfill, ViewPlan};
 use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -17,6 +20,7 @@ use featuregrid_protocol::row::{Row, RowBatch, RowPlace};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
 
+pub use self::lookups::{ListedLookup, inexact_reason};
 use crate::aggregate::row_value;
 use crate::decode::RecordDecoder;
 use crate::dedup::KnownIds;
@@ -50,10 +54,18 @@ impl EventOutcome {
 
 #[derive(Debug, Default)]
 pub struct EventListing {
-    /// The newest ones, with what the operator aggregates.
-    pub events: BTreeMap<(Timestamp, PartitionId, RowPlace), (EventOutcome, Option<Value>)>,
+    /// The newest ones.
+    pub events: BTreeMap<(Timestamp, PartitionId, RowPlace), ListedEvent>,
     /// Also those that are not listed.
     pub count: u64,
+}
+
+#[derive(Debug)]
+pub struct ListedEvent {
+    pub outcome: EventOutcome,
+    /// What the operator aggregates.
+    pub value: Option<Value>,
+    pub lookups: Vec<ListedLookup>,
 }
 
 #[derive(Debug)]
@@ -70,6 +82,8 @@ pub struct EntityReplay {
     listed: Range<Timestamp>,
     listing: EventListing,
     reached: BTreeMap<PartitionId, LogCursor>,
+    /// Whether a marked lookup has decided the entity of any event.
+    is_in_doubt: bool,
 }
 
 impl EntityReplay {
@@ -99,6 +113,7 @@ impl EntityReplay {
             listed,
             listing: EventListing::default(),
             reached: BTreeMap::new(),
+            is_in_doubt: false,
         }
     }
 
@@ -111,7 +126,7 @@ impl EntityReplay {
             Some(ViewBackfill { since: self.plan.index, ids: own.id, intervals: vec![(partition, 0..Offset::MAX)] });
         let probe = |filter, measure: &Measure| ViewPlan {
             filter,
-            measures: vec![Measure { value: None, rank: None, ..measure.clone() }],
+            measures: vec![Measure { value: None, rank: None, marks: None, ..measure.clone() }],
             backfilled: backfilled.clone(),
             ..own.clone()
         };
@@ -127,24 +142,42 @@ impl EntityReplay {
     /// For records of the log, of which `in_force` decides whether they are events.
     #[must_use]
     pub fn decoder_of_log(&self, in_force: &Arc<Plan>, partition: PartitionId, start: LogCursor) -> RecordDecoder {
+        // A derived log has only events.
+        if self.is_derived() {
+            return self.decoder_of_events(in_force, partition, start);
+        }
         let mut decoder = RecordDecoder::without_views(Arc::clone(in_force), partition, start.into()).of_log();
         decoder.project_with(self.decoder_of_events(in_force, partition, LogCursor::start(0)));
         decoder
+    }
+
+    fn is_derived(&self) -> bool {
+        self.plan.derived(self.plan.views[0].source).is_some()
+    }
+
+    /// Whether [`Self::take`] must precede the next record. A decoder has only the lookups of its last one.
+    #[must_use]
+    pub fn must_take(&self, decoder: &RecordDecoder) -> bool {
+        decoder.is_full() || self.is_derived()
     }
 
     /// Applies what the decoder has decoded since the last call.
     pub fn take(&mut self, decoder: &mut RecordDecoder) {
         let partition = decoder.partition();
         if let Some(chunk) = decoder.cut() {
+            let view = &self.plan.views[0];
+            let mut doubts = view.ladders.iter().filter_map(|ladder| view.doubt_counter(ladder));
+            self.is_in_doubt |= doubts.any(|counter| chunk.deltas.views.contains_key(&counter));
+            let lookups = decoder.take_lookups();
             let own = chunk.rows.iter().filter(|row| row.head.hash == self.hash && row.key == self.query.key);
             for rows in own.collect::<Vec<_>>().chunk_by(|one, next| one.head.place == next.head.place) {
-                self.take_event(partition, rows);
+                self.take_event(partition, rows, &lookups);
             }
         }
         self.advance(partition, LogCursor { next: decoder.position().next, max: decoder.position().max }, None);
     }
 
-    fn take_event(&mut self, partition: PartitionId, rows: &[Row<'_>]) {
+    fn take_event(&mut self, partition: PartitionId, rows: &[Row<'_>], lookups: &RecordLookups) {
         let head = rows[0].head;
         let of_view = |view| rows.iter().find(|row| row.head.view == view);
         let plan = Arc::clone(&self.plan);
@@ -170,8 +203,9 @@ impl EntityReplay {
         };
         let field = self.query.result.and_then(|result| view.features.get(result)?.field.as_ref());
         let value = of_view(OWN_VIEW).and_then(|row| row_value(view, self.measure, field, row));
+        let lookups = ListedLookup::all(plan.source_of(view), lookups.of_row(head.place.row().unwrap_or(0) as usize));
         self.listing.count += 1;
-        self.listing.events.insert((head.ts, partition, head.place), (outcome, value));
+        self.listing.events.insert((head.ts, partition, head.place), ListedEvent { outcome, value, lookups });
         if self.listing.events.len() > LISTED_EVENTS_MAX {
             self.listing.events.pop_first();
         }
@@ -201,7 +235,10 @@ impl EntityReplay {
     #[must_use]
     pub fn finish(mut self, positions: &BTreeMap<PartitionId, LogCursor>) -> (EntityExplanation, EventListing) {
         positions.iter().for_each(|(partition, to)| self.advance(*partition, *to, None));
-        let Some(explanation) = self.shard.explain(&self.query) else { unreachable!("the one range has every key") };
+        let Some(mut explanation) = self.shard.explain(&self.query) else {
+            unreachable!("the one range has every key")
+        };
+        explanation.reading.readings.iter_mut().for_each(|reading| reading.inexact_input |= self.is_in_doubt);
         (explanation, self.listing)
     }
 }

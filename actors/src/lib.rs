@@ -8,7 +8,7 @@
 //! [`replicas`] decides which ranges a node holds and serves, [`schemas`] what the schema id of a record means, and
 //! [`sinks`] which records leave the cluster. [`backfill`] decides what is read for new features, and when they answer.
 //! [`joins`] computes joined views from the results of other views, and [`tables`] copies topics and files to table logs.
-//! [`listing`] decides which files of a folder count.
+//! [`lookups`] makes the records of derived sources. [`listing`] decides which files of a folder count.
 //! [`explain`] replays the events behind a value, and [`health`] profiles served values. [`memory`] divides the memory limit of a node.
 
 pub mod ports;
@@ -25,6 +25,7 @@ pub mod aggregate;
 pub mod joins;
 pub mod listing;
 pub mod tables;
+pub mod lookups;
 pub mod history;
 pub mod training;
 pub mod backfill;

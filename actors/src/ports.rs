@@ -122,6 +122,8 @@ impl StoreRequest {
                     | ObjectPrefix::Imports
                     | ObjectPrefix::Health
                     | ObjectPrefix::Segments(_)
+                    | ObjectPrefix::DerivedSegments(_)
+                    | ObjectPrefix::Lookups
                     | ObjectPrefix::SinkDeadLetters,
                 ..
             } => PART_DEADLINE,

@@ -29,6 +29,7 @@ mod install;
 mod layout;
 mod loading;
 mod lookahead;
+mod lookup_marks;
 mod mark;
 mod eviction;
 mod range;

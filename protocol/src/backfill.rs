@@ -25,6 +25,27 @@ pub struct BackfillRequest {
     /// Its stored form depends on the format level ([`ControlChange::backfill`](crate::control::ControlChange::backfill)).
     #[serde(skip)]
     pub import: Option<ImportChange>,
+    /// Stored beside the request too.
+    #[serde(skip)]
+    pub fill: FillRequest,
+}
+
+/// The derived sources that get a fill although their definitions may be the same, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FillRequest {
+    /// All their lookups are computed.
+    pub refill: BTreeSet<String>,
+    /// Their marked values are computed. Only the cluster itself asks for that.
+    pub repair: BTreeSet<String>,
+    /// Whether fills continue without files of the event history that are gone.
+    pub allow_gap: bool,
+}
+
+impl FillRequest {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::backfill::{BackfillEnd, BackfillRequest, SourceBackfill};
+use crate::backfill::{BackfillEnd, BackfillRequest, FillRequest, SourceBackfill};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId, SourceId};
 use crate::import::ImportChange;
@@ -64,6 +64,8 @@ pub enum ControlChange {
     /// Replaces the definitions by ones that differ only in metadata. No state depends on that, so the entry is in
     /// force as soon as it exists: it has no decision, pauses nothing, and the plan keeps its index.
     Amendment { definitions: String },
+    /// Like [`Self::Backfill`], with a refill or a repair of derived sources.
+    Fill { definitions: String, start_offsets: OffsetVector, request: Box<BackfillRequest>, fill: Box<FillRequest> },
 }
 
 impl ControlChange {
@@ -92,7 +94,11 @@ impl ControlChange {
                 let source = request.sources.entry(import.source).or_insert(SourceBackfill::at(Timestamp::MIN));
                 source.import = Some(import.at_level_three());
             }
-            None => {}
+            None if request.fill.is_empty() => {}
+            None => {
+                let fill = Box::new(std::mem::take(&mut request.fill));
+                return Self::Fill { definitions, start_offsets, request: Box::new(request), fill };
+            }
         }
         Self::Backfill { definitions, start_offsets, request: Box::new(request) }
     }
@@ -106,6 +112,9 @@ impl ControlChange {
                 let mut sources = request.sources.iter();
                 (request, sources.find_map(|(id, source)| Some(ImportChange::replacing_all(*id, source.import?))))
             }
+            Self::Fill { request, fill, .. } => {
+                return Some(BackfillRequest { fill: FillRequest::clone(fill), ..BackfillRequest::clone(request) });
+            }
             _ => return None,
         };
         Some(BackfillRequest { import, ..BackfillRequest::clone(request) })
@@ -113,7 +122,7 @@ impl ControlChange {
 
     #[must_use]
     pub fn starts_backfill(&self) -> bool {
-        matches!(self, Self::Backfill { .. } | Self::Import { .. })
+        matches!(self, Self::Backfill { .. } | Self::Import { .. } | Self::Fill { .. })
     }
 
     #[must_use]
@@ -128,7 +137,7 @@ impl ControlChange {
             Self::Genesis { .. } | Self::Definitions { .. } => FormatLevel::ONE,
             Self::GenesisAt { level, .. } | Self::TruncatedGenesis { level, .. } => *level,
             Self::Backfill { .. } | Self::EndBackfill { .. } | Self::Split { .. } => FormatLevel::THREE,
-            Self::Import { .. } | Self::Amendment { .. } => FormatLevel::FOUR,
+            Self::Import { .. } | Self::Fill { .. } | Self::Amendment { .. } => FormatLevel::FOUR,
         }
     }
 
@@ -143,6 +152,7 @@ impl ControlChange {
         | Self::EndBackfill { definitions, .. }
         | Self::Split { definitions, .. }
         | Self::Import { definitions, .. }
+        | Self::Fill { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
     }
@@ -153,7 +163,9 @@ impl ControlChange {
         static NONE: OffsetVector = OffsetVector(BTreeMap::new());
         match self {
             Self::Genesis { v0, .. } | Self::GenesisAt { v0, .. } | Self::TruncatedGenesis { v0, .. } => v0,
-            Self::Definitions { start_offsets, .. } | Self::Backfill { start_offsets, .. } => start_offsets,
+            Self::Definitions { start_offsets, .. }
+            | Self::Backfill { start_offsets, .. }
+            | Self::Fill { start_offsets, .. } => start_offsets,
             Self::EndBackfill { .. } | Self::Split { .. } | Self::Import { .. } | Self::Amendment { .. } => &NONE,
         }
     }

@@ -3,7 +3,7 @@
 //! The stages are `document` (a YAML tree), `draft` (syntax checks, using `shape`) and `compile` (names, types,
 //! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
 //! compares two plans, with `side_effects`. `running` checks a change for a running cluster, and `activation` follows
-//! the control log. `written` finds the text of a feature.
+//! the control log. `written` finds the text of a feature, and `meaning` one that stands for its values.
 //!
 //! People hand in a `set` of files, which `merge` and `variables` turn into the one text that `entry` compiles. `owned`
 //! replaces the `objects` of one owner, and `rights` limits who may change them. `metadata` reads owners and
@@ -15,6 +15,7 @@ mod compile;
 mod document;
 mod draft;
 mod entry;
+mod meaning;
 mod merge;
 mod metadata;
 mod objects;
@@ -33,6 +34,7 @@ pub use self::activation::next_plan;
 pub use self::change::{ChangeEffect, ChangeKind, LostCoverage, PlanChange, changes, lost_coverage};
 use self::entry::EntryCompiler;
 pub use self::entry::{amended, is_amendment};
+pub use self::meaning::result_meaning;
 pub use self::merge::DefinitionFile;
 pub use self::redefinition::{redefined_results, redefined_services, removed_owners};
 pub use self::rights::{ChangeRights, is_backfill_within, visible_text};
@@ -47,7 +49,7 @@ use crate::diagnostics::errors::DefinitionErrors;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::import::ImportScope;
-use crate::plan::{CoverageStart, Plan, SourcePlan};
+use crate::plan::{CoverageStart, FillPlan, Plan, SourcePlan};
 use crate::time::Timestamp;
 
 /// The JSON schema of a definitions file, for editors. It covers the structure; only [`compile()`] resolves names.
@@ -122,6 +124,10 @@ fn backfill_target(
             past.clock_floor = past.clock_floor.max(import.newest);
         }
         plan.coverage.push(CoverageStart { since: index, source, newest_missing });
+    }
+    plan.inherit_pasts();
+    for source in FillPlan::all(served, &plan, request).into_keys() {
+        plan.sources[usize::from(source.0)].past.derived.fill = Some(index);
     }
     Ok(plan)
 }

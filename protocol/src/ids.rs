@@ -82,6 +82,12 @@ impl PartitionId {
         self.0 % Self::NUMBERS
     }
 
+    /// The partition with the same number in another source.
+    #[must_use]
+    pub const fn in_source(self, source: SourceId) -> Self {
+        Self(source.0 as u32 * Self::NUMBERS + self.number())
+    }
+
     /// The partition whose records are the imported rows of a source. No log has it.
     #[must_use]
     pub const fn import(source: SourceId) -> Self {

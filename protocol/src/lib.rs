@@ -44,6 +44,7 @@ pub mod key;
 pub mod lease;
 pub mod limits;
 pub mod log_ends;
+pub mod lookups;
 pub mod manifest;
 pub mod node_record;
 pub mod number;

@@ -38,6 +38,14 @@ pub const SEGMENT_BYTES: usize = 8 << 20;
 pub const FRAME_BYTES: usize = 256 << 10;
 /// Sources of one project: each has its own log client and its own clock in every frontier.
 pub const SOURCES_MAX: usize = 64;
+/// Lookups of a derived source. Each is a read for every event.
+pub const LOOKUPS_MAX: usize = 16;
+/// The length of a chain of lookups in which each has the key of the next.
+pub const LOOKUP_ROUNDS_MAX: usize = 4;
+/// The longest `wait` of a lookup, by which a miss delays its partition.
+pub const LOOKUP_WAIT_MAX: Span = Span::seconds(600);
+/// The looked-up values of one record.
+pub const LOOKUP_BYTES_MAX: usize = 1 << 20;
 /// Levels of one ladder: each is a pass boundary of every read.
 pub const LEVELS_MAX: usize = 16;
 /// Tiles of one ladder, over all levels. A read of the longest window scans them all.

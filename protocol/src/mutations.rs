@@ -213,6 +213,30 @@ mutations! {
     J3MissingIsNull => "j3_missing_is_null",
     /// A read before the `keep` of a table is out of range, also for a row that has not changed.
     J7LimitOfWholeTable => "j7_limit_of_whole_table",
+    /// The loader of a derived source continues after a segment whose name was taken, as if it had written that.
+    L1ContinuesAfterSuccessor => "l1_continues_after_successor",
+    /// The loader of a derived source starts without the maximum event time of the parent.
+    L2NoMaximum => "l2_no_maximum",
+    /// The copy of a record that the parent's views rejected counts in a derived source, beside the original.
+    L3CopiesReplay => "l3_copies_replay",
+    /// A derived partition switches to new definitions where its own log ends.
+    L5OwnActivation => "l5_own_activation",
+    /// A new derived partition starts without the maximum event time of its parent.
+    L6StartsWithoutMaximum => "l6_starts_without_maximum",
+    /// A lookup includes its own event.
+    L7IncludesEvent => "l7_includes_event",
+    /// A lookup reads whatever state the node has.
+    L8AnyState => "l8_any_state",
+    /// A table that still misses after `wait` is not read at the present.
+    L9NoLastRead => "l9_no_last_read",
+    /// A lookup that is out of range is null.
+    L10OutOfRangeIsNull => "l10_out_of_range_is_null",
+    /// The offsets of a parent do not stand for those of its derived sources.
+    L11OwnOffsets => "l11_own_offsets",
+    /// Records that were copied beyond an activation start no repair.
+    L12TrustsOldSegment => "l12_trusts_old_segment",
+    /// A fill drops a row that only the last read had found.
+    L13DropsAwaited => "l13_drops_awaited",
     /// The list of one field of a sequence skips the records in which it is null.
     Q1NullLosesPlace => "q1_null_loses_place",
     /// A text in a record ends at its first comma, as if commas separated the fields.

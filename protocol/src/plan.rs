@@ -2,6 +2,7 @@
 //! `measure`, `operator`, `sequence`, `calendar` and `session` windows, `derived` features, `joined` views, a `table`,
 //! `coverage`, size bounds in `entity_size`, a running `backfill`, and what a source carries over from its `past`.
 //! `metadata` has descriptions and owners, `scope` selects objects for rights, and `lineage` finds inputs.
+//! A `derived_source` has lookups, whose past a `fill` computes.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
 //! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
@@ -11,8 +12,10 @@ mod backfill;
 mod calendar;
 mod coverage;
 mod derived;
+mod derived_source;
 mod entity_size;
 mod field;
+mod fill;
 mod format;
 mod joined;
 mod key_spelling;
@@ -39,8 +42,10 @@ pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
 pub use coverage::CoverageStart;
 pub(crate) use coverage::first_whole_time;
 pub use derived::{DerivedFeature, FormulaInput, RequestValue};
+pub use derived_source::{DerivedPast, DerivedPlan, LookupInput, LookupPlan};
 pub use entity_size::{LargestEntity, LargestPage};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, NULL_SPELLINGS, ReadingVersion, RecordPart};
+pub use fill::FillPlan;
 pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
 pub use joined::{JoinInput, JoinPlan, JoinedViewPlan, ReadableView};
 pub use measure::{Measure, MeasureType};
@@ -190,7 +195,7 @@ impl Plan {
 pub struct SourcePlan {
     /// Its name in the definitions.
     pub name: String,
-    /// Kafka topic; empty for a table of files.
+    /// Kafka topic; empty for a table of files. A derived source has that of its parent, for the subjects of schemas.
     pub topic: String,
     pub format: RecordFormat,
     /// The declared fields with a path. Computed fields are inlined into the expressions that use them.
@@ -221,6 +226,8 @@ pub struct SourcePlan {
     pub past: SourcePast,
     #[serde(skip)]
     pub table: Option<TablePlan>,
+    #[serde(skip)]
+    pub derived: Option<DerivedPlan>,
 }
 
 /// The reference time against which lateness is measured.
@@ -390,6 +397,12 @@ impl ViewPlan {
         };
         let column = self.ladders[feature.ladder].columns[feature.column];
         self.measures[column.measure].result_type(feature.operator, feature.field.as_ref())
+    }
+
+    /// The greatest [`LadderPlan::reach`]; `None` if that is unbounded.
+    #[must_use]
+    pub fn reach(&self) -> Option<Span> {
+        self.ladders.iter().try_fold(Span(0), |most, ladder| Some(most.max(ladder.reach()?)))
     }
 
     /// The index among [`ViewPlan::results`] of the result of this name.

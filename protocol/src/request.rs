@@ -58,6 +58,17 @@ impl<'r> RawRequestValue<'r> {
     }
 }
 
+impl<'r> From<&'r Value> for RawRequestValue<'r> {
+    fn from(value: &'r Value) -> Self {
+        match value {
+            Value::Null => Self::Null,
+            Value::Timestamp(at) => Self::Timestamp(*at),
+            Value::Text(text) => Self::Text(Cow::Borrowed(text)),
+            other => Self::Text(other.to_string().into()),
+        }
+    }
+}
+
 /// The values of one name, one for each entity of the read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RawRequestColumn<'r> {

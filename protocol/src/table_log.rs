@@ -8,6 +8,9 @@
 //!
 //! Numbers are varints. Bytes that may be absent are preceded by their length plus one, or else by 0. From format
 //! level 4 on, the head is of another kind, which also has the `ledger`.
+//!
+//! A derived log has the same segments. Its records have the offsets of their parent, so each is preceded by its offset,
+//! its log timestamp, and whether it is admitted.
 
 mod ledger;
 
@@ -21,9 +24,10 @@ pub use self::ledger::{
 use crate::codec::{self, CodecError, StoredRecord};
 use crate::format_level::FormatLevel;
 use crate::ids::{Offset, TopicId};
+use crate::lookups::{DerivedCursor, RecordPlace};
 use crate::position::RecordFingerprint;
 use crate::time::{Span, Timestamp};
-use crate::varint::{ByteReader, CorruptState, put};
+use crate::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// A record of the source as it was found, with the headers that the loader has added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +55,8 @@ pub enum SourcePosition {
     },
     /// A hash of the name and the version of each file that is loaded.
     Files(BTreeSet<u64>),
+    /// In a derived log, whose end is the position in the parent.
+    Parent(DerivedCursor),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,7 +91,7 @@ pub struct LoaderCursor {
 pub struct SegmentHead {
     /// The offset of the first record, and the name of the segment.
     pub first: Offset,
-    /// The name of the next one. The offset before it has no record, so a segment without records has a name too.
+    /// The name of the next one. In a table log, the offset before it has no record, so that every segment has a name.
     pub end: Offset,
     /// Above that of the segment before.
     pub load_time: Timestamp,
@@ -96,6 +102,8 @@ pub struct SegmentHead {
 pub struct TableSegment {
     pub head: SegmentHead,
     pub records: Vec<TableRecord>,
+    /// In a derived log, one for each record. Empty in a table log.
+    pub places: Vec<RecordPlace>,
 }
 
 /// The head with the checksum of the compressed records.
@@ -177,6 +185,12 @@ impl SegmentHead {
     /// So many bytes at the start of a segment hold its head, unless the table has thousands of files.
     pub const USUAL_BYTES: u64 = 256 << 10;
 
+    /// `None` unless it is of a derived log.
+    #[must_use]
+    pub fn derived(&self) -> Option<&DerivedCursor> {
+        if let SourcePosition::Parent(cursor) = &self.cursor.position { Some(cursor) } else { None }
+    }
+
     /// Whether the head is longer than these first bytes of its segment.
     #[must_use]
     pub fn exceeds(start: &[u8]) -> bool {
@@ -195,7 +209,14 @@ impl TableSegment {
     /// The head is too large, or memory for the compression runs out.
     pub fn encode(&self, level: FormatLevel) -> Result<Vec<u8>, CodecError> {
         let mut records = Vec::new();
-        self.records.iter().for_each(|record| record.put(&mut records));
+        for (at, record) in self.records.iter().enumerate() {
+            if let Some(place) = self.places.get(at) {
+                put(&mut records, place.offset.into());
+                put_signed(&mut records, place.log_timestamp.0.into());
+                records.push(place.admit.into());
+            }
+            record.put(&mut records);
+        }
         let records = zstd::bulk::compress(&records, 1).map_err(|_| CodecError::Body(SealedHead::NAME))?;
         let sealed = SealedHead(self.head.clone(), crc32c::crc32c(&records));
         let head = match level >= FormatLevel::FOUR {
@@ -218,9 +239,38 @@ impl TableSegment {
         }
         let unreadable = CodecError::Body(SealedHead::NAME);
         let plain = zstd::decode_all(input.0).map_err(|_| unreadable.clone())?;
-        let mut input = ByteReader(&plain);
-        let records: Result<_, _> = (head.first + 1..head.end).map(|_| TableRecord::take(&mut input)).collect();
-        records.ok().filter(|_| input.0.is_empty()).map(|records| Self { head, records }).ok_or(unreadable)
+        Self::take(head, ByteReader(&plain)).map_err(|_| unreadable)
+    }
+
+    fn take(head: SegmentHead, mut input: ByteReader<'_>) -> Result<Self, CorruptState> {
+        let is_derived = head.derived().is_some();
+        let mut segment = Self { head, ..Self::default() };
+        while !input.0.is_empty() {
+            if is_derived {
+                segment.places.push(RecordPlace {
+                    offset: input.small()?,
+                    log_timestamp: Timestamp(input.word()?),
+                    admit: input.take(1)? != [0],
+                });
+            }
+            segment.records.push(TableRecord::take(&mut input)?);
+        }
+        let is_whole = is_derived
+            || segment.records.len() as Offset == segment.head.end.saturating_sub(segment.head.first).saturating_sub(1);
+        is_whole.then_some(segment).ok_or(CorruptState("a segment has another number of records than its head"))
+    }
+
+    /// The records from an offset on.
+    pub fn records_from(&self, offset: Offset) -> impl Iterator<Item = (RecordPlace, &TableRecord)> {
+        let SegmentHead { first, load_time, .. } = self.head;
+        let skipped = match self.head.derived() {
+            Some(_) => self.places.partition_point(|place| place.offset < offset),
+            None => offset.saturating_sub(first) as usize,
+        };
+        self.records.iter().enumerate().skip(skipped).map(move |(at, record)| {
+            let of_table = RecordPlace { offset: first + at as Offset, log_timestamp: load_time, admit: false };
+            (self.places.get(at).copied().unwrap_or(of_table), record)
+        })
     }
 }
 

@@ -624,6 +624,9 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::Bookmark(_)
             | ObjectKey::Import(..)
             | ObjectKey::Segment(..)
+            | ObjectKey::DerivedSegment(..)
+            | ObjectKey::LookupBlock(..)
+            | ObjectKey::FillIndex(..)
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
             | ObjectKey::Usage

@@ -1,7 +1,7 @@
 //! Finds the offset from which a backfill reads a partition, and the newest event that it will lack.
 
 use featuregrid_protocol::backfill::PartitionBackfill;
-use featuregrid_protocol::history::HistoryFileMetadata;
+use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::{LadderPlan, Plan, SourcePlan, ViewPlan};
 use featuregrid_protocol::position::LogCursor;
@@ -46,6 +46,26 @@ pub struct PartitionPast {
 }
 
 impl PartitionPast {
+    /// Like [`Self::find`], for a derived source, which reads only what the event history has or is about to get.
+    /// `bookmark` is the end of that, and no event so far is newer than `newest`.
+    #[must_use]
+    pub fn in_history(
+        files: &[HistoryFileMetadata],
+        bookmark: Option<HistoryLink>,
+        log: RetainedLog,
+        skip_before: Timestamp,
+        newest: Timestamp,
+    ) -> Self {
+        let (next, newest_missing) = match (files.first(), bookmark) {
+            (Some(oldest), _) => return Self::find(files, RetainedLog { begin: oldest.from.next, ..log }, skip_before),
+            (None, Some(link)) if log.earliest <= link.next => (link.next, link.max),
+            (None, None) if log.earliest <= log.begin => (log.begin, Timestamp::MIN),
+            // The history continues at a snapshot, which may be the newest one.
+            (None, _) => (Offset::MAX, newest),
+        };
+        Self { read: PartitionBackfill::from_offset(next), newest_missing }
+    }
+
     /// Starts at the last file before which all events lie before `skip_before`, or else as early as possible. `files`
     /// are consecutive, and end with the event history.
     #[must_use]

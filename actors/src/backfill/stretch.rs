@@ -74,7 +74,7 @@ impl BackfillStretch {
             }
             StretchOrigin::History => RecordDecoder::of_prepared_views(
                 backfill,
-                history.plan_at(partition, from.next),
+                history.plan_at(backfill.target.root_partition(partition), from.next),
                 partition,
                 from.into(),
             ),

@@ -10,7 +10,9 @@ mod value;
 
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
-use featuregrid_protocol::plan::{FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, TimeUnit};
+use featuregrid_protocol::plan::{
+    FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, RecordPart, TimeUnit,
+};
 use featuregrid_protocol::time::{Timestamp, epoch};
 pub use renames::SchemaComparison;
 pub use report::InputReport;
@@ -102,6 +104,10 @@ impl RecordDecoder {
     fn explain_fault(&self, record: &RawRecord<'_>, fault: &FieldFault) -> String {
         let Some(field) = self.source_plan().slots().nth(fault.slot) else { return String::new() };
         match fault.value {
+            DecodedField::Null if field.from == RecordPart::Lookups => format!(
+                "{}: the lookup has found no value, so the join key is null; add the row, or give the field a default with coalesce(...)",
+                field.name
+            ),
             DecodedField::Missing => {
                 format!("{}: {} is missing{}", field.name, field.location(), self.path_advice(field, record))
             }

@@ -164,7 +164,7 @@ impl OutsideValue {
         let inside =
             |path: &[PathStep]| (!path.is_empty()).then(|| JsonDecoder::new([Some(path)], field.rules.reading));
         Some(match (field.from, field.path.first().and_then(PathStep::name)) {
-            (RecordPart::Payload | RecordPart::Schema, _) => return None,
+            (RecordPart::Payload | RecordPart::Schema | RecordPart::Lookups, _) => return None,
             (RecordPart::Key, _) => Self::Key(inside(&field.path)),
             (RecordPart::Headers, name) => Self::Header(name?.to_owned(), inside(&field.path[1..])),
             (RecordPart::Record, Some("partition")) => Self::Partition(partition.number()),

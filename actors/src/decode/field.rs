@@ -11,6 +11,7 @@ use featuregrid_protocol::number::{NumericDomain, ParsedNumber, parse_wide};
 use featuregrid_protocol::plan::FieldKind;
 use featuregrid_protocol::plan::{FieldPlan, FieldRules, ReadingVersion, TimeUnit};
 use featuregrid_protocol::time::{Timestamp, civil, epoch};
+use featuregrid_protocol::value::Value;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 // A plain tag is cheaper to match on than one that is packed into the capacity of a string.
@@ -56,6 +57,19 @@ impl<'a> DecodedField<'a> {
     /// An object or a list of a format other than JSON.
     pub const COMPOSITE: Self = Self::Composite(Cow::Borrowed(""));
 
+    /// A single value that was looked up.
+    pub(crate) fn of_value(value: &Value) -> Self {
+        match value {
+            Value::Bool(truth) => Self::Bool(*truth),
+            Value::Int(int) if let Ok(int) = i64::try_from(*int) => Self::Int(int),
+            Value::Int(_) | Value::Decimal { .. } => Self::Number(value.to_string().into()),
+            Value::Float(float) => Self::Float(*float),
+            Value::Text(text) => Self::Text(String::from(&**text).into()),
+            Value::Timestamp(time) => Self::Time { count: time.0, unit: TimeUnit::Micros },
+            Value::Null | Value::List(_) | Value::Counts(_) | Value::Vector(_) => Self::Null,
+        }
+    }
+
     /// Text if the bytes are UTF-8.
     #[must_use]
     pub fn of_bytes(bytes: &'a [u8]) -> Self {
@@ -68,7 +82,7 @@ impl<'a> DecodedField<'a> {
     }
 
     /// The same value, without a copy of its text.
-    pub(super) fn borrowed(&self) -> DecodedField<'_> {
+    pub(crate) fn borrowed(&self) -> DecodedField<'_> {
         match self {
             Self::Number(text) => DecodedField::Number(Cow::Borrowed(text)),
             Self::Text(text) => DecodedField::Text(Cow::Borrowed(text)),

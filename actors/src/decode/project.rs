@@ -5,6 +5,7 @@
 //! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad.
 
 mod list;
+mod lookup;
 mod table;
 
 use std::borrow::Cow;
@@ -19,6 +20,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
 
+pub(crate) use self::lookup::LookupArguments;
 use self::table::CompiledRow;
 pub(super) use self::table::RowChange;
 use super::fault::{FaultKind, FieldFaults};
@@ -106,6 +108,17 @@ struct CompiledMeasure {
     is_record: bool,
 }
 
+impl CompiledKeyPart {
+    fn new(key: &JoinKey, inputs: &mut ExpressionInputs) -> Self {
+        match key {
+            JoinKey::Field(slot) => Self::Field(*slot),
+            JoinKey::Computed(key) => {
+                Self::Computed(RequiredCells::of(key, inputs), CompiledExpression::new(key, inputs))
+            }
+        }
+    }
+}
+
 impl Condition {
     fn new(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
         Self { needs: RequiredCells::of(expression, inputs), filter: CompiledFilter::new(expression, inputs) }
@@ -126,14 +139,7 @@ impl ViewProjector {
     fn new(index: u16, view: &ViewPlan) -> Self {
         let mut inputs = ExpressionInputs::default();
         let filter = view.filter.as_ref().map(|filter| Condition::new(filter, &mut inputs));
-        let keys = view.keys.iter().map(|(_, key)| match key {
-            JoinKey::Field(slot) => CompiledKeyPart::Field(*slot),
-            JoinKey::Computed(key) => CompiledKeyPart::Computed(
-                RequiredCells::of(key, &mut inputs),
-                CompiledExpression::new(key, &mut inputs),
-            ),
-        });
-        let keys = keys.collect();
+        let keys = view.keys.iter().map(|(_, key)| CompiledKeyPart::new(key, &mut inputs)).collect();
         let mut different: Vec<&Expression> = Vec::new();
         let mut measures = Vec::new();
         for measure in &view.measures {
@@ -217,41 +223,7 @@ impl ViewProjector {
 
     #[inline(always)]
     fn encode_key<'r>(&mut self, cells: &mut RecordCells<'r>, event: &ProjectionInput<'r>) -> Result<(), WrongType> {
-        self.key.clear();
-        if self.keys.is_empty() {
-            self.key.extend_from_slice(key::KEYLESS);
-        }
-        let key = &mut self.key;
-        let mut encode = |part: &str| {
-            if part.len() > KEY_PART_BYTES_MAX {
-                return Err(WrongType::REJECTS);
-            }
-            key::encode([part], key);
-            Ok(())
-        };
-        for part in &self.keys {
-            match part {
-                CompiledKeyPart::Field(slot) => {
-                    let encoded = match (&event.fields[*slot], event.source.reading) {
-                        (DecodedField::Text(text) | DecodedField::Number(text), ReadingVersion::One) => encode(text),
-                        (field, _) => {
-                            field.key(&event.source.fields[*slot]).map_or(Err(WrongType::REJECTS), |key| encode(&key))
-                        }
-                    };
-                    encoded.inspect_err(|_| cells.faults.add(*slot, FaultKind::Key, event.fields))?;
-                }
-                CompiledKeyPart::Computed(needs, program) => {
-                    cells.load(needs, &self.inputs, event)?;
-                    let encoded = program.run(&cells.row(event.ts), |cell| match cell {
-                        ExpressionCell::Text(text) => encode(text),
-                        ExpressionCell::Number(number) => encode(&number.to_string()),
-                        _ => Err(WrongType::REJECTS),
-                    });
-                    encoded.inspect_err(|_| cells.blame_key(needs, &self.inputs, event))?;
-                }
-            }
-        }
-        Ok(())
+        encode_key(&self.keys, &self.inputs, cells, event, &mut self.key)
     }
 
     fn measure<'r>(
@@ -344,6 +316,51 @@ impl ViewProjector {
         }
         Ok((present, bad))
     }
+}
+
+/// Replaces `key` by the canonical key of an event.
+#[inline]
+fn encode_key<'r>(
+    parts: &[CompiledKeyPart],
+    inputs: &ExpressionInputs,
+    cells: &mut RecordCells<'r>,
+    event: &ProjectionInput<'r>,
+    key: &mut Vec<u8>,
+) -> Result<(), WrongType> {
+    key.clear();
+    if parts.is_empty() {
+        key.extend_from_slice(key::KEYLESS);
+    }
+    let mut encode = |part: &str| {
+        if part.len() > KEY_PART_BYTES_MAX {
+            return Err(WrongType::REJECTS);
+        }
+        key::encode([part], key);
+        Ok(())
+    };
+    for part in parts {
+        match part {
+            CompiledKeyPart::Field(slot) => {
+                let encoded = match (&event.fields[*slot], event.source.reading) {
+                    (DecodedField::Text(text) | DecodedField::Number(text), ReadingVersion::One) => encode(text),
+                    (field, _) => {
+                        field.key(&event.source.fields[*slot]).map_or(Err(WrongType::REJECTS), |key| encode(&key))
+                    }
+                };
+                encoded.inspect_err(|_| cells.faults.add(*slot, FaultKind::Key, event.fields))?;
+            }
+            CompiledKeyPart::Computed(needs, program) => {
+                cells.load(needs, inputs, event)?;
+                let encoded = program.run(&cells.row(event.ts), |cell| match cell {
+                    ExpressionCell::Text(text) => encode(text),
+                    ExpressionCell::Number(number) => encode(&number.to_string()),
+                    _ => Err(WrongType::REJECTS),
+                });
+                encoded.inspect_err(|_| cells.blame_key(needs, inputs, event))?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether an input had the wrong type and its field allows that.

@@ -7,6 +7,7 @@ mod backfill;
 mod draft;
 mod exploded;
 mod last_record;
+mod lookups;
 mod schemas;
 mod table;
 mod triggers;
@@ -25,6 +26,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 pub(crate) use self::draft::DraftTimes;
 use self::last_record::LastRecord;
+use self::lookups::LookupSlots;
 use super::DecodedChunk;
 use super::extract::FieldExtractor;
 use super::fault::{FaultKind, FieldFault, FieldFaults};
@@ -193,6 +195,8 @@ pub struct RecordDecoder {
     prepared: Option<Box<Self>>,
     /// If the current record is a replayed dead letter, the offset at which the views rejected it.
     rejected_at: Option<Offset>,
+    /// Set for a derived source.
+    lookups: Option<Box<LookupSlots>>,
 }
 
 /// The chunk being filled.
@@ -230,6 +234,7 @@ impl RecordDecoder {
         let imported_until = plan.imported_until(partition.source());
         let faults = FieldFaults::default();
         Self {
+            lookups: LookupSlots::new(&plan, partition),
             partition,
             plan,
             extractor,
@@ -314,7 +319,8 @@ impl RecordDecoder {
         Some(outcome)
     }
 
-    /// Like [`Self::record`], for a record that was read from columns instead of a payload.
+    /// Like [`Self::record`], for a record that was read from columns instead of a payload. For a derived source, it
+    /// has the fields of the parent.
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
         self.rejected_at = None;
         self.process(event.offset, |this| {
@@ -325,6 +331,9 @@ impl RecordDecoder {
             }
             let source = this.source();
             let Some(ts) = event.event_time else { return this.without_time(event.fields) };
+            if this.lookups.is_some() {
+                return this.classify_with_lookups(event, ts);
+            }
             if !this.extractor.may_rewrite(event.fields) {
                 return this.classify_event(source, event, ts);
             }
@@ -388,6 +397,7 @@ impl RecordDecoder {
         }
         self.position.next = offset + 1;
         self.faults.list.clear();
+        self.pass_start(offset);
         let outcome = classify(self);
         let deltas = &mut self.open.deltas;
         deltas.records += 1;
@@ -416,6 +426,9 @@ impl RecordDecoder {
             return RecordOutcome::Dead(DeadReason::TooLarge);
         }
         self.rejected_at = if record.admit { record.headers.rejected_offset() } else { None };
+        if let Some(Err(outcome)) = self.lookups.as_mut().map(|lookups| lookups.begin_record(record)) {
+            return outcome;
+        }
         if let Some(triggers) = &mut self.triggers {
             triggers.begin_record(record.headers);
         }
@@ -431,6 +444,7 @@ impl RecordDecoder {
             return RecordOutcome::Dead(reason);
         }
         self.extractor.complete(record, &mut fields);
+        self.write_lookups(0, &mut fields);
         let Some(ts) = self.event_time(&fields) else {
             return self.without_time(&fields);
         };
@@ -510,6 +524,9 @@ impl RecordDecoder {
             self.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
         }
         let source = source_of(&self.plan, self.partition);
+        if let Some(lookups) = &self.lookups {
+            lookups.count_doubts(row.unwrap_or(0), &mut self.open.deltas);
+        }
         self.faults.rounding.begin_event();
         let id = event_id(source, event.fields, max_before, &mut self.faults);
         let event = &mut ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
@@ -552,7 +569,10 @@ impl RecordDecoder {
 
     /// Skips to `next`, past offsets without records: transaction markers, compacted records, the end of a fetch.
     pub fn advance_to(&mut self, next: Offset) {
-        self.position.next = self.position.next.max(next);
+        if next > self.position.next {
+            self.position.next = next;
+            self.pass_start(next);
+        }
     }
 
     /// Whether the open chunk has reached the size of a frame.
@@ -606,6 +626,7 @@ impl RecordDecoder {
         (self.extractor, self.projectors) = compile(&plan, self.partition);
         self.open = OpenChunk::at(&self.position, self.projectors.len());
         self.imported_until = plan.imported_until(self.partition.source());
+        self.lookups = LookupSlots::new(&plan, self.partition);
         self.plan = plan;
         self.prepared = None;
         self.faults.rounding = RoundingTally::default();

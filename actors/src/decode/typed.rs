@@ -149,6 +149,7 @@ pub(super) fn by_rules<'r>(
         _ if field.is_null(rules) => ExpressionCell::Null,
         (ValueType::Bool, _) => ExpressionCell::Bool(field.truth(rules)?),
         (ValueType::Timestamp, _) => ExpressionCell::Timestamp(field.timestamp(rules, level)?),
+        (ValueType::Float, DecodedField::Float(float)) if float.is_finite() => ExpressionCell::Float(float + 0.0),
         (ValueType::Float, _) => match field.text()?.trim().parse::<f64>().ok()? {
             float if float.is_nan() => ExpressionCell::Null,
             // Adding zero turns -0 into 0, as expressions expect.

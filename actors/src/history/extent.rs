@@ -3,6 +3,7 @@
 use featuregrid_protocol::history::{HistoryFileStart, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::import::ReplayedEvents;
+use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +68,21 @@ impl HistoryExtent {
             None => Timestamp::MIN,
         };
         (lost.is_some() || newest_missing > Timestamp::MIN).then_some(HistoryGap { newest_missing, end: to, lost })
+    }
+
+    /// That of a derived partition together with the files of its parent before `start`.
+    #[must_use]
+    pub fn after_parent(&self, parent: &Self, start: LogCursor) -> Self {
+        let own = self.bookmark.filter(|link| link.next >= start.next);
+        let seam = HistoryLink { next: start.next, max: start.max, logged: start.max, applied: Timestamp::MIN };
+        Self {
+            start: parent.start.filter(|first| first.from < start.next),
+            bookmark: own.or((start.max > Timestamp::MIN).then_some(seam)),
+            // Until its first record, a partition has an end but no files.
+            end: own.map_or(0, |_| self.end),
+            is_table: false,
+            replayed: parent.replayed,
+        }
     }
 
     /// The next file that must exist after a link, or else the oldest one, if that is known.

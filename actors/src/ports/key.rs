@@ -25,6 +25,9 @@
 //! health/0000499536/0000000002-00000000000000000005   what incarnation 5 of node 2 has served in that hour since 1970
 //! health/reference                        what served values are compared with
 //! table/00002/00000000000000012345        the segment of the table log of source 2 that begins at this offset
+//! derived/00003/0000001/00000000000000012345   the same for partition 1 of the derived source 3
+//! lookups/enriched/5f1c09a2d4e3b876       lookups that a fill has computed
+//! lookups/enriched/fill-00000000000000000007   lists those that count after the fill of entry 7
 //! copy/record                             in a copy of a store: whether it is complete
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
@@ -35,6 +38,7 @@ use featuregrid_protocol::history::HistoryFileName;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportId;
 use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
+use featuregrid_protocol::lookups::BlockId;
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::SchemaId;
@@ -85,6 +89,12 @@ pub enum ObjectKey {
     Import(String, ImportId, Option<Offset>),
     /// The segment of a table log that begins at this offset.
     Segment(SourceId, Offset),
+    /// The same for a partition of a derived source.
+    DerivedSegment(PartitionId, Offset),
+    /// Of a derived source: a block of filled lookups.
+    LookupBlock(String, BlockId),
+    /// Of a derived source: the index of the fill that this entry began.
+    FillIndex(String, ControlIndex),
     /// The name of a node.
     NodeName(NodeId),
     /// The profiles of an hour and an incarnation.
@@ -123,6 +133,10 @@ pub enum ObjectPrefix {
     Imports,
     /// The table log of a source.
     Segments(SourceId),
+    /// The log of a partition of a derived source.
+    DerivedSegments(PartitionId),
+    /// The blocks and the indexes of all fills.
+    Lookups,
     Health,
 }
 
@@ -157,6 +171,9 @@ impl ObjectKey {
                 | Self::SinkFile(..)
                 | Self::Import(..)
                 | Self::Segment(..)
+                | Self::DerivedSegment(..)
+                | Self::LookupBlock(..)
+                | Self::FillIndex(..)
                 | Self::Health(..)
                 | Self::HealthReference
                 | Self::Usage
@@ -178,6 +195,9 @@ impl ObjectKey {
                 | Self::History(_)
                 | Self::Import(..)
                 | Self::Segment(..)
+                | Self::DerivedSegment(..)
+                | Self::LookupBlock(..)
+                | Self::FillIndex(..)
                 | Self::SinkFile(..)
         )
     }
@@ -244,6 +264,19 @@ impl ObjectKey {
                 let (source, first) = name.split_once('/')?;
                 Self::Segment(SourceId(source.parse().ok()?), first.parse().ok()?)
             }
+            "derived" => {
+                let (source, rest) = name.split_once('/')?;
+                let (number, first) = rest.split_once('/')?;
+                let partition = PartitionId::of(SourceId(source.parse().ok()?), number.parse().ok()?)?;
+                Self::DerivedSegment(partition, first.parse().ok()?)
+            }
+            "lookups" => {
+                let (source, object) = name.split_once('/')?;
+                match object.strip_prefix("fill-") {
+                    Some(index) => Self::FillIndex(source.into(), ControlIndex(index.parse().ok()?)),
+                    None => Self::LookupBlock(source.into(), BlockId(u64::from_str_radix(object, 16).ok()?)),
+                }
+            }
             "usage" if name == "reads" => Self::Usage,
             "health" if name == "reference" => Self::HealthReference,
             "health" => {
@@ -297,6 +330,11 @@ impl fmt::Display for ObjectKey {
             Self::Import(source, id, Some(row)) => write!(f, "import/source={source}/{id}/{row:020}"),
             Self::Import(source, id, None) => write!(f, "import/source={source}/{id}/index"),
             Self::Segment(source, first) => write!(f, "table/{:05}/{first:020}", source.0),
+            Self::DerivedSegment(partition, first) => {
+                write!(f, "{}{first:020}", ObjectPrefix::DerivedSegments(*partition).path())
+            }
+            Self::LookupBlock(source, id) => write!(f, "lookups/{source}/{:016x}", id.0),
+            Self::FillIndex(source, index) => write!(f, "lookups/{source}/fill-{:020}", index.0),
             Self::Health(hour, by) => write!(f, "health/{hour:010}/{:010}-{:020}", by.node.0, by.boot),
             Self::HealthReference => write!(f, "health/reference"),
             Self::Usage => write!(f, "usage/reads"),
@@ -326,6 +364,10 @@ impl ObjectPrefix {
             Self::History => "history/".to_owned(),
             Self::Imports => "import/".to_owned(),
             Self::Segments(source) => format!("table/{:05}/", source.0),
+            Self::DerivedSegments(partition) => {
+                format!("derived/{:05}/{:07}/", partition.source().0, partition.number())
+            }
+            Self::Lookups => "lookups/".to_owned(),
             Self::Health => "health/".to_owned(),
             Self::SinkPositions => "sink-position/".to_owned(),
             Self::SinkDeadLetters => "sink-dead/".to_owned(),

@@ -43,9 +43,9 @@ impl RangeState {
         };
         match backfill.cursor(*partition, positions) {
             Some(cursor) if chunk.to.saturating_sub(cursor.next) <= BACKFILL_TAIL_OFFSETS_MAX => {
-                self.tails
-                    .entry(*partition)
-                    .or_insert_with(|| LiveTail { from: chunk.from, rows: RowBatch::default() });
+                // The first frame of a new derived partition passes the records that only the parent's history has.
+                let from = chunk.from.max(backfill.at.offsets.get(*partition));
+                self.tails.entry(*partition).or_insert_with(|| LiveTail { from, rows: RowBatch::default() });
             }
             _ => _ = self.tails.remove(partition),
         }

@@ -9,6 +9,7 @@ use featuregrid_protocol::plan::{FormulaInput, LadderLevel, MissingPolicy, Plan,
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::max_event_time;
+use super::lookup_marks::FeatureMarks;
 use crate::aggregate::{AnswerSpec, BasicSlots, CollectionKind};
 use crate::expression::DerivedEvaluators;
 use crate::window::{LadderBounds, LadderShape, WindowIndex};
@@ -62,6 +63,8 @@ pub(crate) struct FeatureLayout {
     /// Values at earlier evaluation times have partial coverage.
     pub(crate) whole_from: Timestamp,
     pub(crate) reach: Option<LadderLevel>,
+    /// Set if it uses lookups.
+    pub(crate) marks: Option<FeatureMarks>,
 }
 
 /// A window that a feature reads.
@@ -202,12 +205,17 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
         let group = &shape.groups[own.target.group];
         // The lifetime follows the windows.
         let row = own.target.window.unwrap_or(group.windows.len());
+        let marks = FeatureMarks::new(view, feature, shape, before);
         let is_plain = is_of_cells && !group.anchor.is_decaying() && feature.shift != WindowShift::Current;
         FeatureLayout {
             ladder: feature.ladder,
             column: feature.column,
             shift: feature.shift,
-            basic: shape.cells.basic_slots(row, feature.column, feature.operator).filter(|_| is_plain),
+            basic: shape
+                .cells
+                .basic_slots(row, feature.column, feature.operator)
+                .filter(|_| is_plain && marks.is_none()),
+            marks,
             own,
             baseline: baseline.map(|baseline| access(baseline.window, None)),
             answer,

@@ -213,9 +213,13 @@ impl Shard {
         let absent = if evaluation_time.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
         let too_old = found.and_then(|evaluation_time| self.newest_outside_max_age(at, &layout, plan, evaluation_time));
         let time = evaluation_time.map_or_else(|| nominal_time(as_of), |evaluation_time| evaluation_time.at);
-        let of_feature = |shard: &Self, feature: &FeatureLayout| match found {
-            None => feature.null_with_status(absent, time),
-            Some(_) => shard.reading(&layout, plan, feature, time, before),
+        let of_feature = |shard: &Self, feature: &FeatureLayout| {
+            let mut reading = match found {
+                None => feature.null_with_status(absent, time),
+                Some(_) => shard.reading(&layout, plan, feature, time, before),
+            };
+            reading.inexact_input |= shard.is_in_doubt(at, &layout, plan, feature);
+            reading
         };
         for result in results {
             let is_too_old = too_old.is_some_and(|newest| plan.ages_with(*result, newest, time));
@@ -332,6 +336,7 @@ impl Shard {
         let needed = results.iter().filter_map(|result| view.dependencies.get(*result)).flatten();
         for feature in needed.filter_map(|needed| view.features.get(*needed)) {
             wanted[feature.own.group] = true;
+            feature.marks.iter().flat_map(|marks| &marks.windows).for_each(|window| wanted[window.group] = true);
             if let Some(baseline) = &feature.baseline {
                 wanted[baseline.group] = true;
             }
@@ -446,6 +451,7 @@ impl Shard {
         };
         reading.partial_coverage = is_cut | (evaluation_time < feature.whole_from);
         reading.rounded = rounded;
+        reading.inexact_input |= feature.marks.as_ref().is_some_and(|marks| self.has_marked_row(shape, marks));
         reading
     }
 }

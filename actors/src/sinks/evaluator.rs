@@ -186,7 +186,7 @@ impl SinkEvaluator {
                         sent.row(0),
                     )?;
                     earliest = earliest.min(reading.evaluation_time);
-                    Self::fill(record, wanted, reading)?;
+                    self.fill(record, wanted, reading)?;
                 }
             }
             Some(earliest)

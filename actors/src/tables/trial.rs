@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::lookups::RecordPlace;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::row::{RESTORED_ROW, Row};
@@ -39,6 +40,14 @@ impl<'r> From<&'r TableRecord> for RawRecord<'r> {
             headers: RecordHeaders::new(&record.headers),
             ..Self::default()
         }
+    }
+}
+
+impl<'r> RawRecord<'r> {
+    /// A record of a segment.
+    #[must_use]
+    pub fn at(RecordPlace { offset, log_timestamp, admit }: RecordPlace, record: &'r TableRecord) -> Self {
+        Self { offset, log_timestamp, admit, ..record.into() }
     }
 }
 

@@ -71,7 +71,11 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
     fn append(&mut self, is_complete: bool) -> Result<(), LoadError> {
         let ends_first_load = is_complete && self.lacks_first_load();
         let load_time = self.ports.now().max(self.head.load_time + Span::TICK);
-        let mut segment = TableSegment { head: SegmentHead::default(), records: std::mem::take(&mut self.records) };
+        let mut segment = TableSegment {
+            head: SegmentHead::default(),
+            records: std::mem::take(&mut self.records),
+            places: Vec::new(),
+        };
         self.bytes = 0;
         let mut first = self.head.end;
         loop {

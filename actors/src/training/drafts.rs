@@ -68,7 +68,7 @@ impl RecordDrafter {
         self.order = order;
     }
 
-    /// The decoder, for loading the schemas of the next record. `None` if the plan lacks the partition's source.
+    /// The decoder, for loading the schemas of the next record. `None` if its records get no drafts.
     pub fn decoder_mut(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
         self.decoders.of(partition)
     }
@@ -129,7 +129,8 @@ struct DraftDecoders {
 impl DraftDecoders {
     #[inline]
     fn of(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
-        self.plan.source(partition.source())?;
+        // The lookups of a record are found by its offset, in order.
+        self.plan.source(partition.source()).filter(|source| source.derived.is_none())?;
         let new = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0));
         Some(self.used.entry(partition).or_insert_with(|| self.idle.remove(&partition).unwrap_or_else(new)))
     }

@@ -98,6 +98,11 @@ impl HistoryFacts {
         *newest = time.max(*newest);
     }
 
+    /// Notes what the input of another reading of the events has lacked.
+    pub fn add_missing_of(&mut self, other: &Self) {
+        other.newest_missing.iter().for_each(|(source, time)| self.add_missing(*source, *time));
+    }
+
     /// The outcomes of all records.
     #[must_use]
     pub fn counters(&self) -> PartitionCounters {

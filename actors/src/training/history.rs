@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
-use featuregrid_protocol::position::{LogCursor, PartitionPosition};
+use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPosition};
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -382,6 +382,9 @@ impl TrainingHistory {
         let source = partition.decoder.source_plan();
         let counts_as_happened = source.table.is_some() && source.past.first_load_end.is_none();
         let applied_at = if counts_as_happened { Some(Timestamp::MIN) } else { applied_at };
+        // The history of a derived source continues that of its parent, which another node may have written later.
+        let floor = if source.past.derived.is_recorded { partition.span.last_applied_at } else { Timestamp::MIN };
+        let applied_at = applied_at.map(|time| time.max(floor));
         let visible_from = partition.check(offset, applied_at, self.needs_applied_at)?;
         let mut times: Option<DraftTimes> = None;
         let outcome = read(&mut partition.decoder, &mut |event| {
@@ -445,7 +448,11 @@ impl TrainingHistory {
         self.spill_if_full()?;
         let mut facts = HistoryFacts { views: self.retention.views, ..HistoryFacts::default() };
         for (id, mut partition) in self.partitions {
-            *facts.counters.entry(id.source()).or_default() += &partition.decoder.position().counters;
+            let mut counters = partition.decoder.position().counters.clone();
+            if partition.decoder.source_plan().repeats_parent() {
+                counters = PartitionCounters { views: counters.views, ..PartitionCounters::default() };
+            }
+            *facts.counters.entry(id.source()).or_default() += &counters;
             facts.rounding.entry(id.source()).or_default().add(&partition.decoder.take_rounding());
             facts.partitions.insert(id, partition.span);
             if partition.timeline != EventTimeline::default() {

@@ -1,6 +1,7 @@
 //! The queries of a training set: view, key, evaluation time and visibility cutoff.
 
 use std::collections::BTreeMap;
+
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
@@ -128,7 +129,8 @@ impl QueryScope {
         self.has_times |= other.has_times;
     }
 
-    fn reach(&mut self, source: SourceId, time: Timestamp) {
+    /// Lets the events of a source count from this time on.
+    pub fn reach(&mut self, source: SourceId, time: Timestamp) {
         let earliest = self.earliest.entry(source).or_insert(time);
         *earliest = time.min(*earliest);
     }
@@ -148,7 +150,9 @@ impl QueryScope {
     /// [`TrainingHistoryError::UnknownPartition`] if a token has records of a partition that was not read.
     pub fn check(&self, plan: &Plan, facts: &HistoryFacts) -> Result<(), TrainingHistoryError> {
         let is_missing = |(partition, offset): &(&PartitionId, &Offset)| {
-            **offset > 0 && !partition.is_import() && !facts.partitions.contains_key(partition)
+            **offset > 0
+                && !partition.is_import()
+                && [**partition, plan.root_partition(**partition)].iter().all(|it| !facts.partitions.contains_key(it))
         };
         match self.token_ends.0.iter().find(is_missing) {
             Some((&partition, &offset)) => {
@@ -200,10 +204,8 @@ const OFFSET_BYTES: usize = 24;
 impl TrainingQueries {
     #[must_use]
     pub fn new(plan: Arc<Plan>, known: TrainingMode) -> Self {
-        let reach =
-            |view: &ViewPlan| view.ladders.iter().try_fold(Span(0), |most, ladder| Some(most.max(ladder.reach()?)));
         Self {
-            reaches: plan.views.iter().map(reach).collect(),
+            reaches: plan.views.iter().map(ViewPlan::reach).collect(),
             plan,
             scope: QueryScope::new(known),
             list: Vec::new(),
@@ -232,6 +234,7 @@ impl TrainingQueries {
                 InternedCutoff::At(*time)
             }
             (TrainingMode::AsKnown, VisibilityCutoff::Token(token)) => {
+                let token = &*self.plan.token_of(self.plan.views[view].source, token);
                 // The views of one spine row share a token.
                 if self.tokens.last() != Some(token) {
                     self.heap_bytes += size_of::<OffsetVector>() + token.0.len() * OFFSET_BYTES;
@@ -310,6 +313,11 @@ impl TrainingQueries {
         self.loaded_at =
             facts.partitions.iter().filter_map(|(id, span)| Some((id.source(), span.loaded_at?))).collect();
         self.timelines.clone_from(&facts.timelines);
+        for source in self.plan.derived_sources() {
+            // The ids of views are among them, and equal no doubt counter.
+            let counted = facts.counters.get(&source).into_iter().flat_map(|counters| counters.views.keys().copied());
+            Arc::make_mut(&mut self.plan).sources[usize::from(source.0)].past.derived.doubts.extend(counted);
+        }
         if !facts.newest_missing.is_empty() {
             let plan = Arc::make_mut(&mut self.plan);
             for (source, missing) in &facts.newest_missing {

@@ -36,10 +36,15 @@ pub enum CrashPoint {
     AfterSegment,
     /// A comparison has read the source of a table, and has appended nothing yet.
     InComparison,
+    /// The loader of a derived source has made the lookups of a segment, and has not appended it.
+    BeforeDerivedSegment,
+    AfterDerivedSegment,
+    /// A fill has stored its blocks, but not their index.
+    InFill,
 }
 
 impl CrashPoint {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 14] = [
         Self::InUpload,
         Self::UploadToCas,
         Self::CasToCommit,
@@ -51,6 +56,9 @@ impl CrashPoint {
         Self::AfterSwitch,
         Self::AfterSegment,
         Self::InComparison,
+        Self::BeforeDerivedSegment,
+        Self::AfterDerivedSegment,
+        Self::InFill,
     ];
 
     /// The name used in the environment variables.
@@ -68,6 +76,9 @@ impl CrashPoint {
             Self::AfterSwitch => "after_switch",
             Self::AfterSegment => "after_segment",
             Self::InComparison => "in_comparison",
+            Self::BeforeDerivedSegment => "before_derived_segment",
+            Self::AfterDerivedSegment => "after_derived_segment",
+            Self::InFill => "in_fill",
         }
     }
 

@@ -45,11 +45,13 @@ pub enum ObstacleCause {
     Clock,
     /// Work in the background keeps failing.
     Task,
+    /// The loader of a derived source cannot go on.
+    Lookup,
 }
 
 impl ObstacleCause {
     /// The values of the label `cause`, in the order of the variants.
-    pub const NAMES: [&str; 14] = [
+    pub const NAMES: [&str; 15] = [
         "log",
         "append",
         "dead_letters",
@@ -64,6 +66,7 @@ impl ObstacleCause {
         "disk",
         "clock",
         "task",
+        "lookup",
     ];
 
     #[must_use]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use featuregrid_actors::explain::{EntityReplay, EventListing, EventOutcome};
+use featuregrid_actors::explain::{EntityReplay, EventListing, EventOutcome, ListedEvent};
 use featuregrid_actors::shard::{EntityExplanation, ExplainQuery};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::key;
@@ -95,16 +95,18 @@ fn events(
     let (_, listing) = explain(replay, entity, result, |_| true);
     let lines: BTreeMap<_, _> =
         replay.records_of(entity.view).map(|it| ((it.partition, it.raw.offset), it.written.at.line)).collect();
-    let described = listing.events.into_iter().map(|((time, partition, place), (outcome, value))| {
-        let is_outside = !windows.is_empty() && !windows.iter().any(|window| window.contains(&time));
-        let outcome = match outcome {
-            EventOutcome::Counted if time >= entity.as_of => "not before as_of",
-            EventOutcome::Counted if is_outside => "outside the window",
-            other => other.name(),
-        };
-        let value = value.map(|value| format!(", {value}")).unwrap_or_default();
-        format!("line {}: {time}{value}, {outcome}", lines[&(partition, place.offset())])
-    });
+    let described =
+        listing.events.into_iter().map(|((time, partition, place), ListedEvent { outcome, value, lookups })| {
+            let is_outside = !windows.is_empty() && !windows.iter().any(|window| window.contains(&time));
+            let outcome = match outcome {
+                EventOutcome::Counted if time >= entity.as_of => "not before as_of",
+                EventOutcome::Counted if is_outside => "outside the window",
+                other => other.name(),
+            };
+            let value = value.map(|value| format!(", {value}")).unwrap_or_default();
+            let lookups: String = lookups.iter().map(|it| format!("; {} is {}", it.name, it.value)).collect();
+            format!("line {}: {time}{value}, {outcome}{lookups}", lines[&(partition, place.offset())])
+        });
     described.collect()
 }
 
@@ -127,7 +129,7 @@ fn explain(
     for record in replay.records_of(entity.view).filter(|record| is_included(record)) {
         let new_decoder = || events.decoder_of_events(replay.plan, record.partition, LogCursor::start(0));
         let decoder = decoders.entry(record.partition).or_insert_with(new_decoder);
-        decoder.set_json_payloads(record.written.parts.is_json);
+        record.prepare(decoder);
         decoder.record(&record.raw);
         events.take(decoder);
     }

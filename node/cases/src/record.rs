@@ -31,6 +31,7 @@ impl CaseRecord {
         let mut records = Vec::new();
         for list in entries(section.value)? {
             let source = SourceId(list.position_in("source or table", &names)? as u16);
+            plan.sources[usize::from(source.0)].require_own_events().map_err(|why| list.mistake(why))?;
             let (kind, home) = if plan.is_table(source) { ("table", "rows") } else { ("source", "events") };
             if section.name != home {
                 return Err(list.mistake(format!("`{}` is a {kind}; move it to `{home}`", list.name)));

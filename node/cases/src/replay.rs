@@ -1,4 +1,8 @@
 //! Decodes the records of a case in their order, and evaluates its reads as `featuregrid eval` does.
+//!
+//! `lookups` passes the records on to derived sources.
+
+mod lookups;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,7 +20,7 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::FeatureReading;
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading};
 
 use crate::document::CaseMistake;
 use crate::read::CaseRead;
@@ -28,6 +32,8 @@ const ROW_BYTES_MAX: usize = 1 << 30;
 pub(crate) struct CaseReplay<'c> {
     pub(crate) plan: &'c Arc<Plan>,
     pub(crate) records: Vec<ReplayedRecord<'c>>,
+    /// The same records as derived sources have them.
+    derived: Vec<ReplayedRecord<'c>>,
 }
 
 pub(crate) struct ReplayedRecord<'c> {
@@ -38,6 +44,35 @@ pub(crate) struct ReplayedRecord<'c> {
     /// What is wrong with it.
     pub(crate) problem: Option<String>,
     pub(crate) rows: RowBatch,
+    /// In a derived source, its encoded lookups.
+    lookups: Option<Vec<u8>>,
+}
+
+impl<'c> ReplayedRecord<'c> {
+    fn decode(
+        decoder: &mut RecordDecoder,
+        written: &'c CaseRecord,
+        raw: RawRecord<'c>,
+        lookups: Option<Vec<u8>>,
+    ) -> Self {
+        let partition = decoder.partition();
+        let record =
+            Self { written, partition, raw, outcome: ACCEPTED, problem: None, rows: RowBatch::default(), lookups };
+        record.prepare(decoder);
+        let Some(outcome) = decoder.record(&record.raw) else { unreachable!("the record has the next offset") };
+        Self {
+            problem: decoder.explain(&record.raw, outcome).map(|quotation| quotation.reveal()),
+            outcome: outcome.refusal().unwrap_or(if decoder.faults().is_empty() { ACCEPTED } else { PARTLY_USED }),
+            rows: decoder.cut().map(|chunk| chunk.rows).unwrap_or_default(),
+            ..record
+        }
+    }
+
+    /// Must precede the decoding of `raw`.
+    pub(crate) fn prepare(&self, decoder: &mut RecordDecoder) {
+        decoder.set_json_payloads(self.written.parts.is_json);
+        decoder.set_filled_lookups(self.lookups.as_deref());
+    }
 }
 
 /// All results of one entity of a feature view or a table.
@@ -46,6 +81,7 @@ pub(crate) struct EntityReadings {
     pub(crate) key: Vec<u8>,
     pub(crate) as_of: Timestamp,
     pub(crate) sent: TypedRequestColumns,
+    edge: EdgePrecision,
     pub(crate) readings: Vec<FeatureReading>,
 }
 
@@ -66,15 +102,12 @@ impl<'c> CaseReplay<'c> {
                 record.parts.to_raw(plan, record.source, next).map_err(|error| CaseMistake::new(record.at, error))?;
             let new_decoder = || RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
             let decoder = decoders.entry(partition).or_insert_with(new_decoder);
-            decoder.set_json_payloads(record.parts.is_json);
-            let Some(outcome) = decoder.record(&raw) else { unreachable!("the record has the next offset") };
-            let problem = decoder.explain(&raw, outcome).map(|quotation| quotation.reveal());
-            let outcome = outcome.refusal().unwrap_or(if decoder.faults().is_empty() { ACCEPTED } else { PARTLY_USED });
-            let rows = decoder.cut().map(|chunk| chunk.rows).unwrap_or_default();
-            records.push(ReplayedRecord { written: record, partition, raw, outcome, problem, rows });
+            records.push(ReplayedRecord::decode(decoder, record, raw, None));
         }
-        let replay = Self { plan, records };
-        replay.refuse_ties().map(|()| replay)
+        let mut replay = Self { plan, records, derived: Vec::new() };
+        replay.refuse_ties()?;
+        plan.derived_sources().into_iter().try_for_each(|source| replay.derive(source))?;
+        Ok(replay)
     }
 
     /// In files, the loader chooses between such rows by more than their order.
@@ -94,7 +127,8 @@ impl<'c> CaseReplay<'c> {
 
     /// The records of the source of a feature view or a table.
     pub(crate) fn records_of(&self, view: usize) -> impl Iterator<Item = &ReplayedRecord<'c>> {
-        self.records.iter().filter(move |record| record.written.source == self.plan.views[view].source)
+        let source = self.plan.views[view].source;
+        self.records.iter().chain(&self.derived).filter(move |record| record.partition.source() == source)
     }
 
     /// `view` is a read index.
@@ -120,7 +154,8 @@ impl<'c> CaseReplay<'c> {
 
     fn read_entity(&self, read: &CaseRead<'_>, view: usize, key: Vec<u8>) -> Result<EntityReadings, CaseMistake> {
         let sent = read.request_values(self.plan, view)?;
-        let mut entity = EntityReadings { view, key, as_of: read.as_of, sent, readings: Vec::new() };
+        let mut entity =
+            EntityReadings { view, key, as_of: read.as_of, sent, edge: EdgePrecision::Exact, readings: Vec::new() };
         self.compute(&mut entity).map_err(|error| CaseMistake::new(read.at, error))?;
         Ok(entity)
     }
@@ -132,7 +167,7 @@ impl<'c> CaseReplay<'c> {
         for record in self.records_of(entity.view) {
             history.register_partition(record.partition)?;
             if let Some(decoder) = history.decoder_mut(record.partition) {
-                decoder.set_json_payloads(record.written.parts.is_json);
+                record.prepare(decoder);
             }
             history.record(record.partition, &record.raw, None)?;
         }
@@ -148,7 +183,10 @@ impl QueryHandler for SingleQuery<'_> {
     }
 
     fn on_results(&mut self, batch: &ResultBatch) {
-        self.0.readings.extend(batch.results().flat_map(|result| result.to_reading().readings));
+        for result in batch.results() {
+            self.0.edge = result.context.edge;
+            self.0.readings.extend(result.to_reading().readings);
+        }
     }
 }
 

@@ -58,7 +58,11 @@ impl<'p> LineageGraph<'p> {
         // Of `VIEW` or `VIEW:FEATURE`.
         let view = |entry: &str| view_boxes.get(entry.split(':').next()?).copied();
         let mut graph = Self::default();
-        graph.boxes.extend(sources.iter().filter(|it| !it.is_table).map(|it| source(&it.name)));
+        graph.boxes.extend(sources.iter().filter(|it| !it.is_table && it.parent.is_empty()).map(|it| source(&it.name)));
+        for it in sources.iter().filter(|it| !it.lookups.is_empty()) {
+            let looked_up = it.lookups.iter().filter_map(|lookup| view(&lookup.view));
+            graph.add(source(&it.name), looked_up.chain([source(&it.parent)]));
+        }
         for it in views {
             graph.add(view_boxes[&*it.name], [source(&it.source)]);
         }
@@ -126,6 +130,16 @@ sinks:
 
     fn edges(graph: &LineageGraph<'_>) -> String {
         graph.edges.iter().map(|(from, to)| format!("{}>{}", from.name, to.name)).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_derived_source_follows_its_parent_and_its_lookups() {
+        let derived = "  more: { from: pay, with: { before: a }, fields: { k: before.n } }\nfeature_views:";
+        let text = DEFINITIONS.replace("feature_views:", derived).replace("pay, features: { m", "more, features: { m");
+        let definitions = CurrentDefinitions::compile(text, false, None).unwrap();
+        let graph = LineageGraph::of(&definitions).through(LineageBox { kind: DefinitionKind::Source, name: "more" });
+        assert_eq!(edges(&graph), "more>b pay>more pay>a a>more b>scores scores>alerts");
+        assert!(graph.draw(None).into_string().contains("source more"));
     }
 
     #[test]

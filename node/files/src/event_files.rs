@@ -45,12 +45,13 @@ pub struct EventFile<'p> {
     input: InputFile,
     plan: &'p Plan,
     id: SourceId,
+    /// For a derived source, its parent: no file has a column for a lookup.
     source: &'p SourcePlan,
 }
 
 impl<'p> EventFile<'p> {
     pub fn new(plan: &'p Plan, id: SourceId, input: InputFile) -> Self {
-        Self { input, plan, id, source: &plan.sources[usize::from(id.0)] }
+        Self { input, plan, id, source: &plan.sources[usize::from(plan.root_source(id).0)] }
     }
 
     fn path(&self) -> &Path {

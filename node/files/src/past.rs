@@ -6,9 +6,12 @@
 //! Parts: `listing` finds the files of the history, `partition` checks their sequence, and `history_file` and `import`
 //! fetch files. [`checksums`] protects a file of the history. [`HistoryReader`] serves commands that run without a
 //! node, and [`verify_past`] checks everything. A node adds its log, in `featuregrid_server::past`.
+//!
+//! A derived source has the past of its parent up to its start, and the lookups of its last `fill`.
 
 pub mod checksums;
 mod error;
+mod fill;
 mod history_file;
 mod import;
 mod listing;
@@ -17,6 +20,7 @@ mod partition;
 mod verify;
 
 pub use self::error::PastError;
+pub use self::fill::{BlockStore, FillCleaner, FilledLookups, StoredFills};
 pub use self::history_file::{CheckedHistoryFile, ListedHistoryFile};
 pub use self::import::{fetch_import_file, open_import};
 pub use self::listing::HistoryListing;

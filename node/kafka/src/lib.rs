@@ -105,7 +105,7 @@ impl SourceTopics {
 
     fn follow(&self, plan: &Plan) {
         for (topic, source) in self.0.iter().zip(&plan.sources) {
-            topic.get_or_init(|| if source.table.is_some() { String::new() } else { source.topic.clone() });
+            topic.get_or_init(|| if source.has_segments() { String::new() } else { source.topic.clone() });
         }
     }
 

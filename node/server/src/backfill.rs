@@ -33,12 +33,20 @@ pub struct NodeBackfills {
     /// The last backfill whose past events this node has read.
     last_read: Mutex<Option<ControlIndex>>,
     progress: Mutex<BackfillProgress>,
+    /// What the fill does that this node runs, if any.
+    pub(crate) fill_state: Mutex<Option<String>>,
 }
 
 impl NodeBackfills {
     #[must_use]
     pub fn new(services: Arc<NodeServices>, rate: Option<u32>) -> Arc<Self> {
-        Arc::new(Self { services, rate, last_read: Mutex::default(), progress: Mutex::default() })
+        Arc::new(Self {
+            services,
+            rate,
+            last_read: Mutex::default(),
+            progress: Mutex::default(),
+            fill_state: Mutex::default(),
+        })
     }
 
     pub fn start(self: &Arc<Self>) -> TaskHandle {

@@ -103,6 +103,8 @@ pub struct NodeConfig {
     pub history: Option<HistorySettings>,
     /// `backfill.rate`
     pub backfill_rate: Option<u32>,
+    /// `None` if repairs are off.
+    pub repair_pause: Option<Span>,
     /// `serve.listen`
     pub listen: String,
     /// `serve.feast`; `None` is off. With TLS and without access control, that is the default.
@@ -183,6 +185,7 @@ impl NodeConfig {
             snapshot_interval: Span::parse(interval).map_err(|_| missing("store.snapshot_interval"))?,
             prices: (effective.get("store.prices") != Some("off")).then_some(PriceList::UsEast1),
             history: text("store.url").and_then(|_| history(effective)),
+            repair_pause: effective.get("backfill.repair").and_then(|text| Span::parse(text).ok()),
             backfill_rate: effective.get("backfill.rate").and_then(|text| text.parse().ok()),
             listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
             feast: listen("serve.feast").filter(|listen| listen.is_explicit || !is_unprotected),

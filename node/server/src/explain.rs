@@ -16,7 +16,7 @@ use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 
-pub(crate) use self::scan::schemas;
+pub(crate) use self::scan::{filled_lookups, schemas};
 use crate::past::read_in_background;
 use crate::services::NodeServices;
 

@@ -12,6 +12,7 @@
 //! | [`node`] | starts and stops the parts of a node; its status |
 //! | [`store`] | checks and copies the object store as a whole |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
+//! | `derived` | the loaders, fills and repairs of derived sources |
 //! | [`tables`] | the loaders of tables |
 //! | `explain` | reads the past records behind a value |
 //! | [`backfill`] | reads past events for new features |
@@ -35,6 +36,7 @@ pub mod changes;
 pub mod client;
 pub mod cluster;
 pub mod config;
+mod derived;
 pub mod disk;
 mod explain;
 pub mod health;

@@ -35,6 +35,7 @@ use crate::cluster::ownership::{OwnershipTask, OwnershipTaskError};
 use crate::cluster::peers::{ClusterMembers, PeerRequests};
 use crate::cluster::snapshots::SnapshotTask;
 use crate::cluster::snapshots::inventory::InventoryError;
+use crate::derived::DerivedSources;
 use crate::disk::{DataDir, DataDirError};
 use crate::health::{HealthMonitor, HealthSettings};
 use crate::history::{HistorySettings, HistoryWriter};
@@ -96,6 +97,8 @@ pub struct NodeSettings {
     pub sinks: SinkSettings,
     /// Records per second that a backfill may read; `None` is unlimited.
     pub backfill_rate: Option<u32>,
+    /// `backfill.repair`; `None` if it is off.
+    pub repair_pause: Option<Span>,
     /// For the files of tables in buckets.
     pub s3: S3Options,
     pub health: HealthSettings,
@@ -127,6 +130,7 @@ impl NodeSettings {
             kafka: None,
             sinks: SinkSettings::default(),
             backfill_rate: None,
+            repair_pause: Some(Span::seconds(60)),
             s3: S3Options::default(),
             health: HealthSettings::default(),
         }
@@ -192,6 +196,7 @@ pub struct Node {
     pub snapshots: SnapshotTask,
     pub backfills: Arc<NodeBackfills>,
     pub tables: Arc<NodeTables>,
+    pub(crate) derived: Arc<DerivedSources>,
     pub sinks: Arc<NodeSinks>,
     pub health: Arc<HealthMonitor>,
     pub(crate) usage: Arc<UsageTracker>,

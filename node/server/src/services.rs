@@ -3,14 +3,16 @@
 mod members;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::backfill;
 use featuregrid_actors::memory::SHORT_PERCENT;
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_base::log::{EventLog, OpenLog};
-use featuregrid_base::memory;
 use featuregrid_base::retry::RetryPolicy;
+use featuregrid_base::{clock, memory};
 use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::control::ControlChange;
@@ -55,6 +57,8 @@ pub struct NodeServices {
     pub schemas: Arc<SchemaCatalog>,
     pub table_sources: Arc<TableSources>,
     pub table_logs: Arc<TableLogs>,
+    /// Makes this node write the event history of all partitions now.
+    pub history_flush: Arc<AtomicBool>,
 
     pub router: Arc<ReadRouter>,
     pub assignment: ShardAssignment,
@@ -92,6 +96,11 @@ impl NodeServices {
         }
         let owned = self.ownership.owned().all();
         (owned.len() == self.router.ranges() as usize).then(|| durable(&owned, &self.progress))
+    }
+
+    /// Whether this node proposes what the cluster needs only one time, such as the end of a backfill.
+    pub(crate) fn is_coordinator(&self) -> bool {
+        backfill::is_coordinator(&self.router.replicas().view(), clock::monotonic())
     }
 
     pub(crate) fn is_short_of_memory(&self) -> bool {

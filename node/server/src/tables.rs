@@ -6,7 +6,7 @@
 mod commands;
 mod loader;
 mod logged_rows;
-mod old_segments;
+pub(crate) mod old_segments;
 mod ports;
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::plan::{BackfillPlan, Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::TableLedger;
 use parking_lot::Mutex;
@@ -40,6 +40,8 @@ pub struct NodeTables {
     loaders: Mutex<BTreeMap<SourceId, RunningLoader>>,
     /// The name of the node whose loader has last answered a sink of this node.
     loader_nodes: Mutex<BTreeMap<SourceId, String>>,
+    /// What the loaders and the repairs of derived sources tell other nodes, by the name of their source and task.
+    pub(crate) derived_statuses: Mutex<BTreeMap<(String, &'static str), LoaderStatus>>,
 }
 
 /// Stops the loaders on drop.
@@ -54,7 +56,13 @@ impl Drop for LoaderGuard<'_> {
 impl NodeTables {
     #[must_use]
     pub fn new(services: Arc<NodeServices>, backfills: Arc<NodeBackfills>) -> Arc<Self> {
-        Arc::new(Self { services, backfills, loaders: Mutex::default(), loader_nodes: Mutex::default() })
+        Arc::new(Self {
+            services,
+            backfills,
+            loaders: Mutex::default(),
+            loader_nodes: Mutex::default(),
+            derived_statuses: Mutex::default(),
+        })
     }
 
     /// Those of the loaders that this node runs.
@@ -111,13 +119,22 @@ impl NodeTables {
     fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
         TableStaging::of(served, &table.name).filter(|staging| {
             let has_begun = || self.services.table_logs.of(table.source).stage(staging.index).is_some();
-            !staging.is_served || self.backfills.has_read(staging.index) || has_begun()
+            // The past of a derived source is read after its fill, which needs the new rows.
+            let is_looked_up = |it: &BackfillPlan| {
+                it.fills.keys().any(|source| it.target.looked_up(*source).any(|view| view.id == table.id))
+            };
+            !staging.is_served
+                || served.backfill().is_some_and(is_looked_up)
+                || self.backfills.has_read(staging.index)
+                || has_begun()
         })
     }
 
     pub(crate) async fn answer(&self, request: TableRequest) -> TableReply {
         match request {
-            TableRequest::Statuses => TableReply::Statuses(self.statuses()),
+            TableRequest::Statuses => TableReply::Statuses(
+                self.statuses().into_iter().chain(self.derived_statuses.lock().values().cloned()).collect(),
+            ),
             TableRequest::Load(table, mode) => {
                 // Staged rows are not served, so the caller asks again until the switch.
                 let serves = |loader: &&RunningLoader| loader.staging().is_none_or(|staging| !staging.is_served);

@@ -14,6 +14,7 @@
 
 pub(crate) mod access;
 mod clients;
+mod derived;
 pub mod feature_status;
 pub mod freshness;
 mod health;

@@ -39,7 +39,7 @@ pub(super) struct ApplyArguments {
     #[command(flatten)]
     confirm: ConfirmArguments,
     /// End the running backfill or import; the definitions stay as they are.
-    #[arg(long, conflicts_with_all = ["definitions", "from_now", "rebuild", "allow_gap", "detach", "only"])]
+    #[arg(long, conflicts_with_all = ["definitions", "from_now", "rebuild", "refill", "allow_gap", "detach", "only"])]
     cancel: bool,
     /// Exit with 4 if the cluster refuses the change [env: FEATUREGRID_DETAILED_EXIT_CODE=true].
     #[arg(long)]
@@ -116,7 +116,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     if cancel && output == OutputFormat::Table {
         say!("the backfill is cancelled");
     }
-    waiting.finish(&mut client, begun, output, json!({})).await
+    waiting.finish(&mut client, &address, begun, output, json!({})).await
 }
 
 /// With `--only`, waits for the changes of other owners.

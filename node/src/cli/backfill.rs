@@ -1,4 +1,7 @@
 //! What `plan`, `apply`, `import` and `status` share: the flags of a backfill, its changes, its progress and its end.
+//! `repair` waits for the lookups of the events that have arrived meanwhile.
+
+mod repair;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -17,10 +20,11 @@ use featuregrid_protocol::wire::v1::{
 use featuregrid_server::client::NodeChannel;
 use serde_json::{Value, json};
 
+use self::repair::RepairOutcome;
 use super::output::{OutputFormat, print_warnings, table};
 use super::progress::ProgressLine;
 
-/// The exit code if `--wait` ends before the backfill does.
+/// The exit code if `--wait` ends before the backfill does, or the repair that completes it.
 const STILL_RUNNING: u8 = 3;
 /// The progress line is drawn at this pace. Each poll asks all nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -31,11 +35,14 @@ const BAR_WIDTH: u64 = 24;
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ChangeArguments {
     /// Read no past events: new features begin empty.
-    #[arg(long, conflicts_with_all = ["rebuild", "allow_gap"])]
+    #[arg(long, conflicts_with_all = ["rebuild", "refill", "allow_gap"])]
     pub(super) from_now: bool,
     /// Views to compute again from past events, with commas.
     #[arg(long, value_name = "VIEW", value_delimiter = ',')]
     pub(super) rebuild: Vec<String>,
+    /// Derived sources whose lookups to compute again for all past events, with commas.
+    #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
+    refill: Vec<String>,
     /// Continue although whole features become partial, or files of the event history are lost.
     #[arg(long)]
     allow_gap: bool,
@@ -50,6 +57,9 @@ impl ChangeArguments {
         if !self.rebuild.is_empty() {
             level.require(FormatLevel::THREE, "--rebuild")?;
         }
+        if !self.refill.is_empty() {
+            level.require(FormatLevel::FOUR, "--refill")?;
+        }
         let request = definitions.request();
         // A node of an earlier release would report the lines of the merged text.
         if level < FormatLevel::FOUR && !request.files.is_empty() {
@@ -57,7 +67,7 @@ impl ChangeArguments {
         }
         let backfill = level >= FormatLevel::THREE && !self.from_now;
         let allow_gap = backfill && self.allow_gap;
-        Ok(ApplyRequest { backfill, rebuild: self.rebuild.clone(), allow_gap, ..request })
+        Ok(ApplyRequest { backfill, rebuild: self.rebuild.clone(), refill: self.refill.clone(), allow_gap, ..request })
     }
 }
 
@@ -76,20 +86,29 @@ impl WaitArguments {
     pub(super) async fn finish(
         &self,
         client: &mut AdminClient<NodeChannel>,
+        address: &str,
         mut begun: ApplyResponse,
         output: OutputFormat,
         mut report: Value,
     ) -> anyhow::Result<ExitCode> {
         let detaches = self.detach || std::env::var("FEATUREGRID_DETACH").is_ok_and(|value| value == "true");
         let mut backfill = None;
+        let mut repair = RepairOutcome::default();
         if begun.backfills {
             let wait = if detaches { Some(Duration::ZERO) } else { self.wait };
+            let began = Instant::now();
             let status = follow(client, begun.control_index, wait).await?;
             match status.state.as_str() {
                 "running" => {}
                 "switched" => (begun.control_index, begun.at) = (status.end_index, status.at.clone()),
                 "failed" => bail!("the backfill has failed, and nothing has changed: {}", status.failure),
                 _ => bail!("the backfill was cancelled, or replaced by other definitions"),
+            }
+            if status.state == "switched" && !detaches {
+                repair =
+                    repair::follow(address, status.control_index, wait.map(|it| it.saturating_sub(began.elapsed())))
+                        .await;
+                print_warnings(&repair.warnings);
             }
             backfill = Some(status);
         }
@@ -103,7 +122,7 @@ impl WaitArguments {
             report["changes"] = changes_json(&changes);
             report["partial_features"] = partial_as_json(&partial_features);
             report["usage"] = super::usage::as_json(&usage);
-            report["warnings"] = warnings.into();
+            report["warnings"] = [warnings, repair.warnings].concat().into();
             report["backfill"] = backfill.as_ref().map(status_json).into();
             say!("{report}");
         } else if is_running {
@@ -117,7 +136,11 @@ impl WaitArguments {
             let row = |at: &ActivationOffset| vec![at.source.clone(), at.partition.to_string(), at.offset.to_string()];
             table(&["source", "partition", "from offset"], &at.iter().map(row).collect::<Vec<_>>());
         }
-        Ok(if is_running && !detaches { ExitCode::from(STILL_RUNNING) } else { ExitCode::SUCCESS })
+        Ok(if (is_running || repair.is_running) && !detaches {
+            ExitCode::from(STILL_RUNNING)
+        } else {
+            ExitCode::SUCCESS
+        })
     }
 }
 
@@ -146,13 +169,17 @@ async fn follow(
         if last.state != "running" || wait.is_some_and(|wait| began.elapsed() >= wait) {
             return Ok(last);
         }
-        if let Some(slowest) =
-            last.nodes.iter().max_by_key(|node| (node.records_left, node.waiting_for != "the switch"))
-        {
+        if let Some(slowest) = slowest(&last.nodes) {
             line.show(|| progress(slowest));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// All nodes wait for the one that runs a fill.
+fn slowest(nodes: &[NodeBackfill]) -> Option<&NodeBackfill> {
+    let filling = nodes.iter().find(|node| node.waiting_for.starts_with("the lookups of"));
+    filling.or_else(|| nodes.iter().max_by_key(|node| (node.records_left, node.waiting_for != "the switch")))
 }
 
 fn time_left(node: &NodeBackfill) -> Option<Span> {
@@ -182,8 +209,9 @@ fn summary(status: &BackfillStatus) -> Option<String> {
 
 pub(super) fn show_status(status: &BackfillStatus) {
     say!("");
+    let noun = if status.is_repair { "repair" } else { "backfill" };
     if status.state != "running" {
-        return say!("backfill {} has FAILED: {}", status.control_index, escaped(&status.failure));
+        return say!("{noun} {} has FAILED: {}", status.control_index, escaped(&status.failure));
     }
     let row = |node: &NodeBackfill| {
         let left = time_left(node).map_or_else(|| "-".to_owned(), |left| left.to_string());
@@ -198,7 +226,10 @@ pub(super) fn show_status(status: &BackfillStatus) {
     if !status.imported_source.is_empty() {
         say!("an import of `{}` is running", status.imported_source);
     }
-    let heading = [&*format!("backfill {}", status.control_index), "records done", "left", "time left", "waiting for"];
+    if status.is_repair {
+        say!("a repair is replacing approximate lookups");
+    }
+    let heading = [&*format!("{noun} {}", status.control_index), "records done", "left", "time left", "waiting for"];
     table(&heading, &status.nodes.iter().map(row).collect::<Vec<_>>());
 }
 
@@ -213,6 +244,7 @@ pub(super) fn status_json(status: &BackfillStatus) -> Value {
     json!({
         "control_index": status.control_index, "state": status.state, "failure": status.failure, "nodes": nodes,
         "imported_source": (!status.imported_source.is_empty()).then_some(&status.imported_source),
+        "repair": status.is_repair,
     })
 }
 

@@ -145,6 +145,11 @@ fn show(plan: &Plan) {
     table(&["view", "entity", "keys", "source", "features"], &rows.collect::<Vec<_>>());
     say!("");
     largest_entity::show(plan);
+    let lookups = lookup_rows(plan);
+    if !lookups.is_empty() {
+        say!("");
+        table(&["derived source", "from", "lookup", "view", "results", "wait"], &lookups);
+    }
     if !plan.joined_views.is_empty() {
         let rows = plan.joined_views.iter().map(|view| {
             let joins: Vec<&str> = view.joins.iter().map(|join| plan.views[join.view].name.as_str()).collect();
@@ -201,4 +206,16 @@ mod tests {
         let memory = memory(&old, &new);
         assert!(matches!(memory[..], [("user_spend", Some(before), Some(after))] if before < after), "{memory:?}");
     }
+}
+
+fn lookup_rows(plan: &Plan) -> Vec<Vec<String>> {
+    let mut rows = Vec::new();
+    for (source, derived) in plan.declared_derived() {
+        for (at, lookup) in derived.lookups.iter().enumerate() {
+            let results: Vec<&str> = derived.inputs.iter().filter(|it| it.lookup == at).map(|it| &*it.result).collect();
+            let names = [&source.name, &derived.parent_name, &lookup.name, &lookup.view];
+            rows.push(names.into_iter().cloned().chain([results.join(", "), lookup.wait.to_string()]).collect());
+        }
+    }
+    rows
 }

@@ -162,7 +162,8 @@ async fn kafka(config: &NodeConfig, plan: Option<&Plan>) -> Option<Finding> {
         Ok(cluster) => cluster,
         Err(error) => return Some(finding(WHAT, Verdict::Bad, error.to_string())),
     };
-    let topics: Vec<String> = plan.sources.iter().map(|it| it.topic.clone()).filter(|it| !it.is_empty()).collect();
+    let sources = plan.sources.iter().filter(|it| it.derived.is_none());
+    let topics: Vec<String> = sources.map(|it| it.topic.clone()).filter(|it| !it.is_empty()).collect();
     let asked = cluster.clone();
     let wanted = topics.clone();
     let missing = OutagePolicy::Fail.spawn_request(move || missing_topics(&asked, &wanted)).await;

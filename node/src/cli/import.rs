@@ -135,7 +135,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
         say!("this import is in force already");
         return Ok(ExitCode::SUCCESS);
     }
-    arguments.waiting.finish(&mut client, begun.change.unwrap_or_default(), *output, report).await
+    arguments.waiting.finish(&mut client, &arguments.address, begun.change.unwrap_or_default(), *output, report).await
 }
 
 struct PreparedFiles {

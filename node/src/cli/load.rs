@@ -82,6 +82,18 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
             workload.display().view
         );
     }
+    if let Some(first) = plan.sources.first().filter(|source| source.derived.is_some()) {
+        bail!(
+            "the events go to the first source, but `{}` is derived; start a cluster with its parent first",
+            first.name
+        );
+    }
+    if let Some(derived) = plan.sources.iter().find(|source| arguments.verify && source.derived.is_some()) {
+        bail!(
+            "--verify cannot check a cluster with the derived source `{}`; leave it out, or use `featuregrid chaos`",
+            derived.name
+        );
+    }
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
     let log = KafkaLog::new(&KafkaCluster::new(&arguments.brokers, settings)?, SourceTopics::of(&plan))?;
     let settings = LoadSettings {

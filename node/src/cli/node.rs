@@ -200,6 +200,7 @@ impl<'c> PreparedNode<'c> {
             kafka: cluster,
             sinks: config.sinks.clone(),
             backfill_rate: config.backfill_rate,
+            repair_pause: config.repair_pause,
             s3: store.s3,
             health: config.health,
         };

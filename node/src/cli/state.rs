@@ -9,7 +9,7 @@ use anyhow::bail;
 use clap::Subcommand;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::retry::RetryPolicy;
-use featuregrid_base::say;
+use featuregrid_base::{remark, say};
 use featuregrid_protocol::wire::v1::GetDigestRequest;
 use featuregrid_server::client;
 use featuregrid_server::config::FlagValue;
@@ -109,7 +109,11 @@ async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<Dig
     let folder = WorkFolder::open(config.data.as_deref())?;
     let deadline = Instant::now() + arguments.wait;
     let node = PreparedNode::new(&config)?.start(folder.path(), OutagePolicy::Fail).await?;
-    let ends = node.log_ends()?;
+    let plan = node.plans.latest();
+    if plan.loaded_derived().next().is_some() {
+        remark!("lookups that the object store lacks are read anew, so the digest may differ from that of a cluster");
+    }
+    let ends = plan.with_derived_ends(node.log_ends()?);
     let reached = node.reaches(&ends, deadline).await;
     let halted = node.progress.any_halted();
     if !reached || halted.is_some() {

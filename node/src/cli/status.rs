@@ -19,6 +19,7 @@ use serde_json::json;
 use super::backfill;
 use super::errors::at;
 use super::output::{OutputFormat, table};
+use super::tables::derived_notes;
 
 /// `featuregrid status`
 #[derive(Debug, clap::Args)]
@@ -71,7 +72,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "partial_features": backfill::partial_as_json(&state.partial_features),
         "backfill": state.backfill.as_ref().map(backfill::status_json),
         "truncated_sources": state.truncated_sources, "imports": imports::as_json(&state.imports),
-        "schema_conflicts": state.schema_conflicts,
+        "schema_conflicts": state.schema_conflicts, "derived_sources": state.derived_sources,
         "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
         "keys": state.keys, "state_bytes": state.state_bytes, "memory_budget_bytes": state.memory_budget_bytes,
         "passivated_keys": state.passivated_keys, "passivated_bytes": state.passivated_bytes,
@@ -282,6 +283,10 @@ fn show(state: &GetStatusResponse) {
         &["view", "rows", "applied", "duplicate", "rejected"],
         &state.views.iter().map(row).collect::<Vec<Vec<String>>>(),
     );
+    for (name, derived) in &state.derived_sources {
+        say!("");
+        derived_notes(derived).for_each(|line| say!("{name}: {line}"));
+    }
     imports::show(&state.imports);
     backfill::show_partial(&state.partial_features);
     state.truncated_sources.iter().for_each(|source| say!("{}", truncation_warning(source)));

@@ -165,5 +165,20 @@ fn notes(table: &v1::TableSummary) -> impl Iterator<Item = String> {
     let stale = (*stale_rows > 0).then(|| {
         format!("{stale_rows} stale rows stay, whose file is gone or whose new row is rejected; `featuregrid tables sync {name} --prune` withdraws them")
     });
-    [reason, load, stale].into_iter().flatten().chain(warnings.iter().map(|warning| format!("warning: {warning}")))
+    [reason, load, stale]
+        .into_iter()
+        .flatten()
+        .chain(table.derived.iter().flat_map(derived_notes))
+        .chain(warnings.iter().map(|warning| format!("warning: {warning}")))
+}
+
+pub(super) fn derived_notes(derived: &v1::DerivedSummary) -> impl Iterator<Item = String> {
+    let v1::DerivedSummary { parent, copied, refused, records_behind, later, rounded, unfilled, filled, .. } = derived;
+    let records = format!("{copied} records of `{parent}` copied, {refused} refused, {records_behind} behind");
+    let marks = (derived.needs_repair || later + rounded + unfilled > 0).then(|| {
+        let state = if derived.needs_repair { "a repair is due" } else { "all are repaired" };
+        format!("approximate lookups so far: {later} later, {rounded} rounded, {unfilled} unfilled; {state}")
+    });
+    let fill = (*filled > 0).then(|| format!("backfill {} has computed {filled} lookups", derived.fill_index));
+    [Some(records), marks, fill].into_iter().flatten()
 }

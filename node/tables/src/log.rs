@@ -1,7 +1,9 @@
 //! What a node knows of a table log in the object store: the names of its segments and the head of the last one.
+//! Each partition of a derived source has such a log too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
@@ -17,13 +19,19 @@ use parking_lot::{Condvar, Mutex, RwLock};
 /// Far below the age at which segments are deleted, so that a node never waits for a name that is gone.
 const LISTING_INTERVAL: Duration = Duration::from_secs(600);
 const FIRST_LISTING_TIMEOUT: Duration = Duration::from_secs(15);
+const RECENT_SEGMENTS: usize = 2;
 
 /// For each table whose first load has ended, the offset after it.
 pub type FirstLoads = RwLock<BTreeMap<SourceId, Offset>>;
 
 #[derive(Debug)]
 pub struct TableLog {
-    pub source: SourceId,
+    pub partition: PartitionId,
+    is_derived: bool,
+    /// For a derived log, the end of its parent.
+    pub expected_end: AtomicU64,
+    /// Set by a reader that has reached the known end.
+    pub is_awaited: AtomicBool,
     store: Arc<dyn ObjectStore>,
     first_loads: Arc<FirstLoads>,
     known: Mutex<KnownSegments>,
@@ -34,6 +42,8 @@ pub struct TableLog {
 struct KnownSegments {
     names: BTreeSet<Offset>,
     last: SegmentHead,
+    /// The newest small segments, which a reader is about to ask for.
+    recent: BTreeMap<Offset, Arc<[u8]>>,
     /// `None` before the first listing.
     listed_at: Option<Instant>,
     failure: Option<ClassifiedError>,
@@ -44,7 +54,52 @@ struct KnownSegments {
 impl TableLog {
     /// It is empty until [`Self::refresh`].
     pub fn new(store: Arc<dyn ObjectStore>, source: SourceId) -> Self {
-        Self { source, store, first_loads: Arc::default(), known: Mutex::default(), listed: Condvar::new() }
+        Self { is_derived: false, ..Self::derived(store, PartitionId::of_table(source)) }
+    }
+
+    /// Like [`Self::new`], for a partition of a derived source.
+    #[must_use]
+    pub fn derived(store: Arc<dyn ObjectStore>, partition: PartitionId) -> Self {
+        Self {
+            partition,
+            is_derived: true,
+            expected_end: AtomicU64::new(0),
+            is_awaited: AtomicBool::new(false),
+            store,
+            first_loads: Arc::default(),
+            known: Mutex::default(),
+            listed: Condvar::new(),
+        }
+    }
+
+    /// The name of the segment that begins at this offset.
+    #[must_use]
+    pub fn key(&self, first: Offset) -> ObjectKey {
+        if self.is_derived {
+            ObjectKey::DerivedSegment(self.partition, first)
+        } else {
+            ObjectKey::Segment(self.partition.source(), first)
+        }
+    }
+
+    #[must_use]
+    pub fn prefix(&self) -> ObjectPrefix {
+        if self.is_derived {
+            ObjectPrefix::DerivedSegments(self.partition)
+        } else {
+            ObjectPrefix::Segments(self.partition.source())
+        }
+    }
+
+    /// Saves the readers of a derived log a request for a segment that exists.
+    pub fn remember(&self, first: Offset, encoded: &Arc<[u8]>) {
+        if self.is_derived && (encoded.len() as u64) < SegmentHead::USUAL_BYTES {
+            let recent = &mut self.known.lock().recent;
+            recent.insert(first, Arc::clone(encoded));
+            if recent.len() > RECENT_SEGMENTS {
+                recent.pop_first();
+            }
+        }
     }
 
     /// Makes it note the end of the first load in `first_loads`.
@@ -85,10 +140,14 @@ impl TableLog {
     /// # Errors
     /// As [`Self::refresh`].
     pub async fn list(&self) -> Result<Vec<(Offset, ListedObject)>, LogError> {
-        let listed = try_list(&*self.store, ObjectPrefix::Segments(self.source)).await.ok_or_else(|| self.outage())?;
-        let named = listed
-            .into_iter()
-            .filter_map(|it| if let ObjectKey::Segment(_, first) = it.key { Some((first, it)) } else { None });
+        let listed = try_list(&*self.store, self.prefix()).await.ok_or_else(|| self.outage())?;
+        let named = listed.into_iter().filter_map(|it| {
+            if let ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first) = it.key {
+                Some((first, it))
+            } else {
+                None
+            }
+        });
         let named: Vec<_> = named.collect();
         if let Some((last, _)) = named.last() {
             self.add(self.head(*last).await?.ok_or_else(|| self.outage())?);
@@ -107,7 +166,7 @@ impl TableLog {
         known.names.insert(head.first);
         // Below format level 4, only the head that the loader adds has a ledger.
         if head.end > known.last.end || head.end == known.last.end && head.cursor.ledger.report.is_some() {
-            self.first_loads.write().extend(head.cursor.first_load.map(|load| (self.source, load.end)));
+            self.first_loads.write().extend(head.cursor.first_load.map(|load| (self.partition.source(), load.end)));
             known.last = head;
         }
     }
@@ -142,11 +201,13 @@ impl TableLog {
     /// The segment with an offset below the known end; `None` if it has been deleted.
     pub async fn segment_with(&self, offset: Offset) -> Result<Option<TableSegment>, LogError> {
         let Some(first) = self.known.lock().names.range(..=offset).next_back().copied() else { return Ok(None) };
-        let key = ObjectKey::Segment(self.source, first);
-        let Some(object) = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())? else {
-            return self.list().await.map(|_| None);
-        };
-        let segment = TableSegment::decode(&object.bytes).map_err(|error| self.damaged(&key, &error));
+        let key = self.key(first);
+        let mut bytes = self.known.lock().recent.remove(&first);
+        if bytes.is_none() {
+            bytes = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?.map(|object| object.bytes);
+        }
+        let Some(bytes) = bytes else { return self.list().await.map(|_| None) };
+        let segment = TableSegment::decode(&bytes).map_err(|error| self.damaged(&key, &error));
         self.known.lock().damage = segment.as_ref().err().map(ClassifiedError::damaged);
         Ok(Some(segment?).filter(|segment| offset < segment.head.end))
     }
@@ -168,20 +229,21 @@ impl TableLog {
     pub fn lost_segment(&self, name: &str, wanted: Offset, earliest: Offset) -> LogError {
         LogError::LostSegment {
             table: name.trim_start_matches("table:").to_owned(),
-            partition: PartitionId::of_table(self.source),
-            object: format!("{}/{}", self.store.location(), ObjectKey::Segment(self.source, wanted)),
+            partition: self.partition,
+            object: format!("{}/{}", self.store.location(), self.key(wanted)),
             wanted,
             earliest,
         }
     }
 
     async fn head(&self, first: Offset) -> Result<Option<SegmentHead>, LogError> {
-        let key = ObjectKey::Segment(self.source, first);
+        let key = self.key(first);
         let mut start =
             try_get(&*self.store, &key, Some(0..SegmentHead::USUAL_BYTES)).await.map_err(|_| self.outage())?;
         if start.as_ref().is_some_and(|start| SegmentHead::exceeds(&start.bytes)) {
             start = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?;
         }
+        start.iter().for_each(|start| self.remember(first, &start.bytes));
         start.map(|start| SegmentHead::decode(&start.bytes)).transpose().map_err(|error| self.damaged(&key, &error))
     }
 
@@ -190,7 +252,7 @@ impl TableLog {
     }
 
     fn unavailable(&self, why: String) -> LogError {
-        let what = format!("{}/{}", self.store.location(), ObjectPrefix::Segments(self.source).path());
+        let what = format!("{}/{}", self.store.location(), self.prefix().path());
         LogError::Unavailable { what, why, help: "check the object store" }
     }
 

@@ -13,6 +13,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::lookups::is_recorded;
 use crate::spine::Spine;
 
 pub(crate) const NO_HISTORY_ADVICE: &str =
@@ -134,18 +135,27 @@ impl<'a> CompletenessCheck<'a> {
         self.spine.views(self.plan)?;
         let mut reads = self.spine.reads(self.plan);
         reads.retain(|_, view| !self.replaced.contains(&self.plan.views[*view].source));
+        // The events of a derived source whose lookups are computed come from the history of its parent.
+        let mut stored: Vec<SourceId> = (0..self.plan.sources.len() as u16).map(SourceId).collect();
+        for id in self.plan.derived_sources() {
+            if !self.replaced.is_empty() || !self.reader.served_plan()?.is_some_and(|it| is_recorded(self.plan, id, it))
+            {
+                stored[usize::from(id.0)] = self.plan.root_source(id);
+            }
+        }
         let mut incomplete = IncompleteRows::default();
         for (number, row) in self.spine.rows.iter().enumerate() {
             let mut worst = None;
             for (read, view) in &reads {
                 let Some((as_of, cutoff)) = row.query(*read) else { continue };
                 let view = &self.plan.views[*view];
-                let source = &self.plan.source_of(view).name;
+                let source = &self.plan.sources[usize::from(stored[usize::from(view.source.0)].0)].name;
                 let coverage = self.coverage.sources.get(source);
                 let complete_until = coverage.and_then(|it| it.complete_until);
                 let gap = match (cutoff, self.mode) {
                     (VisibilityCutoff::Token(token), _)
-                        if !coverage.is_some_and(|it| covers(it, view.source, token)) =>
+                        if !coverage
+                            .is_some_and(|it| covers(it, view.source, &self.plan.token_of(view.source, token))) =>
                     {
                         Gap::Token
                     }

@@ -17,7 +17,7 @@ mod table_files;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 use featuregrid_actors::training::{DraftBatch, RecordDrafter};
 use featuregrid_files::event_files::{EventFeed, InputPiece, SharedSchemas};
 use featuregrid_files::past::HistoryReader;
@@ -25,7 +25,7 @@ use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 
-pub(crate) use self::groups::{FileGroup, list};
+pub(crate) use self::groups::{FileGroup, list, list_unfilled};
 pub use self::records::{AppendableRecord, read_records};
 pub(crate) use self::sink::{EventFindings, EventSink, EventTotals};
 use crate::{TrainingOptions, parallel};
@@ -45,6 +45,12 @@ impl EventInput {
         Some(source_of(plan, argument).ok()?.1)
     }
 
+    /// The source of the records of a file, unless they name another.
+    pub(crate) fn source(&self, plan: &Plan) -> Option<SourceId> {
+        let Self::File(argument) = self else { return None };
+        Some(source_of(plan, argument).ok()?.0)
+    }
+
     /// Whether it cannot be read a second time.
     pub(crate) fn is_pipe(&self, plan: &Plan) -> bool {
         self.path(plan).is_some_and(|path| path.exists() && !path.is_file() && !path.is_dir())
@@ -57,10 +63,7 @@ pub(crate) fn histories(inputs: &[EventInput]) -> impl Iterator<Item = &HistoryR
 
 /// The tables for which there are files. Those take the place of their history.
 pub(crate) fn replaced_tables(plan: &Plan, inputs: &[EventInput]) -> Vec<SourceId> {
-    let named = |input: &EventInput| {
-        if let EventInput::File(argument) = input { source_of(plan, argument).ok().map(|(id, _)| id) } else { None }
-    };
-    inputs.iter().filter_map(named).filter(|source| plan.is_table(*source)).collect()
+    inputs.iter().filter_map(|input| input.source(plan)).filter(|source| plan.is_table(*source)).collect()
 }
 
 /// More threads would wait for the two that read the input and add the results.
@@ -74,31 +77,12 @@ pub(crate) fn read(
     options: &TrainingOptions,
     sink: &mut EventSink<'_>,
 ) -> anyhow::Result<()> {
-    let schemas = |store| SharedSchemas::offline(OfflineSchemas::new(store, options.registry.clone()));
+    let decoded = &Arc::clone(sink.plan());
     parallel::pipeline(
         options.threads.min(DECODING_THREADS_MAX),
-        |send| {
-            let feed = &mut EventFeed {
-                plan,
-                mode: options.known,
-                reads_all_columns: false,
-                order: options.order,
-                notation: &options.notation,
-                schemas: schemas(None),
-                send,
-            };
-            for groups in groups.chunk_by(|one, other| one.input == other.input) {
-                let events = &inputs[groups[0].input];
-                feed.order = options.order;
-                if let EventInput::History(reader) = events {
-                    feed.schemas = schemas(Some(Arc::clone(reader.store().0)));
-                }
-                groups.iter().try_for_each(|group| group.read(events, feed))?;
-            }
-            Ok(())
-        },
+        |send| split(plan, inputs, groups, options, send),
         || {
-            let mut drafter = RecordDrafter::new(Arc::clone(plan));
+            let mut drafter = RecordDrafter::new(Arc::clone(decoded));
             move |piece| match &piece {
                 InputPiece::Records(block) => (draft::draft(plan, &mut drafter, block), piece),
                 _ => (DraftBatch::default(), piece),
@@ -108,18 +92,50 @@ pub(crate) fn read(
     )
 }
 
+/// Passes on the groups in blocks, which are not decoded yet.
+pub(crate) fn split<'p>(
+    plan: &'p Plan,
+    inputs: &[EventInput],
+    groups: &[FileGroup],
+    options: &TrainingOptions,
+    send: &mut dyn FnMut(InputPiece<'p>) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let schemas = |store| SharedSchemas::offline(OfflineSchemas::new(store, options.registry.clone()));
+    let feed = &mut EventFeed {
+        plan,
+        mode: options.known,
+        reads_all_columns: false,
+        order: options.order,
+        notation: &options.notation,
+        schemas: schemas(None),
+        send,
+    };
+    for groups in groups.chunk_by(|one, other| one.input == other.input) {
+        let events = &inputs[groups[0].input];
+        feed.order = options.order;
+        if let EventInput::History(reader) = events {
+            feed.schemas = schemas(Some(Arc::clone(reader.store().0)));
+        }
+        groups.iter().try_for_each(|group| group.read(events, feed))?;
+    }
+    Ok(())
+}
+
 fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'a Path)> {
     let available = plan.source_names();
     if let Some((name, path)) = argument.split_once('=') {
         if let Some(source) = plan.source_id(name) {
+            plan.sources[usize::from(source.0)]
+                .require_own_events()
+                .map_err(|why| anyhow!("--events {argument}: {why}"))?;
             return Ok((source, Path::new(path)));
         }
         if Path::new(path).exists() && !Path::new(argument).exists() {
             bail!("--events {argument}: there is no source `{name}`; available: {available}");
         }
     }
-    if plan.sources.len() != 1 {
+    if plan.sources.iter().filter(|source| source.derived.is_none()).count() != 1 {
         bail!("--events {argument}: write SOURCE=FILE, because the definitions have several sources: {available}");
     }
-    Ok((SourceId(0), Path::new(argument)))
+    Ok((plan.root_source(SourceId(0)), Path::new(argument)))
 }

@@ -6,13 +6,14 @@
 //! values. [`checks`] compares the spine with the event history, by means of [`completeness`], `versions`,
 //! [`served_imports`] and `table_loads`. [`progress`] counts the work, `parallel` spreads it, and `spill` holds what
 //! memory cannot. [`report`], [`summary`] and `warnings` describe the input. [`steps`] splits the same work into tasks
-//! for Spark.
+//! for Spark. [`lookups`] computes those of derived sources, for training sets and for the fills of a cluster.
 
 pub mod checks;
 pub mod compare;
 pub mod completeness;
 pub mod events;
 mod joins;
+pub mod lookups;
 pub mod output;
 mod parallel;
 pub mod progress;
@@ -44,6 +45,7 @@ use parking_lot::Mutex;
 
 use self::events::{EventInput, EventSink, EventTotals};
 use self::joins::SpineJoins;
+use self::lookups::LookupSources;
 use self::progress::TrainingProgress;
 use self::queries::QueryRound;
 use self::report::{TrainingReport, TrainingTotals};
@@ -207,7 +209,14 @@ impl TrainingJob<'_> {
         let filter = (!self.counts_all_keys).then(|| queries.filter());
         let history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, rows);
         let groups = events::list(plan, self.events, queries.scope(), u64::MAX)?;
-        let mut sink = EventSink::new(history, progress, |partition, advances| {
+        let events = LookupSources {
+            plan,
+            inputs: self.events,
+            options: &TrainingOptions { memory, ..self.options.clone() },
+            progress,
+        };
+        let lookups = events.prepare(queries.scope(), &groups)?;
+        let mut sink = EventSink::new(history, lookups, progress, |partition, advances| {
             clocks.observe(partition, &advances);
             Ok(())
         });

@@ -1,9 +1,14 @@
 //! Counters through which another thread can follow the building of a training set.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use featuregrid_files::past::PastError;
 
 #[derive(Debug, Default)]
 pub struct TrainingProgress {
+    /// Ends the work with an error, between two blocks of records.
+    pub is_cancelled: Arc<AtomicBool>,
     /// Rows of the event files that were read, over all rounds.
     pub records: ProgressCounter,
     /// Queries of the current round. A query is one view of one row.
@@ -28,5 +33,11 @@ impl ProgressCounter {
 
     pub(crate) fn add(&self, count: u64) {
         self.set(self.get() + count);
+    }
+}
+
+impl TrainingProgress {
+    pub(crate) fn check(&self) -> Result<(), PastError> {
+        if self.is_cancelled.load(Ordering::Relaxed) { Err(PastError::Cancelled) } else { Ok(()) }
     }
 }

@@ -86,7 +86,8 @@ impl ServedImports {
     }
 
     fn group_rows(&mut self, plan: &Plan, spine: &Spine, history: &ActivationHistory) -> Vec<ImportPass> {
-        let stages: Vec<ImportStages> = plan.sources.iter().map(|it| ImportStages::of(history, &it.name)).collect();
+        let stages: Vec<ImportStages> =
+            plan.sources.iter().map(|it| ImportStages::of(history, it.import_name())).collect();
         if stages.iter().all(|stages| *stages == ImportStages::default()) {
             return Vec::new();
         }
@@ -131,7 +132,7 @@ impl ImportPass {
     ) -> Result<bool, PastError> {
         let (store, runtime) = reader.store();
         for (id, index) in &self.entries {
-            let name = &plan.sources[usize::from(id.0)].name;
+            let name = plan.sources[usize::from(id.0)].import_name();
             let then = history.plan(*index).and_then(|then| then.source(then.source_id(name)?));
             match then.map(|source| runtime.block_on(open_import(&**store, source))) {
                 Some(Err(PastError::Damaged(_))) => return Ok(false),

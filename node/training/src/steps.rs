@@ -2,11 +2,13 @@
 //!
 //! The spine is split into parts, the events into groups of files, and the keys into buckets. `decode` and `replay` do
 //! the arithmetic, with the code of a single machine. `spine` has the steps of a part of the spine, `driver` those that
-//! run one time, and `clocks` finds the T of as-known queries.
+//! run one time, `clocks` finds the T of as-known queries, and `lookups` serves derived sources.
 //!
 //! ```text
 //! begin, then for each round of joins:
 //!     keys -> plan -> decode -> link -> queries -> clocks -> replay
+//! within decode, for lookups that are computed:
+//!     decode -> lookups -> decode -> link -> answer -> decode
 //! and at the end: finish, table
 //! ```
 //!
@@ -16,6 +18,7 @@
 mod clocks;
 mod decode;
 mod driver;
+mod lookups;
 mod messages;
 mod replay;
 mod spine;
@@ -44,6 +47,10 @@ pub enum TrainingStep {
     Decode,
     /// Checks that each group began where the one before it ended.
     Link,
+    /// Lists the groups of files that a derived source looks up.
+    Lookups,
+    /// Evaluates the reads of lookups in a bucket.
+    Answer,
     /// Sends the queries of a part of the spine to their buckets.
     Queries,
     /// Finds the event time that a group had reached at the cutoffs of queries.
@@ -108,7 +115,9 @@ impl StepTask<'_> {
             TrainingStep::Keys => self.send_keys(inbox, &mut outbox).map(sent),
             TrainingStep::Plan => self.plan_groups(inbox, &mut outbox).map(StepOutcome::Warnings),
             TrainingStep::Decode => self.decode(inbox, &mut outbox).map(sent),
-            TrainingStep::Link => driver::link(&self.plan, self.round, inbox, &mut outbox).map(sent),
+            TrainingStep::Link => self.link(inbox, &mut outbox).map(sent),
+            TrainingStep::Lookups => self.plan_lookups(inbox, &mut outbox).map(sent),
+            TrainingStep::Answer => self.answer(inbox, &mut outbox).map(sent),
             TrainingStep::Queries => self.send_queries(inbox, &mut outbox).map(sent),
             TrainingStep::Clocks => clocks::find(inbox, &mut outbox).map(sent),
             TrainingStep::Replay => self.replay(inbox, &mut outbox).map(sent),

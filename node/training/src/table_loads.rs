@@ -36,6 +36,10 @@ impl TableLoads {
         Some(self.0.get(&table)?.first_load?.end)
     }
 
+    pub(crate) fn expired_until(&self, table: SourceId) -> Option<Timestamp> {
+        self.0.get(&table)?.expired_until
+    }
+
     pub(crate) fn find(&self, plan: &Plan, spine: &Spine) -> TableFindings {
         let mut findings = TableFindings::default();
         for (id, cursor) in &self.0 {

@@ -10,11 +10,12 @@ use featuregrid_files::past::HistoryReader;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
-use featuregrid_protocol::plan::{FeaturePlan, Plan, SourcePast, ViewPlan};
+use featuregrid_protocol::plan::{DerivedPast, FeaturePlan, Plan, SourcePast, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::events::{EventInput, histories, replaced_tables};
+use crate::lookups::is_recorded;
 use crate::served_imports::ImportPass;
 use crate::spine::Spine;
 use crate::table_loads::TableLoads;
@@ -103,6 +104,7 @@ struct StoredSourcePast {
     first_load_end: Option<Offset>,
     unserved_stages: BTreeSet<ControlIndex>,
     backlog_ends: BTreeMap<u32, Offset>,
+    derived: DerivedPast,
 }
 
 impl StoredPast {
@@ -123,9 +125,16 @@ impl StoredPast {
                     first_load_end: loads.first_load_end(id),
                     unserved_stages: served.past.unserved_stages.clone(),
                     backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
+                    derived: if events.len() == 1 {
+                        recorded_past(plan, id, &history.latest().plan)
+                    } else {
+                        DerivedPast::default()
+                    },
                 };
                 past.sources.insert(id, stored);
-                past.imports.insert(id, ImportStages::of(history, &served.name));
+            }
+            for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+                past.imports.insert(id, ImportStages::of(history, source.import_name()));
             }
         }
         Ok(past)
@@ -136,13 +145,21 @@ impl StoredPast {
     pub fn apply(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         for (id, stored) in &self.sources {
-            let StoredSourcePast { import, newest_deleted, first_load_end, unserved_stages, backlog_ends } =
+            let StoredSourcePast { import, newest_deleted, first_load_end, unserved_stages, backlog_ends, derived } =
                 stored.clone();
             let past = &mut plan.sources[usize::from(id.0)].past;
-            *past =
-                SourcePast { import, newest_deleted, first_load_end, unserved_stages, backlog_ends, ..past.clone() };
+            *past = SourcePast {
+                import,
+                newest_deleted,
+                first_load_end,
+                unserved_stages,
+                backlog_ends,
+                derived,
+                ..past.clone()
+            };
         }
         if !self.sources.is_empty() {
+            plan.inherit_pasts();
             plan.cover_from_start();
         }
         plan
@@ -175,12 +192,26 @@ impl EarlierPlan {
         for reader in histories(events) {
             let Some(history) = reader.activations()? else { continue };
             for (id, index) in &pass.entries {
-                let source = &mut plan.sources[usize::from(id.0)];
-                let import = history.plan(*index).and_then(|then| import_of(then, &source.name));
-                source.past.import = import.cloned();
+                let Some(then) = history.plan(*index) else { continue };
+                let root = plan.root_source(*id);
+                let source = &mut plan.sources[usize::from(root.0)];
+                source.past.import = import_of(then, &source.name).cloned();
+                for derived in plan.derived_sources() {
+                    if plan.root_source(derived) == root && events.len() == 1 {
+                        plan.sources[usize::from(derived.0)].past.derived = recorded_past(&plan, derived, then);
+                    }
+                }
             }
         }
+        plan.inherit_pasts();
         plan.cover_from_start();
         Ok(Self { plan: Arc::new(plan), rows: pass.rows })
     }
+}
+
+/// The start and the fill of a derived source under `served`, if its lookups can be used.
+fn recorded_past(plan: &Plan, id: SourceId, served: &Plan) -> DerivedPast {
+    let known = served.source_id(&plan.sources[usize::from(id.0)].name).and_then(|id| served.source(id));
+    let known = known.filter(|_| is_recorded(plan, id, served));
+    known.map(|known| DerivedPast { is_recorded: true, ..known.past.derived.clone() }).unwrap_or_default()
 }

@@ -12,8 +12,11 @@ use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportScope, ImportedPast, LogCutover};
 use crate::plan::{
-    BackfillPlan, EarlierTimeRules, FeaturePlan, LadderPlan, Plan, SourcePast, SourcePlan, ViewBackfill, ViewPlan,
+    BackfillPlan, EarlierTimeRules, FeaturePlan, FillPlan, LadderPlan, Plan, SourcePast, SourcePlan, ViewBackfill,
+    ViewPlan,
 };
+use crate::position::LogCursor;
+use crate::time::Timestamp;
 
 /// The plan from `entry` on, which was activated at `at` and `level`.
 ///
@@ -26,6 +29,7 @@ pub fn next_plan(
     at: &ActivationPoint,
 ) -> Result<Plan, DefinitionErrors> {
     let index = entry.index;
+    let at = &previous.map_or_else(|| at.clone(), |previous| previous.aligned(at));
     let mut plan = match (&entry.change, previous) {
         (change, Some(served)) if let Some(request) = change.backfill_request() => {
             begin(served, request, index, level, at)?
@@ -40,6 +44,7 @@ pub fn next_plan(
         for (id, source) in (0..).map(SourceId).zip(&mut plan.sources) {
             source.past.newest_deleted = newest_deleted.get(&id).copied().unwrap_or(source.past.newest_deleted);
         }
+        plan.inherit_pasts();
         plan.cover_from_start();
     }
     for (source, before) in plan.sources.iter_mut().zip(previous.iter().flat_map(|plan| &plan.sources)) {
@@ -67,10 +72,12 @@ fn begin(
         let past = &mut target.sources[usize::from(import.source.0)].past;
         past.import = past.import.as_ref().map(|it| it.cut_over(&LogCutover::new(import.source, at, &import.log_ends)));
     }
+    target.inherit_pasts();
+    let at = &start_derived_sources(served, &mut target, at);
     let mut partitions = request.partitions.clone();
     let views: Vec<ViewPlan> = match request.import.as_ref().filter(|import| import.scope == ImportScope::Addition) {
         Some(import) => {
-            let own = target.views.iter().filter(|view| view.source == import.source);
+            let own = target.views.iter().filter(|view| target.root_source(view.source) == import.source);
             own.map(|view| prepared(view, 0, index, &partitions)).collect()
         }
         None => {
@@ -86,6 +93,11 @@ fn begin(
         }
     };
     partitions.retain(|partition, it| partition.is_import() || it.start.next < at.offsets.get(*partition));
+    // The fill of a derived source waits until the event history has all records before the entry.
+    for (partition, read) in partitions.iter_mut().filter(|(it, _)| target.derived(it.source()).is_some()) {
+        read.history_end = at.offsets.get(*partition);
+        read.log_start = read.history_end;
+    }
 
     let mut plan = Plan { index, backfills: served.backfills.after_end(false), ..served.clone() };
     let pending = |source: &SourcePlan| SourcePlan {
@@ -93,6 +105,12 @@ fn begin(
         ..source.clone()
     };
     plan.sources.extend(target.sources.iter().skip(served.sources.len()).map(pending));
+    for source in target.derived_sources().into_iter().map(|id| usize::from(id.0)) {
+        if plan.sources[source].past.is_pending {
+            plan.sources[source] = pending(&target.sources[source]);
+            plan.sources[source].past.derived.fill = None;
+        }
+    }
     for table in views.iter().filter(|view| view.table.is_some()) {
         plan.sources[usize::from(table.source.0)].past.unserved_stages.insert(index);
     }
@@ -103,6 +121,7 @@ fn begin(
         index,
         offsets,
         at: at.clone(),
+        fills: FillPlan::all(served, &target, &request),
         request,
         target,
         views,
@@ -110,6 +129,21 @@ fn begin(
         partitions,
     }));
     Ok(plan)
+}
+
+/// Lets the derived sources that have no loader yet begin where their parents are. Returns `at` with their partitions.
+fn start_derived_sources(served: &Plan, target: &mut Plan, at: &ActivationPoint) -> ActivationPoint {
+    let mut at = at.clone();
+    for source in target.derived_sources().into_iter().filter(|it| served.declaring(*it).next().is_none()) {
+        at.raise_source(source, target.root_source(source));
+        let own = at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
+        let start = own.map(|(partition, next)| {
+            let max = at.maxima.get(partition).copied().unwrap_or(Timestamp::MIN);
+            (partition.number(), LogCursor { next: *next, max })
+        });
+        target.sources[usize::from(source.0)].past.derived.start = start.collect();
+    }
+    at
 }
 
 /// The hidden view in which entry `index` prepares all but the first `existing` ladders of `view`.

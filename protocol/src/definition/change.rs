@@ -7,8 +7,8 @@ use crate::expression::canonical;
 use crate::ids::{ColumnId, ControlIndex};
 use crate::plan::sink::SinkPlan;
 use crate::plan::{
-    ExponentialDecay, FeaturePlan, FormulaInput, JoinedViewPlan, ObjectKind, Plan, ServiceResult, SourcePlan, ViewPlan,
-    Window,
+    DerivedPlan, ExponentialDecay, FeaturePlan, FormulaInput, JoinedViewPlan, LookupInput, ObjectKind, Plan,
+    ServiceResult, SourcePlan, ViewPlan, Window,
 };
 use crate::time::Timestamp;
 
@@ -53,6 +53,8 @@ pub enum ChangeEffect {
     Backfill(Timestamp),
     /// A table gets the rows of its source before it answers.
     Load,
+    /// Lookups are computed for the past events before their views answer.
+    Fill,
     /// The state is deleted. If the subject is added again, it starts empty.
     StateDeleted,
 }
@@ -67,6 +69,7 @@ impl ChangeEffect {
             Self::FromEarliest => "from_earliest",
             Self::Backfill(_) => "backfill",
             Self::Load => "load",
+            Self::Fill => "fill",
             Self::StateDeleted => "forgotten",
         }
     }
@@ -81,6 +84,7 @@ impl fmt::Display for ChangeEffect {
             Self::Backfill(Timestamp::MIN) => "backfill from the first event",
             Self::Backfill(after) => return write!(f, "backfill from {after}"),
             Self::Load => "is loaded from its source",
+            Self::Fill => "is looked up for all past events",
             Self::StateDeleted => "its state is deleted",
         })
     }
@@ -96,6 +100,7 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
             Some(before) => found.source(before, source),
         }
     }
+    found.derived_sources(old, new);
     for view in new.views.iter().filter(|view| view.table.is_none()) {
         let effect = match old.source(view.source) {
             _ if view.is_backfilled_at(new.index) => ChangeEffect::Backfill(new.newest_missing(view.source, new.index)),
@@ -190,6 +195,34 @@ impl ChangeCollector {
         ];
         for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
             self.add(ChangeKind::Changed, format!("{key} of source {}", now.name), ChangeEffect::FromActivation);
+        }
+    }
+
+    fn derived_sources(&mut self, old: &Plan, new: &Plan) {
+        let [were, are] = [old, new].map(Plan::derived_sources);
+        for id in were.iter().filter(|id| !are.contains(id)) {
+            let name = &old.sources[usize::from(id.0)].name;
+            self.add(ChangeKind::Removed, format!("source {name}"), ChangeEffect::Immediate);
+        }
+        for (id, now) in are.into_iter().filter_map(|id| Some((id, new.derived(id)?))) {
+            let source = &new.sources[usize::from(id.0)];
+            let Some(before) = old.derived(id).filter(|_| were.contains(&id)) else {
+                self.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::Fill);
+                continue;
+            };
+            if before.every != now.every {
+                self.add(ChangeKind::Changed, format!("every of source {}", source.name), ChangeEffect::Immediate);
+            }
+            let subject = |of: &DerivedPlan, input: &LookupInput| {
+                format!("lookup {}:{}.{}", source.name, of.lookups[input.lookup].name, input.result)
+            };
+            let gone = before.inputs.iter().filter(|input| !now.has_input(input.id));
+            let mut gone: BTreeSet<String> = gone.map(|input| subject(before, input)).collect();
+            for added in now.inputs.iter().filter(|input| !before.has_input(input.id)).map(|it| subject(now, it)) {
+                let kind = if gone.remove(&added) { ChangeKind::Changed } else { ChangeKind::Added };
+                self.add(kind, added, ChangeEffect::Fill);
+            }
+            gone.into_iter().for_each(|subject| self.add(ChangeKind::Removed, subject, ChangeEffect::Immediate));
         }
     }
 

@@ -3,14 +3,16 @@
 //! `fields`, `view`, `sequence`, `table`, `derived`, `joined`, `service` and `sink` resolve names and types;
 //! `constant` parses numbers; `canonical`
 //! computes ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
-//! `wide` finds the expressions that need 38 digits.
+//! `wide` finds the expressions that need 38 digits. `derived_source` orders those sources, and `lookups` resolves one.
 
 mod canonical;
 mod constant;
 mod derived;
+mod derived_source;
 mod fields;
 mod joined;
 mod ladder;
+mod lookups;
 mod planning;
 mod sequence;
 mod service;
@@ -25,6 +27,7 @@ pub(super) use self::canonical::prepared_id;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use self::derived_source::DerivedEntry;
 use self::fields::FieldResolver;
 use super::draft::{DefinitionsDraft, SourceDraft, ViewDraft};
 use crate::backfill::BackfillRequest;
@@ -33,7 +36,8 @@ use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
-use crate::plan::{ObjectKind, Plan, SourcePast, SourcePlan};
+use crate::plan::{ObjectKind, Plan, SourcePast, SourcePlan, ViewPlan};
+use crate::time::Span;
 
 /// Returns `None` if a required part is missing. Errors are added to `errors`.
 pub(super) fn plan(
@@ -48,42 +52,55 @@ pub(super) fn plan(
         .iter()
         .map(|source| FieldResolver::new(source.and_then(|source| source.fields.as_deref()), errors))
         .collect();
+    let placed: Vec<(usize, &ViewDraft)> =
+        draft.views.iter().flatten().filter_map(|view| Some((find_source(view, &sources, errors)?, view))).collect();
+    let is_derived = |at: usize| sources[at].is_some_and(|source| source.derived.is_some());
     let mut resolved = Vec::new();
-    for view in draft.views.iter().flatten() {
-        let Some(at) = find_source(view, &sources, errors) else { continue };
+    for &(at, view) in placed.iter().filter(|(at, _)| !is_derived(*at)) {
         resolved.extend(view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors));
     }
-    let tables = (0..).map(SourceId).zip(&sources).zip(&mut fields).filter_map(|((id, source), fields)| {
-        table::resolve(draft, id, (*source)?, fields, table::PlanOrigin { previous, index, backfill }, errors)
-    });
+    let origin = table::PlanOrigin { previous, index, backfill };
+    let tables = (0..)
+        .map(SourceId)
+        .zip(&sources)
+        .zip(&mut fields)
+        .filter_map(|((id, source), fields)| table::resolve(draft, id, (*source)?, fields, origin, errors));
     let tables: Vec<_> = tables.collect();
     if let (Some(project), Some(previous)) = (&draft.project, previous) {
         unchanged::check(project, &sources, previous, errors);
     }
     service::check_views(draft, errors);
-    let sources = (0..).map(SourceId).zip(sources).map(|(id, draft)| {
+    let plans = (0..).map(SourceId).zip(&sources).map(|(id, draft)| {
         let before = previous.and_then(|plan| plan.source(id));
         let Some(draft) = draft else {
             let pending =
                 |it: &SourcePlan| SourcePlan { past: SourcePast { is_pending: true, ..it.past.clone() }, ..it.clone() };
             return before.filter(|it| may_be_absent(it)).map(pending);
         };
-        let past = before.map(|it| it.past.clone()).unwrap_or_default();
-        source_plan(draft, SourcePast { is_pending: false, ..past })
+        source_plan(draft, origin.past_of(id))
     });
-    let sources: Vec<SourcePlan> = sources.collect::<Option<_>>()?;
-
-    let views = resolved.into_iter().map(|view| {
-        let slack = sources[usize::from(view.source.0)].slack;
-        // A training set plans the view anew, and then has the large features in the tiles of all windows.
-        let anew = (previous.is_some() && view.has_large_tiles()).then(|| view.clone());
-        let planned = planning::plan(view, previous, slack, index, backfill, errors);
-        if let Some(view) = anew.filter(|_| errors.is_empty()) {
-            planning::plan(view, None, slack, index, None, errors);
+    let mut plans: Vec<Option<SourcePlan>> = plans.collect();
+    if plans.iter().enumerate().any(|(at, plan)| plan.is_none() && !is_derived(at)) {
+        return None;
+    }
+    let mut views = tables;
+    for view in resolved {
+        let slack = plans[usize::from(view.source.0)].as_ref()?.slack;
+        views.push(plan_view(view, slack, origin, errors));
+    }
+    // The fields of a derived source have the types of the results that it looks up.
+    for DerivedEntry { at, parent, name, draft: own } in derived_source::in_order(&sources, &placed, errors) {
+        let id = SourceId(at as u16);
+        fields[at] = fields[usize::from(parent.0)].clone();
+        let scope = lookups::LookupScope { file: draft, sources: &plans, views: &views };
+        let Some(source) = scope.resolve(own, parent, &mut fields[at], errors) else { continue };
+        for (_, view) in placed.iter().filter(|(of, _)| *of == at) {
+            let resolved = view::resolve(draft, view, id, &mut fields[at], errors);
+            views.extend(resolved.map(|view| plan_view(view, source.slack, origin, errors)));
         }
-        planned
-    });
-    let mut views: Vec<_> = views.chain(tables).collect();
+        plans[at] = Some(SourcePlan { name: name.to_owned(), past: origin.past_of(id), ..source });
+    }
+    let sources: Vec<SourcePlan> = plans.into_iter().collect::<Option<_>>()?;
     views.sort_by(|left, right| left.name.cmp(&right.name));
     let joined_views = joined::resolve_all(draft, &views, errors);
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
@@ -107,6 +124,22 @@ pub(super) fn plan(
         plan.sinks = sink::resolve_all(&draft.sinks, &plan, previous, &fields, errors);
     }
     Some(plan)
+}
+
+fn plan_view(
+    view: view::ResolvedView,
+    slack: Span,
+    origin: table::PlanOrigin<'_>,
+    errors: &mut ErrorCollector,
+) -> ViewPlan {
+    let table::PlanOrigin { previous, index, backfill } = origin;
+    // A training set plans the view anew, and then has the large features in the tiles of all windows.
+    let anew = (previous.is_some() && view.has_large_tiles()).then(|| view.clone());
+    let planned = planning::plan(view, previous, slack, index, backfill, errors);
+    if let Some(view) = anew.filter(|_| errors.is_empty()) {
+        planning::plan(view, None, slack, index, None, errors);
+    }
+    planned
 }
 
 /// Orders sources by id: existing sources keep their index, new ones follow by name. An invalid or removed source is
@@ -145,9 +178,9 @@ fn sources_by_id<'d>(
     sources
 }
 
-/// A table keeps its id when it is removed.
+/// A table or a derived source keeps its id when it is removed.
 fn may_be_absent(source: &SourcePlan) -> bool {
-    source.past.is_pending || source.table.is_some()
+    source.past.is_pending || source.has_segments()
 }
 
 /// A topic belongs to one source, so that its records are decoded once and have one lateness rule.
@@ -155,7 +188,7 @@ fn check_topics(known: &[SourcePlan], sources: &[Option<&SourceDraft>], errors: 
     let pending = known
         .iter()
         .zip(sources)
-        .filter(|(source, draft)| source.past.is_pending && source.table.is_none() && draft.is_none());
+        .filter(|(source, draft)| source.past.is_pending && !source.has_segments() && draft.is_none());
     let mut seen: BTreeMap<&str, &str> = pending.map(|(source, _)| (&*source.topic, &*source.name)).collect();
     for source in sources.iter().flatten().filter(|source| source.table.is_none()) {
         let Some(topic) = &source.topic else { continue };
@@ -211,6 +244,7 @@ fn source_plan(draft: &SourceDraft, past: SourcePast) -> Option<SourcePlan> {
         level: FormatLevel::NEWEST,
         dedup_window: draft.dedup_window.map(|window| window.value),
         table: draft.table.as_ref().map(|table| table.plan.clone()),
+        derived: None,
         past,
     })
 }

@@ -1,6 +1,8 @@
 //! The draft: a syntax-checked definitions file with locations and unresolved names. Invalid parts are reported and
-//! omitted. `source`, `table`, `field`, `list`, `view`, `window`, `joined` and `sink` parse their sections.
+//! omitted. `source`, `derived_source`, `table`, `field`, `list`, `view`, `window`, `joined` and `sink` parse their
+//! sections.
 
+pub(super) mod derived_source;
 mod field;
 mod format;
 mod list;
@@ -73,6 +75,8 @@ pub(super) struct SourceDraft {
     pub(super) late_policy: LatePolicy,
     pub(super) undated: UndatedPolicy,
     pub(super) table: Option<table::TableDraft>,
+    /// If set, the other settings are those of the parent, and have no meaning here.
+    pub(super) derived: Option<derived_source::DerivedSourceDraft>,
 }
 
 #[derive(Debug)]
@@ -222,12 +226,15 @@ const SERVICE: SectionKeys = SectionKeys { known: with_metadata!["features"], un
 
 /// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
-pub(super) const SECTIONS: [(&str, &SectionKeys); 32] = [
+pub(super) const SECTIONS: [(&str, &SectionKeys); 35] = [
     ("file", &FILE),
     ("entity", &ENTITY),
     ("service", &SERVICE),
     ("source", &source::SOURCE),
     ("kafka", &source::KAFKA),
+    ("derived_source", &derived_source::DERIVED_SOURCE),
+    ("lookup", &derived_source::LOOKUP),
+    ("derived_field", &derived_source::FIELD),
     ("csv", &format::CSV),
     ("avro", &format::AVRO),
     ("protobuf", &format::PROTOBUF),
@@ -287,7 +294,12 @@ pub(super) fn read(
     let sources = unless_tables("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }");
     let views = unless_tables("feature_views", "feature_views: { user_spend: { entity: user, ... } }");
     let mut sources = sources.map_or(file.get("tables").map(|_| Vec::new()), |node| {
-        section(node, "sources", "a source", errors, |name, node, errors| source::read(name, node, text, errors))
+        section(node, "sources", "a source", errors, |name, node, errors| {
+            match node.member("from").or(node.member("with")) {
+                Some(_) => derived_source::read(name, node, text, errors),
+                None => source::read(name, node, text, errors),
+            }
+        })
     });
     let views = views.map_or(file.get("tables").map(|_| Vec::new()), |node| {
         section(node, "feature_views", "a feature view", errors, |name, node, errors| {

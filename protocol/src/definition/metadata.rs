@@ -29,7 +29,7 @@ pub(super) fn read(root: &YamlNode, draft: &DefinitionsDraft, errors: &mut Error
     all
 }
 
-/// What an object is, apart from its metadata: one text for each feature or field, and one for all else.
+/// What an object is, apart from its metadata: one text for each feature, field or lookup, and one for all else.
 pub(super) fn parts(object: WrittenObject<'_>) -> BTreeSet<String> {
     let entry = |(key, value)| format!("{key}: {}", inline(value));
     let mut settings = BTreeSet::new();
@@ -38,12 +38,12 @@ pub(super) fn parts(object: WrittenObject<'_>) -> BTreeSet<String> {
         settings.insert(entry(("features", object.node)));
     }
     for (key, value) in without_metadata(object.node) {
-        if !MEMBER_SECTIONS.contains(&key) || value.entries().is_empty() {
+        if !(MEMBER_SECTIONS.contains(&key) || key == "with") || value.entries().is_empty() {
             settings.insert(entry((key, value)));
             continue;
         }
         for (name, member) in value.members() {
-            let short = member.text().map(|_| (if key == "derived" { "expr" } else { "path" }, member));
+            let short = member.text().map(|_| (implied_key(object, key), member));
             let entries: BTreeSet<String> = without_metadata(member).chain(short).map(entry).collect();
             parts.insert(format!(
                 "{key} {name} {entries:?} {:?}",
@@ -53,6 +53,15 @@ pub(super) fn parts(object: WrittenObject<'_>) -> BTreeSet<String> {
     }
     parts.insert(format!("{} {settings:?}", object.section.key));
     parts
+}
+
+/// What a member of a section means if it is only a text.
+fn implied_key(object: WrittenObject<'_>, section: &str) -> &'static str {
+    match section {
+        "with" => "view",
+        _ if section == "derived" || object.is_derived_source() => "expr",
+        _ => "path",
+    }
 }
 
 fn of_results(

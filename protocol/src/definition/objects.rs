@@ -107,6 +107,10 @@ impl<'n> WrittenObject<'n> {
         self.section.kinds.contains(&kind)
     }
 
+    pub(super) fn is_derived_source(self) -> bool {
+        self.section.key == "sources" && self.node.member("from").is_some()
+    }
+
     /// Its name in messages.
     pub(super) fn label(self) -> String {
         format!("{} {}", self.section.noun, quoted(&self.name.value))
@@ -141,10 +145,11 @@ impl<'n> WrittenObject<'n> {
     /// A name in a sink is that of a service, if one of `roots` has it.
     pub(super) fn references(self, roots: &[&YamlNode]) -> Vec<ObjectReference<'n>> {
         let node = self.node;
-        let keys = [("entity", ObjectKind::Entity), ("source", ObjectKind::Source), ("from", ObjectKind::Sink)];
+        let parent = if self.is_derived_source() { ObjectKind::Source } else { ObjectKind::Sink };
+        let keys = [("entity", ObjectKind::Entity), ("source", ObjectKind::Source), ("from", parent)];
         let single =
             keys.into_iter().filter_map(|(key, kind)| Some(ObjectReference { kind, name: node.member(key)?.text()? }));
-        let joins = node.member("joins").into_iter().flat_map(YamlNode::members);
+        let joins = ["joins", "with"].into_iter().filter_map(|key| node.member(key)).flat_map(YamlNode::members);
         let joined = joins.map(|(_, join)| join.member("view").unwrap_or(join));
         let listed =
             joined.chain(node.member("features").unwrap_or(node).items()).filter_map(YamlNode::text).map(|name| {

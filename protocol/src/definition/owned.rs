@@ -64,8 +64,10 @@ pub(super) fn replace(own: &MergedFiles, owner: &str, cluster: &str, errors: &mu
         };
         errors.add(object.name.at, format!("{} {problem}", object.label()));
     }
-    let is_source = |object: &objects::WrittenObject<'_>| object.section.key == "sources" && object.owner() == owner;
-    for source in objects::all(&cluster).filter(is_source).filter(|source| source.namesake(&own.root).is_none()) {
+    let must_stay = |object: &objects::WrittenObject<'_>| {
+        object.section.key == "sources" && !object.is_derived_source() && object.owner() == owner
+    };
+    for source in objects::all(&cluster).filter(must_stay).filter(|source| source.namesake(&own.root).is_none()) {
         errors.add(
             TextLocation::START,
             format!("{} is missing; a running cluster cannot remove a source, so keep it", source.label()),

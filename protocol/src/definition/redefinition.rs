@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::change::{declared_sink, signatures};
+use super::change::declared_sink;
+use super::meaning::own_meanings;
 use super::metadata;
 use super::objects::{self, ObjectReference};
 use crate::diagnostics::errors::ErrorCollector;
 use crate::diagnostics::location::TextLocation;
 use crate::expression::{Expression, canonical};
-use crate::plan::{
-    FieldPlan, JoinKey, JoinedViewPlan, ObjectKind, Plan, ReadableView, ServicePlan, ServiceResult, TableRow,
-    TableValue, ViewPlan,
-};
+use crate::plan::{JoinedViewPlan, ObjectKind, Plan, ReadableView, ServicePlan, ServiceResult};
 use crate::yaml::YamlNode;
 
 /// The results of `old` that `new` lacks, or that have another definition there. What uses them is not listed.
@@ -42,11 +40,13 @@ pub fn redefined_services<'p>(old: &'p Plan, new: &Plan) -> impl Iterator<Item =
 /// The owners of which `new` keeps no object, as when one team applies its files as if they were all.
 pub fn removed_owners<'p>(old: &'p Plan, new: &'p Plan) -> impl Iterator<Item = &'p str> {
     let mut remaining = new.metadata.owners();
+    // A table or a derived source keeps its place among the sources when it is removed.
+    let is_removed = |name: &str| new.sources.iter().any(|source| source.name == name && source.past.is_pending);
     for kind in ObjectKind::ALL {
         remaining.extend(
             new.object_names(kind)
                 .into_iter()
-                .filter(|name| kind != ObjectKind::Source || !old.has_table(name))
+                .filter(|name| kind != ObjectKind::Source || !is_removed(name))
                 .map(|name| old.metadata.owner(kind, name)),
         );
     }
@@ -112,8 +112,12 @@ fn results_of(plan: &Plan, ObjectReference { kind, name }: ObjectReference<'_>) 
     match kind {
         ObjectKind::View => plan.readable_index(name).into_iter().flat_map(|view| plan.results_of_view(view)).collect(),
         ObjectKind::Service => plan.service(name).map(|service| service.results.clone()).unwrap_or_default(),
-        ObjectKind::Sink => plan.sink(name).into_iter().flat_map(|sink| sink.results()).collect(),
-        ObjectKind::Entity | ObjectKind::Source => Vec::new(),
+        ObjectKind::Sink => plan.sink(name).into_iter().flat_map(|sink| plan.results_of_sink(sink)).collect(),
+        ObjectKind::Source => {
+            let derived = plan.source_id(name).and_then(|source| plan.derived(source));
+            derived.map(|derived| plan.looked_up_results(derived, &derived.inputs)).unwrap_or_default()
+        }
+        ObjectKind::Entity => Vec::new(),
     }
 }
 
@@ -125,12 +129,7 @@ fn meanings(plan: &Plan, view: ReadableView<'_>) -> Vec<String> {
             .iter()
             .map(|it| format!("{} {:?}", joined_meaning(plan, view, &it.formula), it.default))
             .collect(),
-        ReadableView::Stored(view @ ViewPlan { table: Some(row), .. }) => table_meanings(plan, view, row),
-        ReadableView::Stored(view @ ViewPlan { id, max_age, missing, .. }) => {
-            // Another event id drops other events as duplicates.
-            let rows = format!("{id:?} {max_age:?} {missing:?} {:?}", plan.source_of(view).event_id);
-            signatures(view).into_iter().map(|(_, result)| format!("{rows} {result}")).collect()
-        }
+        ReadableView::Stored(view) => own_meanings(plan.source_of(view), view),
     }
 }
 
@@ -150,21 +149,4 @@ fn joined_meaning(plan: &Plan, view: &JoinedViewPlan, formula: &Expression) -> S
         let key: Vec<_> = join.key.iter().flatten().map(|part| joined_meaning(plan, view, &part.formula)).collect();
         format!("{} {key:?}", plan.feature_reference(ServiceResult { view: join.view, result: input.result }))
     })
-}
-
-fn table_meanings(plan: &Plan, view: &ViewPlan, row: &TableRow) -> Vec<String> {
-    let source = plan.source_of(view);
-    let field =
-        |slot| format!("{:?}", source.slots().nth(slot).map(|it| FieldPlan { name: String::new(), ..it.clone() }));
-    let keys = view.keys.iter().map(|(name, key)| match key {
-        JoinKey::Field(slot) => format!("{name} {}", field(*slot)),
-        JoinKey::Computed(expression) => format!("{name} {}", canonical(expression, &field)),
-    });
-    let rows: Vec<_> = keys.chain(row.delete_if.iter().map(|it| canonical(it, &field))).collect();
-    let dated = source.table.as_ref().and_then(|table| table.dated).map(|dated| (dated, &source.event_timestamp));
-    let values = row.fields.iter().map(|it| match &it.value {
-        TableValue::Scalar(value) => canonical(value, &field),
-        TableValue::List(slot, _) | TableValue::Vector(slot, _) => field(*slot),
-    });
-    values.map(|value| format!("{} {rows:?} {dated:?} {value}", source.origin())).collect()
 }

@@ -67,7 +67,7 @@ impl ChangeRights<'_> {
         let mut views = redefined_results(served, target).into_iter().map(|it| served.readable(it.view).name());
         if views.any(|view| !self.define.covers(served, ObjectKind::View, view)) {
             return Err(
-                "redefine the features of others, which use a field or an entity that changes; add a new one instead"
+                "redefine the features of others, which use a field, a lookup or an entity that changes; add a new one instead"
                     .to_owned(),
             );
         }
@@ -83,15 +83,19 @@ impl ChangeRights<'_> {
         Ok(())
     }
 
-    /// The rows of a table and the dead letters of a sink outlast them, and go with the name. `history` has the oldest
-    /// plan first.
+    /// The rows of a table, the events of a derived source and the dead letters of a sink outlast them, and go with the
+    /// name. `history` has the oldest plan first.
     pub fn check_former_names(self, history: &[&Plan], target: &Plan) -> Result<(), String> {
         let tables = target.tables().map(|table| (ObjectKind::View, &table.name));
-        for (kind, name) in tables.chain(target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name))) {
-            let has_it =
-                |plan: &Plan| if kind == ObjectKind::Sink { plan.sink(name).is_some() } else { plan.has_table(name) };
-            let was_of_others =
-                history.iter().rfind(|plan| has_it(plan)).is_some_and(|last| !self.define.covers(last, kind, name));
+        let derived = target.declared_derived().map(|(source, _)| (ObjectKind::Source, &source.name));
+        for (kind, name) in tables.chain(derived).chain(target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name)))
+        {
+            let last = history.iter().rev().find_map(|&plan| match kind {
+                ObjectKind::Sink => plan.sink(name).map(|_| plan),
+                ObjectKind::Source => plan.declaring(plan.source_id(name)?).next(),
+                _ => plan.has_table(name).then_some(plan),
+            });
+            let was_of_others = last.is_some_and(|last| !self.define.covers(last, kind, name));
             if was_of_others && self.define.covers(target, kind, name) {
                 return Err(format!(
                     "take the name `{name}`, under which records of others are stored; choose another one"
@@ -159,10 +163,12 @@ pub fn is_backfill_within(served: &Plan, text: &str, scope: &ObjectScope) -> boo
     if let Some(source) = served.running_import() {
         return scope.covers(served, ObjectKind::Source, &source.name);
     }
+    let fill = &backfill.request.fill;
     let [before, after] = [text, &backfill.request.definitions].map(objects::tree);
     objects::all(&after).all(|object| object.is_covered(scope) || object.is_unchanged_in(&before))
         && objects::all(&before).all(|object| object.is_covered(scope) || object.namesake(&after).is_some())
         && backfill.request.rebuild.iter().all(|view| scope.covers(&backfill.target, ObjectKind::View, view))
+        && fill.refill.union(&fill.repair).all(|source| scope.covers(&backfill.target, ObjectKind::Source, source))
 }
 
 /// The objects in `scope`, with the entities that they use.

@@ -3,6 +3,7 @@
 use super::objects;
 use crate::diagnostics::errors::ErrorCollector;
 use crate::format_level::FormatLevel;
+use crate::ids::SourceId;
 use crate::plan::{ObjectKind, Plan, ViewPlan};
 use crate::yaml::YamlNode;
 
@@ -25,6 +26,8 @@ pub(super) fn check_new_sources(
         let name = &source.name.value;
         if plan.tables().any(|table| table.name == *name && is_empty(table)) {
             errors.add(source.name.at, format!("table `{name}` is new or changed, and would lack its rows; {ADVICE}"));
+        } else if plan.source_id(name).is_some_and(|source| has_new_lookups(served, plan, source)) {
+            errors.add(source.name.at, format!("source `{name}` has new lookups, which its past would lack; {ADVICE}"));
         } else if served.source_id(name).is_none() {
             errors.add(
                 source.name.at,
@@ -34,4 +37,10 @@ pub(super) fn check_new_sources(
             );
         }
     }
+}
+
+fn has_new_lookups(served: &Plan, plan: &Plan, source: SourceId) -> bool {
+    let before = served.derived(source).filter(|_| served.derived_sources().contains(&source));
+    let mut inputs = plan.derived(source).into_iter().flat_map(|derived| &derived.inputs);
+    inputs.any(|input| before.is_none_or(|before| !before.has_input(input.id)))
 }

@@ -1,6 +1,7 @@
 //! Tests that compile whole files: plans, errors, consecutive plans, the schema and the reference page.
 
 mod changes;
+mod derived_sources;
 mod fields;
 mod mistakes;
 mod page;

@@ -22,7 +22,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             if field.kind.is_none() && of.domain().is_some() {
                 found.insert(format!(
                     "source `{}`: `{}` is used as a number and has no type, so it is decimal(6): 0.0000003 counts as 0 and 9.3e12 is left out; write {} to keep that, or another type",
-                    source.name,
+                    source.import_name(),
                     field.name,
                     typed_declaration(field, "decimal(6)")
                 ));
@@ -31,7 +31,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
     }
     found.extend(deprecated_uses(plan));
     found.extend(plan.tables().filter_map(|table| undeletable(plan.source_of(table), table)));
-    for source in &plan.sources {
+    for source in plan.sources.iter().filter(|source| source.derived.is_none()) {
         for field in source.slots() {
             if let [PathStep::Name(root), rest @ ..] = field.path.as_slice()
                 && root == "$"
@@ -79,11 +79,7 @@ fn unused_default(view: &ViewPlan, feature: &FeaturePlan) -> Option<String> {
 
 /// A tombstone has only the key of its record.
 fn undeletable(source: &SourcePlan, table: &ViewPlan) -> Option<String> {
-    let slots = |key: &JoinKey| match key {
-        JoinKey::Field(slot) => vec![*slot],
-        JoinKey::Computed(key) => key.inputs().into_iter().map(|(slot, _)| slot).collect(),
-    };
-    let is_in_payload = |key: &JoinKey| slots(key).iter().any(|slot| source.fields[*slot].from == RecordPart::Payload);
+    let is_in_payload = |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from == RecordPart::Payload);
     let (name, _) = table.keys.iter().find(|(_, key)| is_in_payload(key)).filter(|_| !source.topic.is_empty())?;
     Some(format!(
         "table `{}`: a tombstone has no payload, so it cannot delete a row; write `{name}: {{ from: key }}`",
@@ -150,6 +146,15 @@ pub fn deprecated_uses(plan: &Plan) -> Vec<String> {
         let source = plan.metadata.deprecation(ObjectKind::Source, &plan.source_of(view).name);
         let entity = plan.metadata.deprecation(ObjectKind::Entity, &view.entity);
         add(ObjectKind::View, &view.name, source.into_iter().chain(entity).collect());
+    }
+    for (source, derived) in plan.declared_derived() {
+        let parent = plan.metadata.deprecation(ObjectKind::Source, &derived.parent_name);
+        let looked_up = plan.deprecations(&plan.looked_up_results(derived, &derived.inputs), "");
+        add(
+            ObjectKind::Source,
+            &source.name,
+            BTreeSet::from_iter(parent.into_iter().chain(looked_up)).into_iter().collect(),
+        );
     }
     for view in &plan.joined_views {
         let inputs = view.inputs.iter().map(|it| ServiceResult { view: view.joins[it.join].view, result: it.result });

@@ -140,7 +140,7 @@ impl ImportInterval {
     }
 
     /// The number in its files of the row with this number among all, or of the nearest one that it has.
-    fn stored_row(&self, row: Offset) -> Offset {
+    pub(crate) fn stored_row(&self, row: Offset) -> Offset {
         self.stored.start + row.saturating_sub(self.first_row).min(self.rows())
     }
 }
@@ -193,6 +193,11 @@ impl ImportedPast {
     #[must_use]
     pub fn interval_at(&self, time: Timestamp) -> Option<&ImportInterval> {
         self.intervals.get(self.intervals.partition_point(|interval| interval.until <= time)).map(|it| &**it)
+    }
+
+    /// The interval that has the row with this number among all.
+    pub(crate) fn interval_of_row(&self, row: Offset) -> Option<&ImportInterval> {
+        self.intervals.get(self.intervals.partition_point(|interval| interval.end_row() <= row)).map(|it| &**it)
     }
 
     /// Whether an event of this row lies in the row's interval. Those of an exploded record may lie on both sides.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use super::{Plan, SourcePlan, ViewPlan};
+use super::{FillPlan, Plan, SourcePlan, ViewPlan};
 use crate::backfill::{BackfillRequest, PartitionBackfill};
 use crate::control::ActivationPoint;
 use crate::format_level::FormatLevel;
@@ -99,6 +99,8 @@ pub struct BackfillPlan {
     pub first_view: usize,
     /// The partitions that have records before `at`, and the imports.
     pub partitions: BTreeMap<PartitionId, PartitionBackfill>,
+    /// The derived sources whose lookups are computed up to `at`, before their past is read.
+    pub fills: BTreeMap<SourceId, FillPlan>,
 }
 
 impl BackfillPlan {
@@ -106,6 +108,12 @@ impl BackfillPlan {
     #[must_use]
     pub fn is_addition(&self) -> bool {
         self.request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition)
+    }
+
+    /// Whether the cluster has begun it by itself, for marked lookups. Any other change may replace it.
+    #[must_use]
+    pub fn is_repair(&self) -> bool {
+        !self.request.fill.repair.is_empty()
     }
 
     /// The first offset whose rows count. An addition reads some rows that the served views have, for their event ids.
@@ -163,6 +171,12 @@ impl BackfillPlan {
     #[must_use]
     pub fn reads(&self, source: SourceId) -> bool {
         self.views.iter().any(|view| view.source == source)
+    }
+
+    /// Whether it loads this table anew. The served rows then no longer follow their source.
+    #[must_use]
+    pub fn stages(&self, view: &ViewPlan) -> bool {
+        view.table.is_some() && self.reads(view.source)
     }
 
     /// The id that a prepared view has after the switch.
@@ -226,7 +240,8 @@ impl Plan {
     #[must_use]
     pub fn sources_as_under(&self, in_force: &Self) -> Vec<SourcePlan> {
         let mut sources = self.sources.clone();
-        for (source, then) in sources.iter_mut().zip(&in_force.sources) {
+        for (id, source) in (0..).map(SourceId).zip(&mut sources) {
+            let Some(then) = in_force.source(self.root_source(id)) else { continue };
             source.format = then.format.clone();
             source.topic.clone_from(&then.topic);
             source.level = then.level;
@@ -239,10 +254,18 @@ impl Plan {
         self.backfills.running.as_deref()
     }
 
+    /// The running backfill, unless it is a repair.
+    #[must_use]
+    pub fn requested_backfill(&self) -> Option<&BackfillPlan> {
+        self.backfill().filter(|backfill| !backfill.is_repair())
+    }
+
     /// Whether this target of a backfill cannot follow `served` at once.
     #[must_use]
     pub fn needs_backfill(&self, served: &Self) -> bool {
-        self.sources.len() > served.sources.len() || self.views.iter().any(|view| view.is_backfilled_at(self.index))
+        self.sources.len() > served.sources.len()
+            || self.sources.iter().any(|source| source.past.derived.fill == Some(self.index))
+            || self.views.iter().any(|view| view.is_backfilled_at(self.index))
     }
 
     /// The views that have state, by the view index of rows: the served ones, then the prepared ones.

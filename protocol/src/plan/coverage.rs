@@ -61,7 +61,7 @@ impl Plan {
     #[must_use]
     pub fn whole_from(&self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
         let since = view.ladders[feature.ladder].columns[feature.column].since;
-        feature.whole_after(self.newest_missing(view.source, since))
+        feature.whole_after(self.newest_missing(view.source, since).max(self.partial_lookups_until(view, feature)))
     }
 
     /// The time of the newest event that the columns of a source lack that began at `since`: [`Timestamp::MIN`] if they
@@ -80,7 +80,12 @@ impl Plan {
         let is_truncated = move |(id, source): &(SourceId, &SourcePlan)| {
             self.features_reaching(*id, source.newest_missing(Timestamp::MIN), now).next().is_some()
         };
-        (0..).map(SourceId).zip(&self.sources).filter(is_truncated).map(|(_, source)| source)
+        (0..)
+            .map(SourceId)
+            .zip(&self.sources)
+            .filter(is_truncated)
+            .map(|(_, source)| source)
+            .filter(|source| source.derived.is_none())
     }
 
     /// The features whose values at `now` depend on the events of a source up to `time`.

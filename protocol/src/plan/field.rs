@@ -71,6 +71,7 @@ impl FieldPlan {
     #[must_use]
     pub fn location(&self) -> String {
         match (self.from, self.path.as_slice()) {
+            (RecordPart::Lookups, _) => format!("the lookup `{}`", self.name),
             (part, []) => format!("the {}", part.name()),
             (RecordPart::Payload, path) => format!("`{}`", PathStep::join(path)),
             (part, path) => format!("`{}` of the {}", PathStep::join(path), part.name()),
@@ -90,6 +91,8 @@ pub enum RecordPart {
     Record,
     /// The name of what the payload holds at the path: a record, a message, a branch of a union or a member of a `oneof`.
     Schema,
+    /// What was looked up for the record. Definitions cannot name it; see [`super::LookupInput`].
+    Lookups,
 }
 
 impl RecordPart {
@@ -104,6 +107,7 @@ impl RecordPart {
             Self::Headers => "headers",
             Self::Record => "record",
             Self::Schema => "schema",
+            Self::Lookups => "lookups",
         }
     }
 }

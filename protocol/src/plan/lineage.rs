@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::sink::SinkPlan;
-use super::{FormulaInput, JoinedViewPlan, Plan, ReadableView, ServiceResult};
+use super::sink::{EventInput, SinkPlan};
+use super::{DerivedPlan, FormulaInput, JoinedViewPlan, LookupInput, Plan, ReadableView, ServiceResult};
 use crate::expression::Expression;
 
 impl Plan {
@@ -34,10 +34,48 @@ impl Plan {
         found
     }
 
+    /// What some inputs of a derived source read, with what their keys and request values need.
+    pub fn looked_up_results<'p>(
+        &self,
+        derived: &'p DerivedPlan,
+        inputs: impl IntoIterator<Item = &'p LookupInput>,
+    ) -> Vec<ServiceResult> {
+        let mut waiting = Vec::from_iter(inputs);
+        let mut lookups = BTreeSet::new();
+        let mut found = BTreeSet::new();
+        while let Some(input) = waiting.pop() {
+            let view = self.readable_index(&derived.lookups[input.lookup].view);
+            found.extend(
+                view.zip(self.result_of_input(derived, input))
+                    .map(|(view, (_, result))| ServiceResult { view, result }),
+            );
+            if lookups.insert(input.lookup) {
+                waiting.extend(derived.needs(input.lookup).into_iter().map(|at| &derived.inputs[at]));
+            }
+        }
+        found.into_iter().collect()
+    }
+
+    /// [`SinkPlan::results`], and what is looked up for the fields that the sink uses.
+    #[must_use]
+    pub fn results_of_sink(&self, sink: &SinkPlan) -> Vec<ServiceResult> {
+        let Some(derived) = self.derived(sink.source) else { return sink.results().collect() };
+        let slots = sink.inputs.iter().flat_map(|(_, input)| match input {
+            EventInput::Key(key) => key.slots(),
+            EventInput::Value(value) => value.inputs().into_iter().map(|(slot, _)| slot).collect(),
+        });
+        let inputs = slots.filter_map(|slot| Some(&derived.inputs[derived.input_at(slot)?]));
+        sink.results().chain(self.looked_up_results(derived, inputs)).collect()
+    }
+
     fn direct_inputs(&self, ServiceResult { view, result }: ServiceResult) -> Vec<ServiceResult> {
         match self.readable(view) {
             ReadableView::Joined(joined) => joined_inputs(joined, view, &joined.derived[result].formula),
             ReadableView::Stored(stored) => {
+                if let Some((feature, source)) = stored.features.get(result).zip(self.derived(stored.source)) {
+                    let measure = stored.ladders[feature.ladder].columns[feature.column].measure;
+                    return self.looked_up_results(source, source.inputs_of_measure(stored, measure));
+                }
                 let derived = result.checked_sub(stored.features.len()).and_then(|at| stored.derived.get(at));
                 let input = |(input, _)| match stored.formula_input(input) {
                     FormulaInput::Result(result) => Some(ServiceResult { view, result }),

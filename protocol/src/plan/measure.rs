@@ -23,6 +23,9 @@ pub struct Measure {
     pub rank: Option<Expression>,
     /// Replaces the number of different values that are counted exactly.
     pub exact_up_to: Option<u32>,
+    /// If it uses lookups, the index of the measure that counts the rows in which one of these has a mark.
+    #[serde(skip)]
+    pub marks: Option<usize>,
 }
 
 impl Measure {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{LatenessClock, Plan, SourcePlan};
+use super::{DerivedPast, LatenessClock, Plan, SourcePlan};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
@@ -19,7 +19,7 @@ pub struct SourcePast {
     pub clock_floor: Timestamp,
     /// No event that the topic had deleted before the source began is newer.
     pub newest_deleted: Timestamp,
-    /// The definitions in force do not declare the source: a backfill has added it, or it is a table that was removed.
+    /// The definitions in force do not declare the source: a backfill has added it, or it was removed.
     pub is_pending: bool,
     /// The backfills of a table that have not switched. The records that were staged for them do not count.
     pub unserved_stages: BTreeSet<ControlIndex>,
@@ -27,6 +27,7 @@ pub struct SourcePast {
     pub first_load_end: Option<Offset>,
     /// For a training set, the end of each partition at the first start. Earlier events are known from their own time.
     pub backlog_ends: BTreeMap<u32, Offset>,
+    pub derived: DerivedPast,
 }
 
 impl Default for SourcePast {
@@ -40,6 +41,7 @@ impl Default for SourcePast {
             unserved_stages: BTreeSet::new(),
             first_load_end: None,
             backlog_ends: BTreeMap::new(),
+            derived: DerivedPast::default(),
         }
     }
 }

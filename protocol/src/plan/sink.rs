@@ -48,6 +48,8 @@ pub struct SinkPlan {
     pub destination: SinkDestination,
     /// If it lists a table or a joined view: the slot with the cell `tokens` of a spine that reproduces the record.
     pub tokens: Option<SlotIndex>,
+    /// If it reads a view with lookups: the column [`Self::INEXACT_INPUT`].
+    pub inexact_input: Option<SlotIndex>,
     /// `behind: pause`
     pub pauses_ingest: bool,
 }
@@ -132,6 +134,8 @@ impl SinkPlan {
     /// The name of a header, and of its slot.
     pub const TOKENS: &str = "featuregrid-tokens";
     pub const PREDICTION: &str = "prediction";
+    /// Whether any reading of a record has that flag.
+    pub const INEXACT_INPUT: &str = "inexact_input";
 
     #[must_use]
     pub fn columns(&self) -> &[SinkSlot] {

@@ -170,10 +170,20 @@ impl SourcePlan {
         [&self.origin(), &self.columns().join(" "), &created.unwrap_or_default(), mark, order].join("\n")
     }
 
-    /// The name of its log in metrics and dead letters: the topic, or `table:NAME`.
+    /// The name of its log in metrics and dead letters: the topic, `table:NAME` or `derived:NAME`.
     #[must_use]
     pub fn log_name(&self) -> String {
-        if self.table.is_some() { format!("table:{}", self.name) } else { self.topic.clone() }
+        match (&self.table, &self.derived) {
+            (Some(_), _) => format!("table:{}", self.name),
+            (None, Some(_)) => format!("derived:{}", self.name),
+            (None, None) => self.topic.clone(),
+        }
+    }
+
+    /// Whether a loader writes its log to the object store, as for tables and derived sources.
+    #[must_use]
+    pub fn has_segments(&self) -> bool {
+        self.table.is_some() || self.derived.is_some()
     }
 
     /// Where the rows of a table come from, for messages: its topic, or `CONNECTION/PATH`.
@@ -192,9 +202,15 @@ impl Plan {
         self.source(source).is_some_and(|source| source.table.is_some())
     }
 
-    /// The sources that are not tables, whose topics the log readers consume.
+    /// See [`SourcePlan::has_segments`].
+    #[must_use]
+    pub fn has_segments(&self, source: SourceId) -> bool {
+        self.source(source).is_some_and(SourcePlan::has_segments)
+    }
+
+    /// The sources whose topics the log readers consume.
     pub fn event_sources(&self) -> impl Iterator<Item = &SourcePlan> + Clone {
-        self.sources.iter().filter(|source| source.table.is_none())
+        self.sources.iter().filter(|source| !source.has_segments())
     }
 
     /// The views of the tables that the definitions declare.

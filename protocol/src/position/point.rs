@@ -40,6 +40,13 @@ impl ActivationPoint {
         }
     }
 
+    /// Raises each partition of `source` to the one with the same number in `other`.
+    pub(crate) fn raise_source(&mut self, source: SourceId, other: SourceId) {
+        for (partition, next) in self.offsets.0.clone().into_iter().filter(|(it, _)| it.source() == other) {
+            self.raise_partition(partition.in_source(source), next, self.maxima.get(&partition).copied());
+        }
+    }
+
     fn raise_partition(&mut self, partition: PartitionId, next: Offset, max: Option<Timestamp>) {
         let offset = self.offsets.0.entry(partition).or_default();
         // At equal offsets, a known maximum wins.

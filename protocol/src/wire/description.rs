@@ -4,8 +4,8 @@ use serde::ser::{Serialize, SerializeStruct, Serializer};
 
 use super::v1::data_type::{Kind, Shape};
 use super::v1::{
-    DataType, Description, JoinDescription, JoinedViewDescription, Metadata, NamedMetadata, ServiceDescription,
-    SourceDescription, SourceField, TypedName, ViewDescription,
+    DataType, Description, JoinDescription, JoinedViewDescription, LookupDescription, Metadata, NamedMetadata,
+    ServiceDescription, SourceDescription, SourceField, TypedName, ViewDescription,
 };
 use crate::expression::ValueType;
 use crate::plan::{
@@ -48,14 +48,19 @@ fn result_metadata(plan: &Plan, view: &str, result: &str) -> Option<Metadata> {
 }
 
 fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescription {
+    let derived = source.derived.as_ref();
+    let looked_up = derived.iter().flat_map(|it| &it.inputs).map(|input| &source.fields[input.slot]);
+    let lookups = derived.iter().filter(|_| !source.past.is_pending).flat_map(|it| &it.lookups);
     SourceDescription {
         id,
         name: source.name.clone(),
-        fields: source.fields.iter().map(describe_field).collect(),
+        fields: source.fields[..source.record_fields()].iter().chain(looked_up).map(describe_field).collect(),
         event_timestamp: Some(describe_field(&source.event_timestamp)),
         event_id: source.event_id.as_ref().map(describe_field),
         is_table: source.table.is_some(),
         metadata: plan.metadata.of(ObjectKind::Source, &source.name).map(Into::into),
+        parent: derived.map(|it| it.parent_name.clone()).unwrap_or_default(),
+        lookups: lookups.map(|it| LookupDescription { name: it.name.clone(), view: it.view.clone() }).collect(),
     }
 }
 

@@ -269,9 +269,13 @@ impl SimStore {
             | ObjectKey::CopyRecord
             | ObjectKey::SinkResend(_)
             | ObjectKey::Bookmark(_) => WriteClass::Decision,
-            ObjectKey::Part(..) | ObjectKey::History(_) | ObjectKey::Import(..) | ObjectKey::Segment(..) => {
-                WriteClass::Part
-            }
+            ObjectKey::Part(..)
+            | ObjectKey::History(_)
+            | ObjectKey::Import(..)
+            | ObjectKey::Segment(..)
+            | ObjectKey::DerivedSegment(..)
+            | ObjectKey::LookupBlock(..)
+            | ObjectKey::FillIndex(..) => WriteClass::Part,
             ObjectKey::Schema(_) | ObjectKey::TopicSchema(..) | ObjectKey::SchemaUse(..) => WriteClass::Schema,
             ObjectKey::Lease(_) => match codec::decode::<Lease>(body) {
                 Ok(lease) if lease.state == LeaseState::Fenced => WriteClass::Fence,

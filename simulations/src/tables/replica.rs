@@ -42,7 +42,7 @@ impl TableReplica {
         let from = self.position(source).clone();
         let next = from.next;
         let mut decoder = RecordDecoder::new(Arc::clone(self.shard.plan()), partition, from);
-        for TableSegment { head, records } in segments.iter().filter(|segment| segment.head.end > next) {
+        for TableSegment { head, records, .. } in segments.iter().filter(|segment| segment.head.end > next) {
             for (offset, record) in (head.first..end).zip(records).filter(|(offset, _)| *offset >= next) {
                 decoder.record(&RawRecord { offset, log_timestamp: head.load_time, ..record.into() });
             }

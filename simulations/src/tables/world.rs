@@ -126,7 +126,7 @@ impl TableWorld {
         }
         let read = match self.head(SimTable::Profiles).cursor.position {
             SourcePosition::Topic { next, .. } => next,
-            SourcePosition::Unknown | SourcePosition::Files(_) => TopicOffsets::new(),
+            SourcePosition::Unknown | SourcePosition::Files(_) | SourcePosition::Parent(_) => TopicOffsets::new(),
         };
         if self.topic.is_compacted && self.random.chance(200) && self.topic.compact(self.now, &read) {
             self.mark("lost_tombstones");
@@ -144,7 +144,7 @@ impl TableWorld {
         let first = self.head(SimTable::Spend).end;
         let head = SegmentHead { first, end: first + 2, load_time: self.now, ..SegmentHead::default() };
         let records = vec![TableRecord { payload: Some(payload.into_bytes()), ..TableRecord::default() }];
-        self.append(SimTable::Spend, &TableSegment { head, records });
+        self.append(SimTable::Spend, &TableSegment { head, records, places: Vec::new() });
     }
 
     fn append(&mut self, table: SimTable, segment: &TableSegment) {

@@ -127,6 +127,7 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
         dedup_window: None,
         past: Default::default(),
         table: None,
+        derived: None,
     }
 }
 

@@ -61,7 +61,11 @@ impl InputReport {
         outcome: RecordOutcome,
         place: impl Fn() -> String,
     ) {
-        self.records += 1;
+        let is_repeat = decoder.source_plan().repeats_parent();
+        if is_repeat && !outcome.is_accepted() {
+            return;
+        }
+        self.records += u64::from(!is_repeat);
         let source = decoder.partition().source();
         let refusal = outcome.refusal();
         for fault @ FieldFault { slot, kind, value, .. } in decoder.faults() {
@@ -74,6 +78,10 @@ impl InputReport {
             self.count(ProblemKind { source, effect: effect.into(), fault: None }, &place, || {
                 decoder.explain_outcome(record, outcome)
             });
+        }
+        if is_repeat {
+            self.routed += u64::from(matches!(outcome, RecordOutcome::Routed(_)) && decoder.implausibility().is_none());
+            return;
         }
         if decoder.finds_no_rows(outcome) {
             let explain = || format!("{}: {}", place(), decoder.explain_outcome(record, outcome).unwrap_or_default());

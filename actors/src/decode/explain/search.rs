@@ -60,7 +60,7 @@ pub(super) fn advice(field: &FieldPlan, explode: Option<&[PathStep]>, record: &R
             paths.extend(names.map(|name| ExistingPath { steps: vec![PathStep::Name(name)], text_at: None }));
             None
         }
-        RecordPart::Record | RecordPart::Schema => None,
+        RecordPart::Record | RecordPart::Schema | RecordPart::Lookups => None,
     };
     let document = document.filter(|bytes| bytes.len() <= DOCUMENT_BYTES_MAX).map(lenient::without_prefix);
     if let Some(value) = document.and_then(|bytes| serde_json::from_slice(bytes).ok()) {

@@ -44,6 +44,10 @@ impl RecordDecoder {
         prepared.position.max = max_before;
         std::mem::swap(&mut prepared.open.rows, &mut self.open.rows);
         prepared.record(&RawRecord { admit: true, ..*record });
+        // Before a cut, these are only the doubts about its ladders, which must hold after the switch.
+        for (id, doubts) in std::mem::take(&mut prepared.open.deltas.views) {
+            self.open.deltas.views.entry(id).or_default().rows += doubts.rows;
+        }
         std::mem::swap(&mut prepared.open.rows, &mut self.open.rows);
     }
 

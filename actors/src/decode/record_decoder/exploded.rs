@@ -57,6 +57,7 @@ impl RecordDecoder {
         for (row, ts) in times.into_iter().enumerate() {
             rows.load(row, &mut fields);
             self.extractor.complete(record, &mut fields);
+            self.write_lookups(row, &mut fields);
             let event = ParsedRecord { event_time: Some(ts), fields: &fields, ..whole };
             is_rejected |= self.project(&event, ts, max_before, Some(row)) == RecordOutcome::Dead(DeadReason::Rejected);
             inspect(&event);

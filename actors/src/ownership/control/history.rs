@@ -40,6 +40,11 @@ impl ActivationHistory {
         if index <= latest.index {
             return;
         }
+        let mut at = latest.plan.aligned(&at.into()).offsets;
+        // A decision has the offsets of the last one as they were before their alignment.
+        for (partition, next) in latest.at.0.iter().filter(|(it, _)| latest.plan.derived(it.source()).is_some()) {
+            at.raise(&OffsetVector([*partition, latest.plan.root_partition(*partition)].map(|it| (it, *next)).into()));
+        }
         debug_assert!(
             at.covers(&latest.at)
                 || featuregrid_protocol::mutations::enabled(

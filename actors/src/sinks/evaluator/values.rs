@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::ResultType;
-use featuregrid_protocol::plan::sink::{ConditionStage, ResultSlots, SinkTrigger, SinkView};
+use featuregrid_protocol::plan::sink::{ConditionStage, ResultSlots, SinkTrigger, SinkView, SlotIndex};
 use featuregrid_protocol::plan::{ReadableView, RequestValue, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{RawRequestValue, TypedRequestColumns, TypedRequestValue};
 use featuregrid_protocol::sinks::SinkRecord;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Value, ValueStatus};
+use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 use serde_json::json;
 
 use super::SinkEvaluator;
@@ -26,7 +26,26 @@ impl SinkEvaluator {
         let mut values = vec![Value::Null; self.sink.slots.len()];
         Self::fill_keys(&mut values, &self.sink.views[0], &key);
         values[self.sink.columns - 1] = Value::Int(time.0.into());
+        if let Some(slot) = self.sink.inexact_input {
+            values[slot] = Value::Bool(false);
+        }
         SinkRecord { id, key, values, at: time, index: self.plan.index, ..SinkRecord::default() }
+    }
+
+    /// The offsets at which a read index includes the triggering events before `ends`. A parent and its derived sources
+    /// have the same events; other sources are left out.
+    #[must_use]
+    pub fn offsets_of_events(&self, read: usize, ends: &OffsetVector) -> OffsetVector {
+        let sources = self.plan.stored_views(read).map(|view| view.source).filter(|it| self.shares_events(*it));
+        OffsetVector(
+            sources.flat_map(|source| ends.0.iter().map(move |(it, end)| (it.in_source(source), *end))).collect(),
+        )
+    }
+
+    /// Whether a source has the events that trigger the sink.
+    #[must_use]
+    pub fn shares_events(&self, source: SourceId) -> bool {
+        self.plan.root_source(source) == self.plan.root_source(self.sink.source)
     }
 
     /// When a view of another entity is read. The sink's own views may have moved the record to a later time, which
@@ -49,17 +68,25 @@ impl SinkEvaluator {
     }
 
     /// `None` if the evaluation time is out of range.
-    pub fn fill(record: &mut SinkRecord, wanted: &ResultSlots, reading: ViewReading) -> Option<()> {
+    pub fn fill(&self, record: &mut SinkRecord, wanted: &ResultSlots, reading: ViewReading) -> Option<()> {
         for (slot, feature) in wanted.slots.iter().zip(reading.readings) {
-            record.values[*slot] =
-                (feature.status != ValueStatus::OutOfRange).then_some(Self::slot_value(feature.value))?;
+            if feature.status == ValueStatus::OutOfRange {
+                return None;
+            }
+            self.fill_slot(record, *slot, feature);
         }
         Some(())
     }
 
+    pub fn fill_slot(&self, record: &mut SinkRecord, slot: SlotIndex, reading: FeatureReading) {
+        if let Some(flag) = self.sink.inexact_input.filter(|_| reading.inexact_input) {
+            record.values[flag] = Value::Bool(true);
+        }
+        record.values[slot] = Self::slot_value(reading.value);
+    }
+
     /// A result in the form that slots have.
-    #[must_use]
-    pub fn slot_value(result: Value) -> Value {
+    fn slot_value(result: Value) -> Value {
         if let Value::Timestamp(at) = result { Value::Int(at.0.into()) } else { result }
     }
 

@@ -94,8 +94,14 @@ task_kinds! {
     /// Starts and stops the loaders of tables.
     Tables = "tables", Normal, Restart;
     TableLoader = "table_loader", Low, Restart;
-    /// Follows the segments of one table in the store.
+    /// Follows the segments of one table, or of a derived partition, in the store.
     TableLog = "table_log", Low, Restart;
+    /// Starts and stops the loaders of derived sources, and runs their fills.
+    DerivedSources = "derived_sources", Normal, Restart;
+    /// Reads with a token wait for it.
+    DerivedLoader = "derived_loader", Normal, Restart;
+    /// Begins the backfills that replace approximate lookups.
+    Repairs = "repairs", Normal, Restart;
     /// Delivers records. The engine would wait for ever for the replies that are lost.
     Sinks = "sinks", Normal, EndNode;
     /// Builds and stores the profiles of served values.

@@ -54,7 +54,12 @@ impl<'p> CompiledFeature<'p> {
                     let used: Vec<_> = expressions.into_iter().flatten().flat_map(|it| it.inputs()).collect();
                     let fields = plan.source_of(stored).slots().enumerate();
                     let fields = fields.filter(|(slot, _)| used.iter().any(|(used, _)| used == slot));
-                    fields.map(|(_, field)| FeatureInput::Field(&field.name)).collect()
+                    let looked_up = |slot| {
+                        let derived = plan.derived(stored.source)?;
+                        let (view, result) = plan.result_of_input(derived, &derived.inputs[derived.input_at(slot)?])?;
+                        feature(ReadableView::Stored(view), result)
+                    };
+                    fields.map(|(slot, field)| looked_up(slot).unwrap_or(FeatureInput::Field(&field.name))).collect()
                 }
                 None => {
                     let derived = stored.derived.get(result - stored.features.len());
@@ -71,7 +76,10 @@ impl<'p> CompiledFeature<'p> {
     /// The features that name it.
     pub(crate) fn dependents(self) -> Vec<FeatureName<'p>> {
         let Self { plan, view: own, .. } = self;
-        let views = plan.readable_views().filter(|it| it.name() == own.name() || matches!(it, ReadableView::Joined(_)));
+        let views = plan.readable_views().filter(|it| match it {
+            ReadableView::Stored(view) => view.name == own.name() || view.uses_lookups(),
+            ReadableView::Joined(_) => true,
+        });
         let features =
             views.flat_map(|view| (0..view.results().count()).map(move |result| Self { plan, view, result }));
         let input = FeatureInput::Feature(self.name());

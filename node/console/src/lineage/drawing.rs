@@ -51,21 +51,26 @@ impl<'p> LineageGraph<'p> {
         self.edges.iter().filter(move |(_, to)| *to == of).map(|(from, _)| *from)
     }
 
-    /// Greater than that of everything upstream.
-    fn rank(&self, of: LineageBox<'p>) -> usize {
-        match of.kind {
+    /// Each is greater than those of everything upstream. The graph has no cycle.
+    fn ranks(&self) -> BTreeMap<LineageBox<'p>, usize> {
+        let least = |kind| match kind {
             DefinitionKind::Source => 0,
             DefinitionKind::View | DefinitionKind::Table => 1,
             DefinitionKind::JoinedView => 2,
             DefinitionKind::Service => 3,
-            DefinitionKind::Sink => self.upstream(of).map(|from| self.rank(from) + 1).fold(4, usize::max),
+            DefinitionKind::Sink => 4,
+        };
+        let mut ranks: BTreeMap<_, usize> = self.boxes.iter().map(|it| (*it, least(it.kind))).collect();
+        while let Some((from, to)) = self.edges.iter().find(|(from, to)| ranks[from] >= ranks[to]) {
+            ranks.insert(*to, ranks[from] + 1);
         }
+        ranks
     }
 
     fn layout(&self) -> ColumnLayout<'p> {
-        let ranks: BTreeSet<_> = self.boxes.iter().map(|it| self.rank(*it)).collect();
-        let columns: BTreeMap<_, _> =
-            self.boxes.iter().map(|it| (*it, ranks.range(..self.rank(*it)).count())).collect();
+        let of_boxes = self.ranks();
+        let ranks: BTreeSet<usize> = of_boxes.values().copied().collect();
+        let columns: BTreeMap<_, _> = self.boxes.iter().map(|it| (*it, ranks.range(..of_boxes[it]).count())).collect();
         let slots = |column: usize| -> BTreeSet<LineageBox<'p>> {
             let skipping = self.edges.iter().filter(|(from, to)| columns[from] < column && column < columns[to]);
             let own = self.boxes.iter().filter(|it| columns[*it] == column);

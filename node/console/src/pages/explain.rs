@@ -96,6 +96,7 @@ fn facts(query: &PageQuery, view: &str, feature: &str, reply: &ExplainResponse) 
                     " · under " a href=(link("definitions", &[("version", &index)])) { "control index " (index) }
                 }
             }))
+            @if !reply.inexact_reason.is_empty() { (fact("Inexact input", sentence(&reply.inexact_reason))) }
             @if let Some(it) = &reply.window { (fact("Window", window(it))) }
             @if let Some(it) = &reply.baseline { (fact("Baseline", window(it))) }
             @if let Some(it) = &reply.version {
@@ -139,11 +140,16 @@ fn events(query: &PageQuery, reply: &ExplainResponse) -> Markup {
     let columns = [Left("Time"), Right("Partition"), Right("Offset"), Right("Value"), Left("Outcome")];
     let rows = table(query, "listed-events", columns, &Vec::from_iter(reply.events.iter().rev()), |it| {
         let partition = it.partition.map_or_else(|| text("import"), text);
-        [text(format::time(it.event_micros)), partition, text(it.offset), value(&it.value), badge(&it.outcome)]
+        let outcome = html! { (badge(&it.outcome)) @for it in &it.lookups { " " (lookup(it)) } };
+        [text(format::time(it.event_micros)), partition, text(it.offset), value(&it.value), outcome]
     });
     let is_cut = reply.check.as_ref().is_some_and(|it| it.events > reply.events.len() as u64);
     let title = if query.get("tile").is_some() { "Events of the tile" } else { "Events" };
     card(title, if is_cut { "Only the newest are listed; all are checked." } else { "Newest first" }, rows)
+}
+
+fn lookup(v1::ExplainedLookup { name, value, mark }: &v1::ExplainedLookup) -> Markup {
+    html! { (code(format!("{name}={value}"))) @if !mark.is_empty() { " " (badge(mark)) } }
 }
 
 fn value(json: &str) -> Markup {

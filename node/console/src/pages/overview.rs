@@ -11,6 +11,8 @@ use maud::{Markup, html};
 use self::problems::ProblemList;
 use super::PageResult;
 use crate::calls::NodeCalls;
+use crate::definitions::DefinitionKind;
+use crate::lineage::LineageBox;
 use crate::query::{PageQuery, link};
 use crate::view::format;
 use crate::view::frame::ConsolePage;
@@ -66,7 +68,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             (partitions(query, &status.partitions, may_operate))
             (input_problems(calls, query, &nodes))
             .columns { (views(query, name, &status, may_operate)) (node_table(query, &nodes)) }
-            @if let Some(tables) = tables.as_ref().ok().filter(|it| !it.is_empty()) { (table_states(query, tables)) }
+            @if let Ok(tables) = &tables { (table_states(query, tables)) (derived_states(query, tables)) }
             @if !status.imports.is_empty() { (imports(query, &status)) }
             @if !status.partial_features.is_empty() { (partial_coverage(query, &status)) }
         }
@@ -121,6 +123,9 @@ fn backfill(query: &PageQuery, backfill: &BackfillStatus) -> Markup {
             sentence(&it.waiting_for),
         ]
     });
+    if backfill.is_repair {
+        return card(&format!("Repair {}", backfill.control_index), "Marked lookups are being computed again.", nodes);
+    }
     let title = format!("Backfill {}", backfill.control_index);
     card(&title, sentence("Past events are being read. `featuregrid apply --cancel` stops it."), nodes)
 }
@@ -209,7 +214,8 @@ fn table_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
         Left("Last load"),
         Right("Stale rows"),
     ];
-    let rows = table(query, "tables", columns, tables, |it| {
+    let tables: Vec<_> = tables.iter().filter(|it| it.derived.is_none()).collect();
+    let rows = table(query, "tables", columns, &tables, |it| {
         [
             html! { a.name href=(link("catalog", &[("view", &it.name)])) { (it.name) } },
             badge(&it.state),
@@ -221,7 +227,42 @@ fn table_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
             count(it.stale_rows),
         ]
     });
-    card("Tables", "", rows)
+    html! { @if !tables.is_empty() { (card("Tables", "", rows)) } }
+}
+
+fn derived_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
+    let columns = [
+        Left("Source"),
+        Left("State"),
+        Left("Parent"),
+        Left("Loaders"),
+        Right("Delay"),
+        Right("Behind"),
+        Right("Copied"),
+        Right("Refused"),
+        Right("Later"),
+        Right("Rounded"),
+        Right("Unfilled"),
+    ];
+    let source = |name| html! { a.name href=(LineageBox { kind: DefinitionKind::Source, name }.link()) { (name) } };
+    let sources: Vec<_> = tables.iter().filter_map(|it| Some((it, it.derived.as_ref()?))).collect();
+    let rows = table(query, "derived", columns, &sources, |&(it, derived)| {
+        [
+            source(&it.name),
+            html! { (badge(&it.state)) @if derived.needs_repair { " " (badge("needs repair")) } },
+            source(&derived.parent),
+            text(&it.loader),
+            text(format::duration(it.lag_micros)),
+            count(derived.records_behind),
+            count(derived.copied),
+            count(derived.refused),
+            count(derived.later),
+            count(derived.rounded),
+            count(derived.unfilled),
+        ]
+    });
+    let note = "The last three columns count marked lookups, also those that are repaired.";
+    html! { @if !sources.is_empty() { (card("Derived sources", note, rows)) } }
 }
 
 fn imports(query: &PageQuery, status: &GetStatusResponse) -> Markup {

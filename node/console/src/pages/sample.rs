@@ -1,4 +1,4 @@
-//! Sample: the values that a feature has for recent keys, also if nobody reads it. It never refreshes itself.
+//! Sample: the values that a feature has for recent keys, also if it has no reads. It never refreshes itself.
 
 use featuregrid_protocol::wire::v1::{ExplainedValue, RecentKey};
 use futures_util::future::try_join_all;

@@ -25,7 +25,7 @@ impl StatusTone {
                 Self::Warning
             }
             "OUT_OF_RANGE" | "OUTSIDE_MAX_AGE" | "partial_coverage" | "inexact_input" => Self::Warning,
-            "deprecated" | "missing" => Self::Warning,
+            "deprecated" | "missing" | "needs repair" => Self::Warning,
             _ => Self::Neutral,
         }
     }

@@ -52,14 +52,18 @@ impl FieldUse {
     pub(super) fn of(plan: &Plan, id: SourceId, source: &SourcePlan, slot: usize) -> Self {
         let mut expressions = Vec::new();
         let mut is_key = false;
-        for view in plan.views.iter().filter(|view| view.source == id) {
+        // Derived sources read the same cells.
+        let is_related =
+            |other: SourceId| plan.root_source(other) == plan.root_source(id) && slot < source.fields.len();
+        let mut keys: Vec<&JoinKey> = Vec::new();
+        for derived in plan.derived_sources().into_iter().filter(|it| is_related(*it)).filter_map(|it| plan.derived(it))
+        {
+            keys.extend(derived.lookups.iter().flat_map(|lookup| &lookup.key));
+            expressions.extend(derived.lookups.iter().flat_map(|lookup| lookup.request.values()));
+        }
+        for view in plan.views.iter().filter(|view| is_related(view.source)) {
             expressions.extend(&view.filter);
-            for (_, key) in &view.keys {
-                match key {
-                    JoinKey::Field(own) => is_key |= *own == slot,
-                    JoinKey::Computed(expression) => expressions.push(expression),
-                }
-            }
+            keys.extend(view.keys.iter().map(|(_, key)| key));
             for field in view.table.iter().flat_map(|row| &row.fields) {
                 if let TableValue::Scalar(value) = &field.value {
                     expressions.push(value);
@@ -68,6 +72,12 @@ impl FieldUse {
             for measure in &view.measures {
                 expressions.extend(measure.filter.iter().chain(&measure.rank));
                 expressions.extend(measure.value.iter().map(|(value, _)| value));
+            }
+        }
+        for key in keys {
+            match key {
+                JoinKey::Field(own) => is_key |= *own == slot,
+                JoinKey::Computed(expression) => expressions.push(expression),
             }
         }
         let inputs = expressions.iter().flat_map(|expression| expression.inputs());

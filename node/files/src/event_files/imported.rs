@@ -72,7 +72,7 @@ pub struct ImportReader<'p> {
 
 impl<'p> ImportReader<'p> {
     pub fn new(plan: &'p Plan, source: SourceId, tables: &[ImportTable]) -> Self {
-        let declared = &plan.sources[usize::from(source.0)];
+        let declared = &plan.sources[usize::from(plan.root_source(source).0)];
         let places = |table: &ImportTable| (table.typed, FieldColumn::each(plan, source, declared, &table.columns));
         Self { source, tables: tables.iter().map(places).collect() }
     }

@@ -92,7 +92,10 @@ impl<'a> FileRecord<'a> {
     /// The source that it names, or else `default`.
     pub fn source(&self, plan: &Plan, default: SourceId) -> anyhow::Result<SourceId> {
         let Some(name) = &self.source else { return Ok(default) };
-        plan.source_id(name).with_context(|| format!("there is no source `{name}`; available: {}", plan.source_names()))
+        let source = plan
+            .source_id(name)
+            .with_context(|| format!("there is no source `{name}`; available: {}", plan.source_names()))?;
+        plan.sources[usize::from(source.0)].require_own_events().map(|()| source).map_err(anyhow::Error::msg)
     }
 
     /// Supplies the parts that it lacks. `next` gives the offset if it has none.
@@ -130,7 +133,7 @@ impl<'a> FileRecord<'a> {
     ) -> anyhow::Result<(PartitionId, ParsedRecord<'f>)> {
         let (partition, RawRecord { offset, log_timestamp, admit, .. }) = self.to_raw(plan, source, next)?;
         let source = &plan.sources[usize::from(source.0)];
-        let event_time = fields[source.fields.len()].event_time(&source.event_timestamp.rules, source.level);
+        let event_time = fields[source.record_fields()].event_time(&source.event_timestamp.rules, source.level);
         Ok((partition, ParsedRecord { offset, log_timestamp, admit, event_time, fields }))
     }
 

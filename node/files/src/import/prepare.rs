@@ -110,16 +110,17 @@ pub fn find_source(plan: &Plan, level: FormatLevel, name: &str) -> Result<Source
     find_event_source(plan, name)
 }
 
-/// The source with this name, unless it is a table.
+/// The source with this name, unless it is a table or a derived source.
 pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
     if plan.source_id(name).is_some_and(|source| plan.is_table(source)) {
         return Err(ClassifiedError::invalid(format!(
             "`{name}` is a table, which gets its rows from its topic or its files"
         )));
     }
-    plan.source_id(name).ok_or_else(|| {
+    let source = plan.source_id(name).ok_or_else(|| {
         ClassifiedError::not_found(format!("there is no source `{name}`; available: {}", plan.source_names()))
-    })
+    })?;
+    plan.sources[usize::from(source.0)].require_own_events().map(|()| source).map_err(ClassifiedError::invalid)
 }
 
 fn nothing_to_import(counts: &ImportCounts, options: &ImportOptions) -> Option<String> {

@@ -115,7 +115,7 @@ impl StoredImport {
         if import.oldest.is_some_and(|oldest| time <= oldest) || Timestamp::MIN < time && time <= interval.from {
             return Ok(cut);
         }
-        let stored = Self::open_intervals(store, &source.name, vec![interval], None).await?;
+        let stored = Self::open_intervals(store, source.import_name(), vec![interval], None).await?;
         let (before, after) = stored.index.split_at(time);
         cut.newest_before = before.last().map_or(cut.newest_before, |file| file.newest);
         let Some(file) = after.first() else { return Ok(ImportCut { row: interval.end_row(), ..cut }) };

@@ -12,7 +12,7 @@ use crate::import::StoredImport;
 /// `None` if the source has no import.
 pub async fn open_import(store: &dyn ObjectStore, source: &SourcePlan) -> Result<Option<StoredImport>, PastError> {
     let Some(import) = &source.past.import else { return Ok(None) };
-    StoredImport::open(store, &source.name, import).await.map(Some).map_err(PastError::of)
+    StoredImport::open(store, source.import_name(), import).await.map(Some).map_err(PastError::of)
 }
 
 pub async fn fetch_import_file<'p>(

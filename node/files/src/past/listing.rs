@@ -83,6 +83,18 @@ impl HistoryListing {
         Ok(())
     }
 
+    /// Gives each derived source of `plan` the files of its parent from before its start.
+    #[must_use]
+    pub fn with_parents(mut self, plan: &Plan) -> Self {
+        for source in plan.derived_sources().into_iter().filter_map(|id| plan.source(id)) {
+            for (&number, &start) in source.past.derived.start.iter().filter(|(_, start)| start.next > 0) {
+                let parent = self.entry(source.import_name(), number).clone();
+                self.entry(&source.name, number).inherit(parent, start);
+            }
+        }
+        self
+    }
+
     fn keep<T: Default>(&mut self, record: Result<Option<T>, DamagedObject>) -> T {
         record.map_err(|damaged| self.damaged.push(damaged)).ok().flatten().unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! Reads the past in a command that runs without a node. Everything here blocks.
+//! Reads the past for the training engine, which usually runs without a node. Everything here blocks.
 
 use std::sync::{Arc, OnceLock};
 
@@ -13,10 +13,10 @@ use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::history::{FirstBacklog, HistoryCoverage, HistoryFileMetadata};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::listing::record;
-use super::{CheckedHistoryFile, HistoryListing, ListedHistoryFile, PastError};
+use super::{CheckedHistoryFile, HistoryListing, ListedHistoryFile, PastError, StoredFills};
 use crate::stored::DamagedObject;
 use crate::stored::control_log::read_control_log;
 
@@ -24,7 +24,9 @@ use crate::stored::control_log::read_control_log;
 #[derive(Debug)]
 pub struct HistoryReader {
     store: Arc<dyn ObjectStore>,
-    runtime: Runtime,
+    runtime: Handle,
+    /// `None` inside a node.
+    _own_runtime: Option<Runtime>,
     activations: OnceLock<Option<ActivationHistory>>,
     /// Whether the reading continues without files that are gone.
     pub allow_gap: bool,
@@ -34,7 +36,24 @@ impl HistoryReader {
     /// Opens the configured store. Must not be called within a tokio runtime.
     pub fn open(settings: &StoreSettings) -> anyhow::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().context("starting threads")?;
-        Ok(Self { store: runtime.block_on(open(settings))?, runtime, activations: OnceLock::new(), allow_gap: false })
+        Ok(Self {
+            store: runtime.block_on(open(settings))?,
+            runtime: runtime.handle().clone(),
+            _own_runtime: Some(runtime),
+            activations: OnceLock::new(),
+            allow_gap: false,
+        })
+    }
+
+    /// For a fill inside a node. It takes `plan` for the one in force.
+    #[must_use]
+    pub fn under(plan: Arc<Plan>, store: Arc<dyn ObjectStore>, runtime: Handle, allow_gap: bool) -> Self {
+        Self { store, runtime, _own_runtime: None, activations: Some(ActivationHistory::new(plan)).into(), allow_gap }
+    }
+
+    #[must_use]
+    pub fn fills(&self, source: &str) -> StoredFills {
+        StoredFills { store: Arc::clone(&self.store), runtime: self.runtime.clone(), source: source.to_owned() }
     }
 
     /// The location of the store, for messages.
@@ -45,7 +64,7 @@ impl HistoryReader {
 
     /// The store and the runtime that drives its requests.
     #[must_use]
-    pub fn store(&self) -> (&Arc<dyn ObjectStore>, &Runtime) {
+    pub fn store(&self) -> (&Arc<dyn ObjectStore>, &Handle) {
         (&self.store, &self.runtime)
     }
 

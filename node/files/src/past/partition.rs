@@ -5,6 +5,7 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName, HistoryLink};
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::import::ReplayedEvents;
+use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,8 @@ pub struct PartitionHistory {
     /// Oldest first.
     pub files: Vec<ListedHistoryFile>,
     pub(super) extent: HistoryExtent,
+    /// For a derived source: the name of its parent, which has the files before this offset.
+    inherited: Option<(String, Offset)>,
 }
 
 /// Records that the history lacks.
@@ -48,7 +51,25 @@ pub struct NewestFiles {
 
 impl PartitionHistory {
     pub fn empty(source: &str, number: u32) -> Self {
-        Self { source: source.to_owned(), number, files: Vec::new(), extent: HistoryExtent::default() }
+        Self { source: source.to_owned(), number, files: Vec::new(), extent: HistoryExtent::default(), inherited: None }
+    }
+
+    /// Replaces the files before the `start` of a derived partition by those of the parent, one of which ends there.
+    pub(super) fn inherit(&mut self, mut parent: Self, start: LogCursor) {
+        if self.extent.start.is_some_and(|own| own.from > start.next) {
+            return;
+        }
+        parent.files.retain(|file| file.name.from < start.next);
+        let own = self.files.partition_point(|file| file.name.from < start.next);
+        self.files.splice(..own, parent.files);
+        self.extent = self.extent.after_parent(&parent.extent, start);
+        self.inherited = Some((parent.source, start.next));
+    }
+
+    /// Where the files end, or ended some time ago; `None` if the history has not begun.
+    #[must_use]
+    pub fn bookmark(&self) -> Option<HistoryLink> {
+        self.extent.bookmark
     }
 
     /// The replayed events among those that `history.keep` has deleted.
@@ -58,7 +79,7 @@ impl PartitionHistory {
 
     /// The same partition with some of its files, for a process that reads only these.
     pub fn with_files(&self, files: &[ListedHistoryFile]) -> Self {
-        Self { source: self.source.clone(), files: files.to_vec(), ..*self }
+        Self { source: self.source.clone(), files: files.to_vec(), inherited: self.inherited.clone(), ..*self }
     }
 
     /// What is missing between the end of a file and the start of the next one. `before` is `None` for the oldest file,
@@ -85,7 +106,9 @@ impl PartitionHistory {
 
     fn lost(&self, store: &dyn ObjectStore, file: LostHistoryFile) -> DamagedObject {
         let day = file.day.map_or("*".to_owned(), |day| day.to_string());
-        gone(store, format!("history/{}", HistoryFileName::format(&self.source, day, self.number, file.from)))
+        let source =
+            self.inherited.as_ref().filter(|(_, end)| file.from < *end).map_or(&self.source, |(parent, _)| parent);
+        gone(store, format!("history/{}", HistoryFileName::format(source, day, self.number, file.from)))
     }
 
     /// The files that begin before `end` with their footers, newest first. It requests only a few ahead.

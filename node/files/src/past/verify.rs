@@ -10,7 +10,7 @@ use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use futures_util::{StreamExt as _, stream};
 
-use super::{HistoryListing, PartitionHistory, PastError, open_import};
+use super::{HistoryListing, PartitionHistory, PastError, StoredFills, open_import};
 use crate::import::damaged_imports;
 use crate::stored::DamagedObject;
 
@@ -18,7 +18,7 @@ use crate::stored::DamagedObject;
 const FILES_MAX: usize = 4;
 
 /// Returns the objects that are damaged or gone: files of the event history, the records of its starts and ends, and
-/// the files of imports. `plan` is the latest one of the cluster.
+/// the files of imports and fills. `plan` is the latest one of the cluster.
 ///
 /// # Errors
 /// The store does not answer.
@@ -30,7 +30,12 @@ pub async fn verify_past(store: &dyn ObjectStore, plan: &Plan) -> Result<Vec<Dam
     }
     let prepared = plan.backfill().map_or(&[][..], |backfill| &backfill.target.sources);
     for source in plan.sources.iter().chain(prepared) {
-        check.import(source).await?;
+        if source.derived.is_none() {
+            check.import(source).await?;
+        }
+    }
+    for source in &plan.sources {
+        check.fill(source).await?;
     }
     for damaged in damaged_imports(store, &check.imports).await? {
         check.report(damaged);
@@ -82,6 +87,15 @@ impl PastCheck<'_> {
         let mut files = stream::iter(requests).buffered(FILES_MAX);
         while let Some(file) = files.next().await {
             self.note(&folder, file.map_err(PastError::of))?;
+        }
+        Ok(())
+    }
+
+    async fn fill(&mut self, SourcePlan { name, past, .. }: &SourcePlan) -> Result<(), StoreTimeoutError> {
+        let Some(entry) = past.derived.fill.filter(|_| !past.is_pending) else { return Ok(()) };
+        let index = self.note("lookups", StoredFills::index(self.store, name, entry).await)?;
+        for id in index.unwrap_or_default().blocks.into_values() {
+            self.note("lookups", StoredFills::block(self.store, name, id).await)?;
         }
         Ok(())
     }

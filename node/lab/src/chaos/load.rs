@@ -274,13 +274,26 @@ impl ChaosLoad {
             let rows = self.key_views(view).into_iter().map(|view| self.rows[view].len()).max().unwrap_or(0);
             let entities: BTreeSet<EntityKeys> =
                 (0..rows).filter_map(|row| self.entity(view, &mut |_, count| row % count)).collect();
-            for entities in Vec::from_iter(entities).chunks(FINAL_READ_ENTITIES) {
-                let reply = client.get_features(self.request(view, entities, as_of, Some(ends))).await;
-                let reply = reply.map_err(|status| anyhow::anyhow!("a final read failed: {}", status.message()))?;
-                let elapsed = self.reads.lock().began.elapsed();
-                for (at, keys) in entities.iter().cloned().enumerate() {
-                    served.push(ServedRow::new(&self.plan, ViewEntity { view, keys }, as_of, &reply, at, elapsed));
-                }
+            served.extend(self.read_entities(client, view, entities, as_of, ends).await?);
+        }
+        Ok(served)
+    }
+
+    pub(super) async fn read_entities(
+        &self,
+        client: &Client,
+        view: usize,
+        entities: BTreeSet<EntityKeys>,
+        as_of: Timestamp,
+        ends: &OffsetVector,
+    ) -> anyhow::Result<Vec<ServedRow>> {
+        let mut served = Vec::new();
+        for entities in Vec::from_iter(entities).chunks(FINAL_READ_ENTITIES) {
+            let reply = client.get_features(self.request(view, entities, as_of, Some(ends))).await;
+            let reply = reply.map_err(|status| anyhow::anyhow!("a final read failed: {}", status.message()))?;
+            let elapsed = self.reads.lock().began.elapsed();
+            for (at, keys) in entities.iter().cloned().enumerate() {
+                served.push(ServedRow::new(&self.plan, ViewEntity { view, keys }, as_of, &reply, at, elapsed));
             }
         }
         Ok(served)

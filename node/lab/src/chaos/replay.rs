@@ -15,7 +15,7 @@ use featuregrid_files::schemas::RegistryClient;
 use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{FeatureColumn, GetFeaturesResponse};
@@ -51,6 +51,11 @@ pub(super) struct ServedRow {
 
 fn describe(value: &dyn std::fmt::Display, status: &str, flags: impl Iterator<Item = &'static str>) -> String {
     flags.fold(format!("{value} {status}"), |text, flag| format!("{text} {flag}"))
+}
+
+/// Whether lookups decide the entity of an event.
+pub(super) fn is_placed_by_lookups(view: &ViewPlan) -> bool {
+    view.ladders.iter().any(|ladder| view.doubt_counter(ladder).is_some())
 }
 
 fn source_of_read(plan: &Plan, read: usize) -> Option<SourceId> {
@@ -125,13 +130,14 @@ pub(super) struct ChaosReplay<'a> {
 
 impl ChaosReplay<'_> {
     /// The offsets of a table are those of its log in the store, so `replies` are compared with that log. `table_rows`,
-    /// which were read after the last record, are compared with the sample.
+    /// which were read after the last record, are compared with the sample. Lookups depend on the order of arrival,
+    /// so replies from derived sources are compared with the event history.
     pub(super) fn compare(&self, replies: &[ServedRow], table_rows: &[ServedRow]) -> anyhow::Result<ReplayOutcome> {
         let plan = self.plan;
         let reader = HistoryReader::open(self.store)?;
         let mut sampled = Vec::new();
         let mut logged = Vec::new();
-        for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+        for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.derived.is_none()) {
             let input = |path: &Path| EventInput::File(format!("{}={}", source.name, path.display()));
             let path = self.folder.join(format!("{}.parquet", source.name));
             write_log(&self.sample.of_source(id), &path)?;
@@ -150,17 +156,22 @@ impl ChaosReplay<'_> {
             }
             logged.push(input(&folder));
         }
-        let served_plan = Arc::new(StoredPast::read(plan, &[EventInput::History(reader)])?.apply(plan));
+        let history = [EventInput::History(reader)];
+        let served_plan = Arc::new(StoredPast::read(plan, &history)?.apply(plan));
+        let is_derived =
+            |row: &&ServedRow| plan.stored_views(row.entity.view).any(|it| plan.derived(it.source).is_some());
+        let (derived, others): (Vec<_>, Vec<_>) = replies.iter().partition(is_derived);
         let mut outcome = ReplayOutcome::default();
-        self.compare_rows(&served_plan, replies, &logged, TrainingMode::AsKnown, &mut outcome)?;
-        self.compare_rows(plan, table_rows, &sampled, TrainingMode::AsHappened, &mut outcome)?;
+        self.compare_rows(&served_plan, &derived, &history, TrainingMode::AsKnown, &mut outcome)?;
+        self.compare_rows(&served_plan, &others, &logged, TrainingMode::AsKnown, &mut outcome)?;
+        self.compare_rows(plan, &Vec::from_iter(table_rows), &sampled, TrainingMode::AsHappened, &mut outcome)?;
         Ok(outcome)
     }
 
     fn compare_rows(
         &self,
         plan: &Arc<Plan>,
-        rows: &[ServedRow],
+        rows: &[&ServedRow],
         events: &[EventInput],
         known: TrainingMode,
         outcome: &mut ReplayOutcome,
@@ -186,11 +197,14 @@ impl ChaosReplay<'_> {
         for (at, row) in rows.iter().enumerate() {
             let view = plan.readable(row.entity.view);
             let mut lines = row.values.lines();
+            let may_be_in_doubt = plan.stored_views(row.entity.view).any(is_placed_by_lookups);
             for (result, column) in view.results().zip(set.answers.of_view(row.entity.view)) {
                 let mark = column.mark(at);
-                let expected =
-                    describe(&column.value(at), mark.status().map_or("", |status| status.name()), mark.flags());
                 let served = lines.next().unwrap_or_default();
+                // The replay flags such a view also for a marked event that came after the reply.
+                let flags =
+                    mark.flags().filter(|flag| !may_be_in_doubt || *flag != "inexact_input" || served.contains(flag));
+                let expected = describe(&column.value(at), mark.status().map_or("", |status| status.name()), flags);
                 outcome.compared += 1;
                 outcome.present += u64::from(mark.is_value());
                 outcome.differing += u64::from(served != expected);
@@ -218,7 +232,8 @@ impl ChaosReplay<'_> {
 
     /// The last records of the entity that the reply includes, and all of its tables.
     fn events_before(&self, row: &ServedRow) -> Vec<String> {
-        let token = row.token();
+        let token =
+            OffsetVector(row.token().0.into_iter().map(|(it, next)| (self.plan.root_partition(it), next)).collect());
         let is_own = |(view, key): &(usize, Vec<u8>)| {
             let names = self.plan.readable(*view).join_keys().into_iter();
             row.tokens.iter().any(|(read, _)| read == view)

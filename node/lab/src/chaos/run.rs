@@ -1,5 +1,6 @@
 //! One run of `featuregrid chaos`: starts the cluster, applies the steps under load, and judges the result.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,10 +19,14 @@ use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::wire::v1::activity_client::ActivityClient;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::tables_client::TablesClient;
-use featuregrid_protocol::wire::v1::{GetDigestRequest, GetStatusRequest, SyncTableRequest, WaitDurableRequest};
+use featuregrid_protocol::wire::v1::{
+    DerivedSummary, GetDigestRequest, GetStatusRequest, ListKeysRequest, ListTablesRequest, SyncTableRequest,
+    WaitDurableRequest,
+};
 use featuregrid_server::cluster::snapshots::inventory::verify::verify;
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::tls::NodeDialer;
@@ -35,12 +40,14 @@ use super::definitions::{self, CONNECTION};
 use super::injector::{FAULT_DURATION_MIN, FaultInjector};
 use super::load::ChaosLoad;
 use super::plan::ChaosPlan;
-use super::replay::{ChaosReplay, ReplayOutcome};
-use super::sample::{ChaosSample, has_topic};
+use super::replay::{ChaosReplay, EntityKeys, ReplayOutcome, is_placed_by_lookups};
+use super::sample::ChaosSample;
 use super::servers::ChaosServers;
 use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, name};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+/// The most that a node lists.
+const LISTED_KEYS: u32 = 100;
 
 /// The flags of `featuregrid chaos`, which describes them.
 pub struct ChaosSettings {
@@ -146,6 +153,8 @@ impl<'s> ChaosRun<'s> {
         // The replay needs the history of the tables.
         cluster.flags.retain(|(flag, _)| *flag != "--history-every");
         cluster.flags.push(("--kafka-group", "off".into()));
+        // A repair would change the lookups of replies that the replay has yet to check.
+        cluster.flags.push(("--backfill-repair", "off".into()));
         cluster.flags.extend(settings.mutation.iter().map(|name| ("--plant", name.into())));
         cluster.launcher.command = vec!["chaos-node".into()];
         if servers.is_mock() {
@@ -205,6 +214,7 @@ impl<'s> ChaosRun<'s> {
         );
         eprintln!("{:>8}  checking the replies and the state", seconds(self.injector.now_ms()));
         self.check_values().await?;
+        self.check_derived_counts().await?;
         self.check_state().await
     }
 
@@ -304,6 +314,10 @@ impl<'s> ChaosRun<'s> {
         let timeouts = ClientTimeouts { deadline: self.settings.recover, ..ClientTimeouts::default() };
         let client = NodeDialer::default().client(&self.injector.cluster.addresses(), timeouts)?;
         let mut replies = self.load.read_all(&client, |_| true, self.load.newest(), &ends).await?;
+        for (at, view) in Arc::clone(&self.plan).views.iter().enumerate().filter(|(_, it)| is_placed_by_lookups(it)) {
+            let entities = self.listed_entities(&view.name).await?;
+            replies.extend(self.load.read_entities(&client, at, entities, self.load.newest(), &ends).await?);
+        }
         replies.append(&mut self.load.reads.lock().replies);
         // Which rows of a dated table are loaded depends on the clock.
         let is_undated = |view: usize| {
@@ -314,14 +328,9 @@ impl<'s> ChaosRun<'s> {
                 .is_some_and(|table| table.dated.is_none())
         };
         let table_rows = self.load.read_all(&client, is_undated, clock::wall(), &ends).await?;
-        if self.plan.sources.iter().any(|source| source.table.is_some()) {
-            self.call(
-                "the history of the tables",
-                self.first_node(),
-                WaitDurableRequest { history: true },
-                wait_durable,
-            )
-            .await?;
+        if self.plan.sources.iter().any(SourcePlan::has_segments) {
+            self.call("the event history", self.first_node(), WaitDurableRequest { history: true }, wait_durable)
+                .await?;
         }
 
         let plan = Arc::clone(&self.plan);
@@ -346,6 +355,32 @@ impl<'s> ChaosRun<'s> {
             verdict,
             format!("{differing} of {compared} differ; {present} are present"),
         );
+        Ok(())
+    }
+
+    /// Recent and busy ones, for a view whose keys the sample does not tell.
+    async fn listed_entities(&mut self, view: &str) -> anyhow::Result<BTreeSet<EntityKeys>> {
+        let request = ListKeysRequest { view: view.to_owned(), limit: LISTED_KEYS };
+        let send = async |node, request| ActivityClient::new(node).list_keys(request).await;
+        let listed = self.call(&format!("the keys of `{view}`"), self.first_node(), request, send).await?;
+        Ok(listed.recent.into_iter().chain(listed.busy).map(|it| it.keys.into_iter().collect()).collect())
+    }
+
+    async fn check_derived_counts(&mut self) -> anyhow::Result<()> {
+        if self.plan.derived_sources().is_empty() {
+            return Ok(());
+        }
+        let send = async |node, request| TablesClient::new(node).list_tables(request).await;
+        let tables = self.call("the derived sources", self.first_node(), ListTablesRequest {}, send).await?.tables;
+        for id in self.plan.derived_sources() {
+            let name = &self.plan.sources[usize::from(id.0)].name;
+            let summary = tables.iter().find(|it| it.name == *name).and_then(|it| it.derived.clone());
+            let DerivedSummary { copied, refused, .. } = summary.unwrap_or_default();
+            let records = self.load.sample.of_source(self.plan.root_source(id)).len() as u64;
+            let verdict = RunVerdict::failed_if(copied + refused != records);
+            let detail = format!("`{name}` has copied {copied} and refused {refused} of {records}");
+            self.injector.timeline.check("each record is derived one time", verdict, detail);
+        }
         Ok(())
     }
 
@@ -465,7 +500,7 @@ impl<'s> ChaosRun<'s> {
 /// Writes a file for each table of files.
 fn write_tables(plan: &Plan, sample: &ChaosSample, folder: &Path) -> anyhow::Result<StoreLocation> {
     std::fs::create_dir_all(folder)?;
-    for (id, table) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| !has_topic(source)) {
+    for (id, table) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.files().is_some()) {
         let rows: Vec<&[u8]> = sample.of_source(id).into_iter().filter_map(|it| it.record.payload.as_deref()).collect();
         std::fs::write(folder.join(definitions::table_file(&table.name)), rows.join(&b'\n'))?;
     }

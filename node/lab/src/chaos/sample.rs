@@ -49,7 +49,7 @@ pub struct ChaosSample {
 }
 
 pub(super) fn has_topic(source: &SourcePlan) -> bool {
-    source.files().is_none()
+    source.files().is_none() && source.derived.is_none()
 }
 
 /// A table has one partition, so that the order of its records decides.
@@ -77,10 +77,12 @@ impl ChaosSample {
             records.push(sampled);
             Ok(())
         })?;
-        for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+        for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.derived.is_none()) {
             let mut own = records.iter().filter(|it| it.record.source == id).peekable();
             ensure!(own.peek().is_some(), "`{0}` has no events; add --events {0}=FILE", source.name);
-            if plan.views.iter().any(|view| view.source == id) && own.all(|it| it.rows.is_empty()) {
+            if plan.views.iter().any(|view| view.source == id)
+                && own.flat_map(|it| &it.rows).all(|(view, _)| plan.views[*view].source != id)
+            {
                 let advice = format!(
                     "no view accepts any event of `{}`; correct the definitions, or take other --events",
                     source.name

@@ -111,6 +111,7 @@ async fn check_status(name: &str, address: &str) -> anyhow::Result<()> {
 
 async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<ProbeRead> {
     let has_name = |source: &&SourcePlan| source.name == name;
+    plan.sources.iter().filter(has_name).try_for_each(SourcePlan::require_own_events).map_err(anyhow::Error::msg)?;
     let Some(source) = plan.event_sources().find(has_name) else {
         bail!("the cluster has no source `{name}`; available: {}", plan.source_names());
     };

@@ -24,7 +24,7 @@ pub(super) fn record(source: &SourcePlan, now: Timestamp) -> PushRequest {
             RecordPart::Payload => put(&mut payload, &field.path, value),
             RecordPart::Key => put(&mut key, &field.path, value),
             RecordPart::Headers => put(&mut headers, &field.path, value),
-            RecordPart::Record | RecordPart::Schema => {}
+            RecordPart::Record | RecordPart::Schema | RecordPart::Lookups => {}
         }
     }
     let bytes = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned).into_bytes();

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use featuregrid_actors::backfill::{BackfillDecoder, BackfillStretch, StretchOrigin};
@@ -13,7 +15,9 @@ use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_base::memory;
 use featuregrid_files::event_files::SharedSchemas;
 use featuregrid_files::import::StoredImport;
-use featuregrid_files::past::{HistoryListing, ListedHistoryFile, PartitionHistory, PastError};
+use featuregrid_files::past::{
+    FilledLookups, HistoryListing, ListedHistoryFile, PartitionHistory, PastError, StoredFills,
+};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::BackfillPlan;
 use featuregrid_protocol::position::{LogCursor, OffsetVector, RangePositions};
@@ -27,6 +31,8 @@ use crate::services::NodeServices;
 /// The files of the event history that are fetched at a time, and the size after which no further one is.
 const FETCH_FILES_MAX: usize = 16;
 const FETCH_BYTES_MAX: usize = 16 << 20;
+/// Each check is a billed request.
+const FILL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 struct BackfillReader<'a> {
     services: &'a NodeServices,
@@ -37,6 +43,9 @@ struct BackfillReader<'a> {
     past: PastReader<'a>,
     files: Option<HistoryListing>,
     imports: BTreeMap<SourceId, StoredImport>,
+    /// Of the derived sources whose fills have ended.
+    fills: BTreeMap<SourceId, FilledLookups>,
+    next_fill_check: Instant,
 }
 
 /// The ranges that the node has or is restoring, and the positions of those that are in its shards.
@@ -68,11 +77,16 @@ pub(super) fn run(
         past: PastReader::new(&backfill.target, services, &state.stop),
         files: None,
         imports: BTreeMap::new(),
+        fills: BTreeMap::new(),
+        next_fill_check: Instant::now(),
     };
     let mut earlier = Vec::new();
     loop {
         let (ranges, positions) = services.runtime.block_on(replicas(services));
-        let partitions = reader.backfill.partitions.keys();
+        reader.open_fills()?;
+        state.is_filled.store(reader.fills.len() == backfill.fills.len(), Ordering::Relaxed);
+        let is_ready = |source| reader.fills.contains_key(&source) || !backfill.fills.contains_key(&source);
+        let partitions = backfill.partitions.keys().filter(|partition| is_ready(partition.source()));
         let stretches: Vec<_> = partitions.filter_map(|it| BackfillStretch::next(history, *it, &positions)).collect();
         // Nothing is left, or the shards have not activated the backfill yet.
         if stretches.is_empty() || stretches == earlier {
@@ -104,6 +118,29 @@ fn schemas(services: &NodeServices, state: Arc<ReaderState>) -> SharedSchemas {
 }
 
 impl BackfillReader<'_> {
+    fn open_fills(&mut self) -> Result<(), PastError> {
+        if Instant::now() < self.next_fill_check {
+            return Ok(());
+        }
+        self.next_fill_check = Instant::now() + FILL_CHECK_INTERVAL;
+        let NodeServices { runtime, objects, .. } = self.services;
+        for id in self.backfill.fills.keys() {
+            let Entry::Vacant(unknown) = self.fills.entry(*id) else { continue };
+            let source = self.backfill.target.sources[usize::from(id.0)].name.clone();
+            match runtime.block_on(StoredFills::find(&**objects, &source, self.backfill.index)) {
+                Ok(Some(index)) => {
+                    let blocks = StoredFills { store: Arc::clone(objects), runtime: runtime.clone(), source };
+                    unknown.insert(FilledLookups::new(index, Arc::new(blocks)));
+                    // The fill has had the event history written up to the backfill's entry.
+                    self.files = None;
+                }
+                Ok(None) | Err(PastError::StoreUnavailable(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
     fn read(&mut self, stretch: BackfillStretch) -> Result<(), PastError> {
         match stretch.origin {
             StretchOrigin::Import => self.read_import(stretch),
@@ -120,7 +157,8 @@ impl BackfillReader<'_> {
         let mut decoder = self.decoder(stretch);
         let offsets = decoder.next_offset()..stretch.until;
         let Self { past, sender, schemas, .. } = self;
-        let _ = past.read_log(stretch.partition, offsets, &mut |record| take(record, &mut decoder, schemas, sender))?;
+        let _ =
+            past.read_log(stretch.partition, offsets, &mut |record| take(record, &mut decoder, schemas, sender, None))?;
         decoder.records.advance_to(stretch.until);
         sender.send(&mut decoder).map_err(PastError::of)
     }
@@ -130,7 +168,8 @@ impl BackfillReader<'_> {
         let partition = stretch.partition;
         let listing = match &mut self.files {
             Some(known) => &*known,
-            unknown => &*unknown.insert(runtime.block_on(HistoryListing::read(&**objects, None))?),
+            unknown => &*unknown
+                .insert(runtime.block_on(HistoryListing::read(&**objects, None))?.with_parents(&self.backfill.target)),
         };
         let source = &self.backfill.target.sources[usize::from(partition.source().0)].name;
         let no_files = PartitionHistory::empty(source, partition.number());
@@ -149,7 +188,15 @@ impl BackfillReader<'_> {
                 continue;
             }
             let mut decoder = stretch.decoder(self.history, self.backfill, progress.start_offset(partition));
-            let take = &mut |record: &PastRecord<'_>| take(record, &mut decoder, &self.schemas, &mut self.sender);
+            let take = &mut |record: &PastRecord<'_>| {
+                take(
+                    record,
+                    &mut decoder,
+                    &self.schemas,
+                    &mut self.sender,
+                    self.fills.get_mut(&stretch.partition.source()),
+                )
+            };
             let _ = self.past.read_history(partition.source(), file, take)?;
             decoder.records.skip_to(LogCursor { next: footer.to.next, max: footer.to.max });
             self.sender.send(&mut decoder).map_err(PastError::of)?;
@@ -176,13 +223,15 @@ impl BackfillReader<'_> {
                 let start = self.backfill.partitions.get(&stretch.partition).map_or(0, |read| read.start.next);
                 let intervals = source.past.import.as_ref().ok_or_else(lacks_rows)?.intervals();
                 let needed = intervals.filter(|interval| interval.end_row() > start).collect();
-                let opened = StoredImport::open_intervals(&**objects, &source.name, needed, None);
+                let opened = StoredImport::open_intervals(&**objects, source.import_name(), needed, None);
                 unknown.insert(runtime.block_on(opened).map_err(PastError::of)?)
             }
         };
         let first = stretch.first_offset();
         let file = import.index.files.iter().rfind(|file| file.first_row <= first).ok_or_else(lacks_rows)?;
-        let take = &mut |record: &PastRecord<'_>| take(record, &mut decoder, &self.schemas, &mut self.sender);
+        let take = &mut |record: &PastRecord<'_>| {
+            take(record, &mut decoder, &self.schemas, &mut self.sender, self.fills.get_mut(&stretch.partition.source()))
+        };
         let _ = self.past.read_import(id, import, file, first, take)?;
         self.sender.send(&mut decoder).map_err(PastError::of)
     }
@@ -206,7 +255,9 @@ fn take(
     decoder: &mut BackfillDecoder,
     schemas: &SharedSchemas,
     sender: &mut FrameSender<'_>,
+    filled: Option<&mut FilledLookups>,
 ) -> anyhow::Result<ControlFlow<()>> {
+    filled.map_or(Ok(()), |filled| filled.prepare(&mut decoder.records, record.offset))?;
     if record.decode(&mut decoder.records, schemas, |_| {})?.is_some() {
         sender.after_record(decoder)?;
     }

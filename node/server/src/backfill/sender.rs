@@ -30,6 +30,8 @@ pub(super) struct ReaderState {
     pub(super) stop: Arc<AtomicBool>,
     pub(super) waiting_for: Mutex<String>,
     pub(super) rejected_rows: AtomicU64,
+    /// Whether all fills of the backfill have ended.
+    pub(super) is_filled: AtomicBool,
 }
 
 impl ReaderState {
@@ -111,7 +113,9 @@ impl<'a> FrameSender<'a> {
         let NodeServices { visible, progress, .. } = self.services;
         let visible = visible.offsets();
         let is_stale = |source: SourceId| progress.staleness(source, &visible).is_some_and(|lag| lag > LIVE_LAG_MAX);
-        let running = progress.running_partitions().into_iter();
+        // The staleness of a derived source includes the pauses of its loader.
+        let plan = self.services.plans.latest();
+        let running = progress.running_partitions().into_iter().filter(|it| plan.derived(it.source()).is_none());
         running.filter(|it| progress.log_end(*it) > visible.get(*it)).any(|it| is_stale(it.source()))
     }
 }

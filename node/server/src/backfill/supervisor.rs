@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::backfill::{self, BackfillEnvironment, BackfillTracker, may_switch};
+use featuregrid_actors::backfill::{BackfillEnvironment, BackfillTracker, may_switch};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_base::background::{self, CancelOnDrop};
 use featuregrid_base::clock;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::error::ErrorKind;
 use featuregrid_files::import::ImportCleaner;
+use featuregrid_files::past::FillCleaner;
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
@@ -27,6 +28,8 @@ pub(super) async fn run(backfills: Arc<NodeBackfills>) {
     let services = &backfills.services;
     let plans = &services.plans;
     let mut cleaner = ImportCleaner::default();
+    let mut fill_cleaner = FillCleaner::default();
+    let mut next_cleanup = Instant::now() + CLEANUP_INTERVAL;
     loop {
         let history = plans.history();
         let plan = &history.latest().plan;
@@ -35,9 +38,11 @@ pub(super) async fn run(backfills: Arc<NodeBackfills>) {
                 return supervise(&backfills, &history, backfill).await;
             }
             loop {
-                tokio::time::sleep(CLEANUP_INTERVAL).await;
-                if is_coordinator(services) {
+                tokio::time::sleep_until(next_cleanup.into()).await;
+                next_cleanup = Instant::now() + CLEANUP_INTERVAL;
+                if services.is_coordinator() {
                     cleaner.delete_unused(&*services.objects, plan, Instant::now()).await;
+                    fill_cleaner.delete_unused(&*services.objects, plan, Instant::now()).await;
                 }
             }
         };
@@ -51,10 +56,6 @@ pub(super) async fn run(backfills: Arc<NodeBackfills>) {
             }
         }
     }
-}
-
-fn is_coordinator(services: &NodeServices) -> bool {
-    backfill::is_coordinator(&services.router.replicas().view(), clock::monotonic())
 }
 
 /// Runs until it is dropped.
@@ -82,7 +83,10 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
     let switch = async {
         loop {
             tokio::time::sleep(PAUSE).await;
-            if is_coordinator(services) && backfills.progress.lock().is_complete {
+            if services.is_coordinator()
+                && backfills.progress.lock().is_complete
+                && state.is_filled.load(Ordering::Relaxed)
+            {
                 let members: Vec<_> = backfills.progress_of_all().await.into_iter().map(|(_, it)| it).collect();
                 if may_switch(backfill.index, &members, services.router.ranges() as usize) {
                     crash::at(CrashPoint::BeforeSwitch);
@@ -112,7 +116,7 @@ async fn publish_progress(backfills: &NodeBackfills, backfill: &BackfillPlan, st
         let (replicas, positions) = reader::replicas(services).await;
         let owned = services.ownership.owned().all();
         let reader_waits_for = state.waiting_for.lock().clone();
-        let tick = tracker.tick(
+        let mut tick = tracker.tick(
             backfill,
             BackfillEnvironment {
                 now: clock::monotonic(),
@@ -133,6 +137,10 @@ async fn publish_progress(backfills: &NodeBackfills, backfill: &BackfillPlan, st
         }
         if tick.wants_snapshots {
             services.ownership.request_snapshots();
+        }
+        if !backfill.fills.is_empty() && !state.is_filled.load(Ordering::Relaxed) {
+            let own = backfills.fill_state.lock().clone();
+            tick.progress.waiting_for = own.unwrap_or_else(|| "the node that computes the lookups".to_owned());
         }
         *backfills.progress.lock() = tick.progress;
         tokio::time::sleep(PAUSE).await;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::backfill::{ImportProposal, ImportSeam};
+use featuregrid_actors::backfill::{ImportProposal, ImportSeam, fills};
 use featuregrid_base::clock;
 use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_files::import::{ImportCut, StoredImport};
@@ -72,7 +72,7 @@ impl ChangePlanner {
             return Ok(PlannedImport { seam, replaced_rows, change: Err(ClassifiedError::refused(why)) });
         }
         let ImportProposal { until, rows, oldest, newest, .. } = proposal;
-        let change = ImportChange {
+        let mut change = ImportChange {
             source: id,
             scope,
             id: proposal.id,
@@ -84,6 +84,11 @@ impl ChangePlanner {
             missing_before,
             log_ends,
         };
+        if change.scope == ImportScope::Addition
+            && fills::changes_lookups(&served, &change, |id, it| past.clock(id, it))
+        {
+            change.scope = draft.interval().await?;
+        }
         let warnings = [
             draft.about_beginning(change.apply(earlier.as_ref()).missing_before),
             draft.about_lateness(past.reached.max_event_time(id) != Some(Timestamp::MIN)),

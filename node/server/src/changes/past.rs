@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::backfill::{PartitionPast, RetainedLog};
+use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_files::past::{HistoryListing, ListedHistoryFile, NewestFiles, PartitionHistory, PastError};
@@ -55,7 +56,7 @@ impl<'c> PastEvents<'c> {
         let counters =
             positions.values().flat_map(|range| range.values()).flat_map(|position| &position.counters.views);
         let rejecting = counters.filter(|(_, counters)| counters.rejected > 0).map(|(view, _)| *view).collect();
-        let history = HistoryListing::read(&*services.objects, Some(served)).await?;
+        let history = HistoryListing::read(&*services.objects, Some(served)).await?.with_parents(served);
         Ok(Self { services, reached, rejecting, history })
     }
 
@@ -110,7 +111,12 @@ impl<'c> PastEvents<'c> {
                 None => NewestFiles::default(),
             };
             damaged = damaged.or(newest.damaged);
-            let past = PartitionPast::find(&newest.footers, log, skip_before);
+            let past = if source.derived.is_some() {
+                let bookmark = self.history.of_partition(&source.name, partition).and_then(PartitionHistory::bookmark);
+                PartitionPast::in_history(&newest.footers, bookmark, log, skip_before, clock::wall() + source.max_skew)
+            } else {
+                PartitionPast::find(&newest.footers, log, skip_before)
+            };
             let mut files = newest.files;
             files.retain(|file| (past.read.start.next..past.read.history_end).contains(&file.name.from));
             found.insert(partition, FoundPartition { past, files });
@@ -125,7 +131,7 @@ impl<'c> PastEvents<'c> {
     ) -> Result<Vec<(PartitionId, RetainedLog)>, ClassifiedError> {
         let log = Arc::clone(&self.services.log);
         let progress = &self.services.progress;
-        let own: Vec<PartitionId> = progress.partitions().into_iter().filter(|it| it.source() == id).collect();
+        let own: Vec<PartitionId> = progress.partitions_of(id);
         let request = move || {
             let earliest = own.iter().map(|partition| Ok((*partition, log.bounds(*partition)?.earliest)));
             let earliest = OffsetVector(earliest.collect::<Result<_, _>>()?);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use featuregrid_actors::backfill::{needed_from, views_before};
+use featuregrid_actors::backfill::{fills, needed_from, views_before};
 use featuregrid_actors::tables::TableStaging;
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
@@ -12,7 +12,7 @@ use featuregrid_files::event_files::ImportReader;
 use featuregrid_files::import::StoredImport;
 use featuregrid_files::past::PastError;
 use featuregrid_kafka::require_topic;
-use featuregrid_protocol::backfill::{BackfillRequest, PartitionBackfill, SourceBackfill};
+use featuregrid_protocol::backfill::{BackfillRequest, FillRequest, PartitionBackfill, SourceBackfill};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::definition::{self, DefinitionSet, LostCoverage, lost_coverage};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -36,6 +36,7 @@ pub struct ChangeRequest {
     pub rebuild: BTreeSet<String>,
     pub allow_gap: bool,
     pub import: Option<NewImport>,
+    pub fill: FillRequest,
 }
 
 #[derive(Clone, Debug)]
@@ -91,6 +92,7 @@ impl ChangePlanner {
     pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
         // Unlike other changes, an amendment does not complete partial features.
         if change.rebuild.is_empty()
+            && change.fill.is_empty()
             && change.import.is_none()
             && let Ok(target) = change.definitions.plan_after(&served, self.services.plans.format_level())
             && definition::is_amendment(&served, &target)
@@ -139,6 +141,7 @@ impl ChangePlanner {
             definitions: change.definitions.text().to_owned(),
             rebuild: change.rebuild.clone(),
             import: change.import.as_ref().map(|new| new.change.clone()),
+            fill: change.fill.clone(),
             ..BackfillRequest::default()
         };
         let mut draft = BackfillDraft {
@@ -159,6 +162,7 @@ impl ChangePlanner {
             )));
         }
 
+        check_refill(&target, &change.fill)?;
         self.check_table_sources(&served, &target).await?;
         draft.stage_tables(&target);
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
@@ -167,7 +171,7 @@ impl ChangePlanner {
         if is_needed(&target) {
             let past = PastEvents::list(&self.services, &served).await?;
             draft.set_clocks(&past);
-            let target = draft.compile()?;
+            let target = draft.add_fills()?;
             if is_needed(&target) {
                 let start_offsets = draft.add_new_sources(&target).await?;
                 draft.add_partitions(&target, &past).await?;
@@ -193,6 +197,13 @@ impl ChangePlanner {
             BTreeSet::new(),
         ))
     }
+}
+
+fn check_refill(target: &Plan, fill: &FillRequest) -> Result<(), ClassifiedError> {
+    let known: Vec<&str> = target.derived_sources().iter().map(|id| &*target.sources[usize::from(id.0)].name).collect();
+    let Some(name) = fill.refill.iter().find(|name| !known.contains(&name.as_str())) else { return Ok(()) };
+    let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+    Err(ClassifiedError::refused(format!("--refill: there is no derived source `{name}`; available: {known}")))
 }
 
 /// The tables of `target` that must be loaded from their sources.
@@ -240,7 +251,11 @@ impl BackfillDraft<'_> {
     fn set_clocks(&mut self, past: &PastEvents<'_>) {
         for (id, source) in with_ids(&self.served.sources) {
             self.source(id).clock = past.clock(id, source);
-            let Some(import) = self.request.import.clone().filter(|import| import.source == id) else { continue };
+            let Some(import) =
+                self.request.import.clone().filter(|import| import.source == self.served.root_source(id))
+            else {
+                continue;
+            };
             let clock = self.source(id).clock.max(import.newest);
             self.source(id).clock = clock;
             let until = match (&import.scope, &source.past.import) {
@@ -249,6 +264,20 @@ impl BackfillDraft<'_> {
                 (ImportScope::All, Some(earlier)) => earlier.until().max(import.until),
             };
             self.request.rebuild.extend(views_before(self.served, id, clock, until).map(|view| view.name.clone()));
+        }
+    }
+
+    /// Rebuilds the views whose lookups change, and returns the target.
+    fn add_fills(&mut self) -> Result<Plan, ClassifiedError> {
+        loop {
+            let target = self.compile()?;
+            let outdated = fills::outdated_views(self.served, &target, &self.request);
+            if outdated.is_subset(&self.request.rebuild) {
+                self.request.fill.allow_gap = self.change.allow_gap && !target.derived_sources().is_empty();
+                self.warnings.extend(fills::warnings(self.served, &target));
+                return Ok(target);
+            }
+            self.request.rebuild.extend(outdated);
         }
     }
 
@@ -263,7 +292,7 @@ impl BackfillDraft<'_> {
             return Ok(OffsetVector::default());
         }
         if let Some(cluster) = self.services.kafka.clone() {
-            let new = target.sources[known..].iter().filter(|source| source.table.is_none());
+            let new = target.sources[known..].iter().filter(|source| !source.has_segments());
             let topics: Vec<String> = new.map(|source| source.topic.clone()).collect();
             let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
             required.await.map_err(ClassifiedError::internal)??;
@@ -280,11 +309,13 @@ impl BackfillDraft<'_> {
             }
             Ok((newest_deleted(&*log, &plan, &earliest)?, earliest, ends))
         };
-        let (deleted, earliest, ends) = OutagePolicy::Fail.spawn_request(inspect).await?;
+        let (deleted, earliest, mut ends) = OutagePolicy::Fail.spawn_request(inspect).await?;
         if let Some(cluster) = &self.services.kafka {
             featuregrid_kafka::check_topics(cluster, target).await?;
         }
-        self.request.ends.raise(&ends);
+        // A derived source is live from its first record on only if its parent is new too.
+        ends.0.retain(|partition, _| target.derived(partition.source()).is_none());
+        self.request.ends.raise(&target.with_derived_ends(ends));
         for (id, newest) in deleted {
             self.source(id).newest_missing = newest;
             self.warnings.extend(target.source(id).map(|source| truncation_warning(&source.name)));
@@ -294,19 +325,27 @@ impl BackfillDraft<'_> {
 
     /// Finds what to read for the new ladders of the known sources, and what they will lack.
     async fn add_partitions(&mut self, target: &Plan, past: &PastEvents<'_>) -> Result<(), ClassifiedError> {
-        for (id, source) in with_ids(&target.sources[..self.served.sources.len()]) {
+        for (id, source) in with_ids(&target.sources) {
+            let root = target.root_source(id);
+            if self.served.source(root).is_none() {
+                self.source(id).newest_missing = self.source(root).newest_missing;
+                continue;
+            }
+            // The past of a new derived source is all in the history of its parent.
+            let stored = if self.served.derived_sources().contains(&id) { id } else { root };
+            let source = &SourcePlan { name: target.sources[usize::from(stored.0)].name.clone(), ..source.clone() };
             let views = || target.views.iter().filter(|view| view.source == id && view.is_backfilled_at(target.index));
             if views().next().is_none() {
                 continue;
             }
             let ladders = views().flat_map(|view| &view.ladders);
             let new = ladders.filter(|ladder| ladder.columns.iter().all(|column| column.since == target.index));
-            let from = needed_from(source, new, self.source(id).clock);
+            let from = needed_from(source, new, self.source(stored).clock);
             let in_log_from = source.log_needed_from(from);
             let mut missing = Timestamp::MIN;
             let mut lacking = source.newest_missing(missing);
-            for (partition, found) in past.find(id, source, in_log_from, self.change.allow_gap).await? {
-                self.request.partitions.insert(partition, found.read);
+            for (partition, found) in past.find(stored, source, in_log_from, self.change.allow_gap).await? {
+                self.request.partitions.insert(partition.in_source(id), found.read);
                 missing = missing.max(found.newest_missing);
                 lacking = lacking.max(past.lacking(source, partition, &found));
             }
@@ -335,7 +374,7 @@ impl BackfillDraft<'_> {
         let Some(import) = &source.past.import else { return Ok(Timestamp::MIN) };
         let (older, needed): (Vec<_>, _) = import.intervals().partition(|interval| interval.newest < skip_before);
         let unstored = self.change.import.as_ref().map(|new| (new.change.id, &new.index));
-        let index = StoredImport::open_intervals(&*self.services.objects, &source.name, needed, unstored)
+        let index = StoredImport::open_intervals(&*self.services.objects, source.import_name(), needed, unstored)
             .await
             .map_err(PastError::of)?
             .index;
@@ -357,17 +396,21 @@ impl BackfillDraft<'_> {
         let cut = StoredImport::cut(&*self.services.objects, self.served, change.source, ids_from)
             .await
             .map_err(PastError::of)?;
-        self.read_import(target, change.source, cut.row, index);
+        let sources: BTreeSet<SourceId> = target.views.iter().map(|view| view.source).chain([change.source]).collect();
+        for source in sources.into_iter().filter(|source| target.root_source(*source) == change.source) {
+            self.read_import(target, source, cut.row, index);
+        }
         Ok(())
     }
 
     fn read_import(&mut self, target: &Plan, id: SourceId, first_row: Offset, index: &ImportIndex) {
         self.request.partitions.insert(PartitionId::import(id), PartitionBackfill::from_offset(first_row));
-        let name = &target.sources[usize::from(id.0)].name;
+        let name = target.sources[usize::from(id.0)].import_name();
         let reader = ImportReader::new(target, id, &index.tables);
         let warning =
             |column| format!("the import of `{name}` has no column `{column}`, so it is null in those events");
-        self.warnings.extend(reader.missing_columns().map(warning).collect::<BTreeSet<_>>());
+        let new: BTreeSet<_> = reader.missing_columns().map(warning).filter(|it| !self.warnings.contains(it)).collect();
+        self.warnings.extend(new);
     }
 
     fn check(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
@@ -379,7 +422,7 @@ impl BackfillDraft<'_> {
         }
         self.check_coverage(target)?;
         let is_backfilled = |source| {
-            self.request.import.as_ref().is_some_and(|import| import.source == source)
+            self.request.import.as_ref().is_some_and(|import| import.source == target.root_source(source))
                 || target.views.iter().any(|it| it.source == source && it.is_backfilled_at(target.index))
         };
         for sink in target

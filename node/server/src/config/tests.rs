@@ -36,6 +36,7 @@ fn defaults_equal_the_constants() {
         prices: Some(PriceList::UsEast1),
         history: None,
         backfill_rate: None,
+        repair_pause: Some(Span::seconds(60)),
         max_reads: featuregrid_admission::MAX_READS,
         outage_staleness: None,
         listen: ADDRESS.to_owned(),

@@ -5,14 +5,15 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use featuregrid_actors::decode::RecordDecoder;
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::explain::EntityReplay;
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_files::event_files::SharedSchemas;
-use featuregrid_files::past::PastError;
+use featuregrid_files::past::{FilledLookups, PastError, StoredFills};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 
@@ -32,6 +33,10 @@ pub(super) fn read(
 ) -> Result<(), PastError> {
     let schemas = schemas(services);
     let mut past = PastReader::new(&bounds.plan, services, is_cancelled);
+    let filled = &mut match filled_lookups(services, bounds.source()) {
+        Ok(filled) => filled,
+        Err(error) => return report.add_gap(error),
+    };
     let mut ended = BTreeSet::new();
     for stretch in stretches {
         if ended.contains(&stretch.partition) {
@@ -39,7 +44,7 @@ pub(super) fn read(
         }
         let decoder = replay.decoder_of_events(&bounds.plan, stretch.partition, stretch.cursors.start);
         let mut reader =
-            StretchReader { services, bounds, stretch: &stretch, schemas: &schemas, replay, report, decoder };
+            StretchReader { services, bounds, stretch: &stretch, schemas: &schemas, filled, replay, report, decoder };
         let result = reader.read(&mut past);
         let StretchReader { mut decoder, .. } = reader;
         replay.take(&mut decoder);
@@ -62,11 +67,19 @@ pub(crate) fn schemas(services: &NodeServices) -> SharedSchemas {
     })
 }
 
+/// Those that replace the lookups of past records; `None` unless the source has had a fill.
+pub(crate) fn filled_lookups(services: &NodeServices, source: &SourcePlan) -> Result<Option<FilledLookups>, PastError> {
+    let store = Arc::clone(&services.objects);
+    let fills = StoredFills { store, runtime: services.runtime.clone(), source: source.name.clone() };
+    source.past.derived.fill.map(|entry| fills.open(Some(entry))).transpose()
+}
+
 struct StretchReader<'a> {
     services: &'a NodeServices,
     bounds: &'a ScanBounds,
     stretch: &'a ScanStretch,
     schemas: &'a SharedSchemas,
+    filled: &'a mut Option<FilledLookups>,
     replay: &'a mut EntityReplay,
     report: &'a mut ScanReport,
     decoder: RecordDecoder,
@@ -93,14 +106,15 @@ impl StretchReader<'_> {
     fn start_decoder(&mut self, start: LogCursor, is_log: bool) -> Offset {
         let history = self.services.plans.history();
         let partition = self.stretch.partition;
-        let in_force = history.plan_at(partition, start.next);
+        let root = self.bounds.plan.root_partition(partition);
+        let in_force = history.plan_at(root, start.next);
         self.report.has_other_plans |= in_force.index != self.bounds.plan.index;
         self.replay.take(&mut self.decoder);
         self.decoder = match is_log {
             true => self.replay.decoder_of_log(in_force, partition, start),
             false => self.replay.decoder_of_events(in_force, partition, start),
         };
-        history.next_switch(partition, start.next).map_or(Offset::MAX, |(at, _)| at)
+        history.next_switch(root, start.next).map_or(Offset::MAX, |(at, _)| at)
     }
 
     fn read_log(&mut self, past: &mut PastReader<'_>, first: Offset) -> Result<ControlFlow<()>, PastError> {
@@ -114,7 +128,8 @@ impl StretchReader<'_> {
             let why = format!("{name} ends at offset {}, before the offset {end} of the value", retained.end);
             return Err(PastError::Unreadable(why));
         }
-        let start = first.max(retained.earliest).min(end);
+        let earliest = retained.earliest.max(self.bounds.source().past.derived.start_of(partition).next);
+        let start = first.max(earliest).min(end);
         let mut switch = self.start_decoder(LogCursor { next: start, ..cursors.start }, true);
         // No event before `start` is newer. Those are at most `max_skew` ahead of the timestamp of the first record.
         let mut newest_skipped = cursors.end.max;
@@ -127,10 +142,14 @@ impl StretchReader<'_> {
             if record.offset >= switch {
                 switch = self.start_decoder(LogCursor { next: record.offset, max: self.decoder.position().max }, true);
             }
-            self.take(record)
+            // The parent has accepted each record of a derived log, by the rules of its time.
+            match record.raw().filter(|_| self.bounds.source().derived.is_some()) {
+                Some(raw) => self.take(&PastRecord::of_log(&RawRecord { admit: true, ..*raw })),
+                None => self.take(record),
+            }
         });
         if start > cursors.start.next && newest_skipped >= self.bounds.skip_before() {
-            self.report.gap = Some(match first > retained.earliest {
+            self.report.gap = Some(match first > earliest {
                 true => limit_reason(self.bounds),
                 false => format!(
                     "the offsets {} to {} in {name} are deleted from the log, and are not in the event history",
@@ -149,8 +168,11 @@ impl StretchReader<'_> {
         {
             return Ok(ControlFlow::Break(()));
         }
-        if self.decoder.is_full() {
+        if self.replay.must_take(&self.decoder) {
             self.replay.take(&mut self.decoder);
+        }
+        if let Some(filled) = self.filled {
+            filled.prepare(&mut self.decoder, record.offset)?;
         }
         self.report.records += u64::from(record.decode(&mut self.decoder, self.schemas, |_| {})?.is_some());
         Ok(ControlFlow::Continue(()))

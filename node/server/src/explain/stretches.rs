@@ -52,7 +52,7 @@ pub(super) async fn select(
     report: &mut ScanReport,
 ) -> Result<Vec<ScanStretch>, PastError> {
     let source = &bounds.source().name;
-    let listing = HistoryListing::read(&*services.objects, None).await?;
+    let listing = HistoryListing::read(&*services.objects, None).await?.with_parents(&bounds.plan);
     let imported = of_import(services, bounds).await.or_else(|error| report.add_gap(error).map(|()| Vec::new()));
     let mut partitions = vec![imported?];
     for (partition, end) in &bounds.ends {
@@ -119,6 +119,7 @@ async fn of_partition(
     end: LogCursor,
     history: &PartitionHistory,
 ) -> Result<Vec<ScanStretch>, PastError> {
+    let start = services.progress.start_offset(bounds.plan.root_partition(partition));
     let mut older = history.footers_before(&*services.objects, end.next);
     let mut walk = BackwardWalk::new(bounds, partition, end);
     while walk.needs_more() {
@@ -126,7 +127,7 @@ async fn of_partition(
             Some((file, Ok(footer))) if walk.records <= bounds.records_max => walk.add_file(file, &footer),
             Some((_, Err(PastError::Damaged(_)))) => {}
             Some((_, Err(error))) => return Err(error),
-            _ => return Ok(walk.finish_with_log(services.progress.start_offset(partition))),
+            _ => return Ok(walk.finish_with_log(start)),
         }
     }
     Ok(walk.finish())

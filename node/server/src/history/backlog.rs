@@ -12,7 +12,7 @@ use crate::state::progress::IngestProgress;
 pub(crate) async fn record_backlog(store: &dyn ObjectStore, plan: &Plan, progress: &IngestProgress) {
     let mut backlog = FirstBacklog::default();
     for (partition, end) in progress.last_log_end_sample().map(|sample| sample.ends.0).unwrap_or_default() {
-        let source = plan.source(partition.source()).filter(|source| source.table.is_none());
+        let source = plan.source(partition.source()).filter(|source| !source.has_segments());
         if let Some(source) = source.filter(|_| end > progress.start_offset(partition)) {
             backlog.sources.entry(source.name.clone()).or_default().insert(partition.number(), end);
         }

@@ -29,7 +29,8 @@ pub(super) fn measure(plan: &Plan, progress: &IngestProgress, mut written: Offse
             ends: ends.map(|(partition, end)| (partition.number(), *end)).collect(),
         };
         // The partitions of a new source may not have been found yet.
-        (!coverage.ends.is_empty()).then(|| (source.name.clone(), coverage))
+        let is_removed = source.derived.is_some() && plan.declaring(id).next().is_none();
+        (!coverage.ends.is_empty() && !is_removed).then(|| (source.name.clone(), coverage))
     });
     HistoryCoverage { sources: sources.collect() }
 }

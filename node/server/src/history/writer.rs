@@ -45,8 +45,8 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before each write that a caller waits for. Within it, the ends of the log are sampled again.
 const FLUSH_DELAY: Duration = Duration::from_millis(500);
-/// How often a node of a cluster looks for nodes that have started.
-const HANDOVER_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the writer looks for nodes that have started, and for a fill that waits.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How often in an interval it looks for the files of others, while it knows of unwritten events.
 const FOLLOWS_PER_INTERVAL: u32 = 10;
 /// The minimum time between two warnings.
@@ -73,8 +73,10 @@ pub struct HistoryContext {
     pub store: Arc<dyn ObjectStore>,
     /// Returns the offsets that are visible to reads.
     pub visible_offsets: Box<dyn Fn() -> OffsetVector + Send + Sync>,
-    /// Set if the history of events is off. A table needs its history in any case (PROTOCOLS T R5).
+    /// Set if the history of events is off. Some sources [need one](featuregrid_protocol::plan::Plan::needs_history).
     pub has_only_tables: bool,
+    /// Set by whatever waits for the next round, in which no partition is left to another node.
+    pub is_flush_due: Arc<AtomicBool>,
     pub cluster_members: Option<Arc<ClusterMembers>>,
 }
 
@@ -84,7 +86,9 @@ impl HistoryContext {
         let mut offsets = (self.visible_offsets)();
         if self.has_only_tables {
             let plan = self.plans.latest();
-            offsets.0.retain(|partition, _| plan.is_table(partition.source()));
+            let sources: BTreeSet<_> = offsets.0.keys().map(|partition| partition.source()).collect();
+            let needed: Vec<_> = sources.into_iter().filter(|source| plan.needs_history(*source)).collect();
+            offsets.0.retain(|partition, _| needed.contains(&partition.source()));
         }
         offsets
     }
@@ -102,8 +106,7 @@ struct WriteCounters {
     /// The time until which all sources are complete.
     complete_until: Mutex<Option<Timestamp>>,
     round_ended: Notify,
-    /// Whether a caller waits for the next round, in which no partition is left to another node.
-    is_flush_due: AtomicBool,
+
     handover: Mutex<HistoryHandover>,
 }
 
@@ -218,7 +221,7 @@ impl HistoryWriter {
 
     /// Writes pending events now, without waiting for the interval to end.
     pub fn flush_now(&self) {
-        self.counters.is_flush_due.store(true, Ordering::Relaxed);
+        self.context.is_flush_due.store(true, Ordering::Relaxed);
         self.thread.wake();
     }
 }
@@ -260,15 +263,15 @@ impl WriterThread<'_> {
     fn run(mut self) {
         let every = Duration::from_micros(self.settings.interval.0.unsigned_abs());
         let mut earlier_goals = <[OffsetVector; 2]>::default();
-        let step = if self.context.cluster_members.is_some() { HANDOVER_INTERVAL } else { every };
+
         let mut last_round = Instant::now();
         let mut last_follow = last_round;
-        while self.cancellation.pause(every.saturating_sub(last_round.elapsed()).min(step)) {
+        while self.cancellation.pause(every.saturating_sub(last_round.elapsed()).min(CHECK_INTERVAL)) {
             let handovers = self.counters.due_handovers(&self.context);
             // A round ends at the offsets of its start. On a busy topic, it would otherwise never end.
             let goal = self.context.recorded_offsets();
             self.write(handovers, &goal);
-            let is_flush = self.counters.is_flush_due.swap(false, Ordering::Relaxed);
+            let is_flush = self.context.is_flush_due.swap(false, Ordering::Relaxed);
             if is_flush || last_round.elapsed() >= every {
                 let mut partitions = self.context.progress.partitions();
                 partitions.retain(|it| is_flush || !self.follows_reader(*it, earlier_goals[0].get(*it)));
@@ -344,7 +347,7 @@ impl WriterThread<'_> {
         let plan = plans.latest();
         let mut covered = coverage::measure(&plan, progress, written);
         if self.context.has_only_tables {
-            covered.sources.retain(|name, _| plan.source_id(name).is_some_and(|source| plan.is_table(source)));
+            covered.sources.retain(|name, _| plan.source_id(name).is_some_and(|source| plan.needs_history(source)));
             if covered.sources.is_empty() {
                 return;
             }
@@ -454,7 +457,9 @@ impl WriterThread<'_> {
         }
         // A file has the columns of one plan.
         let switch = plans.next_switch(partition, from.next).map_or(Offset::MAX, |(at, _)| at);
-        let until = visibility.next().min(switch);
+        // The files of the parent take the place of those before the start of a derived source.
+        let start = plan.source(partition.source()).map(|source| source.past.derived.start_of(partition).next);
+        let until = visibility.next().min(switch).min(start.filter(|start| *start > from.next).unwrap_or(Offset::MAX));
         // These records have been applied, so their schemas are stored.
         let mut schemas = OfflineSchemas::new(Some(Arc::clone(&self.context.store)), None);
         let mut loaded = Ok(());
@@ -498,7 +503,9 @@ impl WriterThread<'_> {
             first.is_none()
         })?;
         // If the history begins late, its bookmark tells readers which events it lacks, even before the next record.
-        let Some(logged) = first.or_else(|| (is_whole && max > Timestamp::MIN).then(clock::wall)) else {
+        // The backfill of a derived source reads no log, and so needs a file for every offset.
+        let is_needed = visibility.next() > next && source.table.is_none() && plan.needs_history(partition.source());
+        let Some(logged) = first.or_else(|| (is_whole && (max > Timestamp::MIN || is_needed)).then(clock::wall)) else {
             // Offsets without records, such as those of aborted transactions, need no file.
             if is_whole {
                 self.counters.ends.lock().insert(partition, next.max(visibility.next()));

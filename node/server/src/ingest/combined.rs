@@ -1,4 +1,5 @@
-//! The event log of a node: the topics of the sources, and the table logs. Only its loader reads the topic of a table.
+//! The event log of a node: the topics of the sources, the table logs and the derived logs. Only its loader reads the
+//! topic of a table.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -13,19 +14,25 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
 use featuregrid_tables::log::TableLog;
+use parking_lot::Mutex;
 
 use super::segments::SegmentReader;
 use super::table_logs::TableLogs;
 
-/// The name and the log of a table.
-type NamedLog = (String, Arc<TableLog>);
+/// A table or a derived source.
+struct SegmentedSource {
+    log_name: String,
+    /// Set if it has the partitions of this source.
+    parent: Option<SourceId>,
+    logs: Mutex<BTreeMap<PartitionId, Arc<TableLog>>>,
+}
 
 #[derive(Clone)]
 pub struct CombinedLog {
     topics: Arc<dyn EventLog>,
     logs: Arc<TableLogs>,
-    /// By source; empty for one that is no table.
-    tables: Arc<[OnceLock<NamedLog>; SOURCES_MAX]>,
+    /// By source; empty for that of a topic.
+    tables: Arc<[OnceLock<SegmentedSource>; SOURCES_MAX]>,
 }
 
 struct CombinedConsumer {
@@ -52,13 +59,27 @@ impl CombinedLog {
     }
 
     fn add_tables(&self, plan: &Plan) {
-        for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.table.is_some()) {
-            self.tables[usize::from(id.0)].get_or_init(|| (source.log_name(), self.logs.of(id)));
+        for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.has_segments()) {
+            self.tables[usize::from(id.0)].get_or_init(|| SegmentedSource {
+                log_name: source.log_name(),
+                parent: source.derived.as_ref().map(|derived| derived.parent),
+                logs: Mutex::new(source.table.iter().map(|_| (PartitionId::of_table(id), self.logs.of(id))).collect()),
+            });
         }
     }
 
-    fn table(&self, partition: PartitionId) -> Option<&NamedLog> {
+    fn table(&self, partition: PartitionId) -> Option<&SegmentedSource> {
         self.tables.get(usize::from(partition.source().0))?.get()
+    }
+
+    /// `None` for the partition of a topic.
+    fn log(&self, partition: PartitionId) -> Option<Arc<TableLog>> {
+        let source = self.table(partition)?;
+        let open = || match source.parent {
+            Some(_) => self.logs.of_derived(partition),
+            None => self.logs.of(partition.source()),
+        };
+        Some(Arc::clone(source.logs.lock().entry(partition).or_insert_with(open)))
     }
 
     fn of_topics(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
@@ -77,7 +98,7 @@ impl EventLog for CombinedLog {
     }
 
     fn name(&self, partition: PartitionId) -> &str {
-        self.table(partition).map_or_else(|| self.topics.name(partition), |(name, _)| name)
+        self.table(partition).map_or_else(|| self.topics.name(partition), |source| &source.log_name)
     }
 
     fn topic(&self, partition: PartitionId) -> TopicId {
@@ -90,26 +111,29 @@ impl EventLog for CombinedLog {
 
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
         let mut partitions = self.of_topics(&self.topics.partitions()?);
-        partitions
-            .extend(self.tables.iter().filter_map(OnceLock::get).map(|(_, log)| PartitionId::of_table(log.source)));
+        for (id, source) in (0..).map(SourceId).zip(self.tables.iter()).filter_map(|(id, it)| Some((id, it.get()?))) {
+            let of_parent = partitions.iter().filter(|partition| Some(partition.source()) == source.parent);
+            let own: Vec<PartitionId> = of_parent.map(|partition| partition.in_source(id)).collect();
+            partitions.extend(own.into_iter().chain(source.parent.is_none().then_some(PartitionId::of_table(id))));
+        }
         partitions.sort_unstable();
         Ok(partitions)
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
-        self.table(partition).map_or_else(|| self.topics.bounds(partition), |(_, log)| log.bounds())
+        self.log(partition).map_or_else(|| self.topics.bounds(partition), |log| log.bounds())
     }
 
     fn expired(&self, partition: PartitionId, wanted: Offset, earliest: Offset) -> LogError {
-        match self.table(partition) {
-            Some((name, log)) => log.lost_segment(name, wanted, earliest),
+        match self.log(partition) {
+            Some(log) => log.lost_segment(self.name(partition), wanted, earliest),
             None => self.topics.expired(partition, wanted, earliest),
         }
     }
 
     fn ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
         let mut ends = self.topics.ends(&self.of_topics(partitions))?;
-        for (partition, (_, log)) in partitions.iter().filter_map(|it| Some((*it, self.table(*it)?))) {
+        for (partition, log) in partitions.iter().filter_map(|it| Some((*it, self.log(*it)?))) {
             ends.0.insert(partition, log.bounds()?.end);
         }
         Ok(ends)
@@ -146,12 +170,13 @@ impl LogConsumer for CombinedConsumer {
         let mut earlier = std::mem::take(&mut self.tables);
         let mut of_topics = Vec::new();
         for &(partition, next) in from {
-            let Some((name, log)) = self.log.table(partition) else {
+            let Some(log) = self.log.log(partition) else {
                 of_topics.push((partition, next));
                 continue;
             };
             let reader = earlier.remove(&partition).filter(|reader| reader.next == next);
-            self.tables.insert(partition, reader.unwrap_or_else(|| SegmentReader::new(Arc::clone(log), name, next)));
+            self.tables
+                .insert(partition, reader.unwrap_or_else(|| SegmentReader::new(log, self.log.name(partition), next)));
         }
         if self.topics.is_none() && !of_topics.is_empty() {
             let consumer = self.topics.insert(self.log.topics.open(&[])?);

@@ -1,13 +1,14 @@
 //! Delivers the records of a table log. Segments are fetched on another thread, so that a poll never blocks.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_base::background;
 use featuregrid_base::log::{LogError, LogEvent, POLL_RECORDS_MAX, PartitionBounds};
 use featuregrid_base::retry::{RetryBackoff, RetryPolicy};
-use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::table_log::TableSegment;
 use featuregrid_tables::log::TableLog;
 use tokio::sync::oneshot;
@@ -42,7 +43,7 @@ impl SegmentReader {
 
     /// Returns whether it has moved on. The arrival of a segment unparks the thread.
     pub(super) fn poll(&mut self, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<bool, LogError> {
-        let partition = PartitionId::of_table(self.log.source);
+        let partition = self.log.partition;
         let received = self.fetching.as_mut().map(oneshot::Receiver::try_recv);
         assert!(!matches!(received, Some(Err(TryRecvError::Closed))), "the request for a segment has panicked");
         if let Some(Ok(fetched)) = received {
@@ -52,18 +53,19 @@ impl SegmentReader {
             self.segment = Some(fetched?.ok_or_else(lost)?);
             self.backoff.reset();
         }
-        if let Some(TableSegment { head, records }) = &self.segment {
-            let left = records.get((self.next - head.first) as usize..).unwrap_or_default();
-            for (offset, record) in (self.next..).zip(left).take(POLL_RECORDS_MAX) {
-                let record = RawRecord { offset, log_timestamp: head.load_time, ..record.into() };
-                sink(LogEvent::Record(partition, record));
+        if let Some(segment) = &self.segment {
+            let mut left = segment.records_from(self.next);
+            for (place, record) in left.by_ref().take(POLL_RECORDS_MAX) {
+                sink(LogEvent::Record(partition, RawRecord::at(place, record)));
             }
-            self.next = if left.len() > POLL_RECORDS_MAX { self.next + POLL_RECORDS_MAX as Offset } else { head.end };
+            self.next = left.next().map_or(segment.head.end, |(place, _)| place.offset);
+            drop(left);
             self.segment.take_if(|segment| segment.head.end == self.next);
             return Ok(true);
         }
         // Another node, or a snapshot, may know a later end.
         let Some(PartitionBounds { end, .. }) = self.log.known_bounds() else { return Ok(false) };
+        self.log.is_awaited.fetch_or(self.next >= end, Ordering::Relaxed);
         if self.next == end && self.reported_end.replace(end) != Some(end) {
             sink(LogEvent::End(partition, end));
             return Ok(true);

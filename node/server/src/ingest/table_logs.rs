@@ -1,38 +1,65 @@
 //! Follows the table logs that this node reads.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_tables::log::{FirstLoads, TableLog};
 use parking_lot::Mutex;
 
 /// Each poll is a billed request, and the time between two adds to the age of a new row.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A derived log that has reached its parent cannot grow, unless this node has lost sight of the parent.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The table logs of a cluster. Each is followed while it is in use.
 #[derive(Debug)]
 pub struct TableLogs {
     store: Arc<dyn ObjectStore>,
     pub first_loads: Arc<FirstLoads>,
-    open: Mutex<BTreeMap<SourceId, Weak<TableLog>>>,
+    open: Mutex<BTreeMap<PartitionId, Weak<TableLog>>>,
+    /// The `every` of each derived source.
+    pauses: Mutex<BTreeMap<SourceId, Duration>>,
 }
 
 impl TableLogs {
     #[must_use]
     pub fn new(store: Arc<dyn ObjectStore>) -> Arc<Self> {
-        Arc::new(Self { store, first_loads: Arc::default(), open: Mutex::default() })
+        Arc::new(Self { store, first_loads: Arc::default(), open: Mutex::default(), pauses: Mutex::default() })
     }
 
     pub fn of(&self, source: SourceId) -> Arc<TableLog> {
-        let mut open = self.open.lock();
-        open.get(&source).and_then(Weak::upgrade).unwrap_or_else(|| {
+        self.find_or_open(PartitionId::of_table(source), || {
             let log = Arc::new(TableLog::new(Arc::clone(&self.store), source).noting(Arc::clone(&self.first_loads)));
-            open.insert(source, Arc::downgrade(&log));
             tasks::spawn(TaskKind::TableLog, Arc::downgrade(&log), follow).detach();
+            log
+        })
+    }
+
+    pub fn of_derived(self: &Arc<Self>, partition: PartitionId) -> Arc<TableLog> {
+        self.find_or_open(partition, || {
+            let log = Arc::new(TableLog::derived(Arc::clone(&self.store), partition));
+            let all = Arc::clone(self);
+            tasks::spawn(TaskKind::TableLog, Arc::downgrade(&log), move |log| follow_derived(Arc::clone(&all), log))
+                .detach();
+            log
+        })
+    }
+
+    pub(crate) fn set_pause(&self, source: SourceId, every: Duration) {
+        self.pauses.lock().insert(source, every);
+    }
+
+    fn find_or_open(&self, partition: PartitionId, start: impl FnOnce() -> Arc<TableLog>) -> Arc<TableLog> {
+        let mut open = self.open.lock();
+        open.get(&partition).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let log = start();
+            open.insert(partition, Arc::downgrade(&log));
             log
         })
     }
@@ -43,5 +70,26 @@ async fn follow(log: Weak<TableLog>) {
         log.poll().await;
         drop(log);
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn follow_derived(all: Arc<TableLogs>, log: Weak<TableLog>) {
+    let mut polled: Option<Instant> = None;
+    while let Some(log) = log.upgrade() {
+        let pause =
+            all.pauses.lock().get(&log.partition.source()).map_or(POLL_INTERVAL, |every| POLL_INTERVAL.min(*every / 2));
+        let is_behind = log.end() < log.expected_end.load(Ordering::Relaxed) || log.obstacle().is_some();
+        let interval = match is_behind {
+            true if log.is_awaited.swap(false, Ordering::Relaxed) => Duration::ZERO,
+            // Another node reads it for this one.
+            true => 2 * POLL_INTERVAL,
+            false => IDLE_POLL_INTERVAL,
+        };
+        if polled.is_none_or(|at| at.elapsed() >= interval) {
+            polled = Some(Instant::now());
+            log.poll().await;
+        }
+        drop(log);
+        clock::next_tick(pause).await;
     }
 }

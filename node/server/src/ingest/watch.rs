@@ -14,7 +14,7 @@ use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::tasks::{self, TaskKind, ThreadCancellation, ThreadHandle};
 use featuregrid_object_store::record::RecordError;
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::limits::{LOG_POLL_INTERVAL_MAX, LOG_POLL_INTERVAL_MIN, LOG_POLL_INTERVAL_PER_PARTITION};
 use featuregrid_protocol::plan::Plan;
 
@@ -111,8 +111,13 @@ impl TopicWatcher {
         // The topic ids may explain a failure, so the poll continues; without brokers that takes another timeout.
         let ends = self.log.ends(&self.progress.running_partitions()).inspect_err(|error| error.report(obstacle));
         let found = self.log.identities()?;
-        let (tables, topics): (Vec<_>, Vec<_>) = known.iter().partition(|partition| plan.is_table(partition.source()));
-        let is_complete = has_all_partitions(&topics, &found) && found.len() + tables.len() == self.sources;
+        let topics: Vec<_> = known.iter().copied().filter(|partition| !plan.has_segments(partition.source())).collect();
+        let count = |source: SourceId| known.iter().filter(|partition| partition.source() == source).count();
+        let mut sources = (0..plan.sources.len() as u16).map(SourceId);
+        let is_complete = has_all_partitions(&topics, &found)
+            && found.len() == plan.event_sources().count()
+            && sources
+                .all(|source| !plan.has_segments(source) || count(source) == count(plan.root_source(source)).max(1));
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }
@@ -124,7 +129,7 @@ impl TopicWatcher {
         // The sample is complete only if no partition was added meanwhile.
         if self.progress.partitions() == known {
             ends.0.iter().for_each(|(partition, end)| self.progress.set_log_end(*partition, *end));
-            self.progress.record_log_ends(LogEndSample { at, ends });
+            self.progress.record_ends_under(&plan, LogEndSample { at, ends });
         }
         Ok(())
     }

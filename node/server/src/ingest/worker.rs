@@ -633,7 +633,7 @@ impl PartitionState {
 
     /// Counts a start in Kafka at a position from before format level 3.
     fn count_unverified(&self, context: &IngestContext, partition: PartitionId) {
-        let is_kafka = !context.log.is_embedded() && !context.plans.latest().is_table(partition.source());
+        let is_kafka = !context.log.is_embedded() && !context.plans.latest().has_segments(partition.source());
         if is_kafka && self.feed.read_position().is_some_and(|it| it.last.is_none() && it.counters.records > 0) {
             context.metrics.unverified_starts.inc();
         }

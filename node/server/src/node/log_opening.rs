@@ -88,7 +88,7 @@ impl LogOpening {
             require_records(&*self.log, &plan, &ends, samples, &self.objects).await?;
         }
         watch::check_topic_ids(&mut KnownTopics::of(Arc::clone(&self.objects)), identities, &self.progress).await?;
-        self.progress.record_log_ends(LogEndSample { at: inspected_at, ends: ends.clone() });
+        self.progress.record_ends_under(&plan, LogEndSample { at: inspected_at, ends: ends.clone() });
         // No read depends on a source that a backfill is still adding.
         ends.0.retain(|partition, _| plan.source(partition.source()).is_some_and(|source| !source.past.is_pending));
         self.progress.rebuild.begin(self.started_at, ends);
@@ -179,7 +179,7 @@ async fn require_records(
         listed => listed?,
     };
     let known = snapshots.iter().map(RangeInventory::offsets).chain(samples.iter().map(|sample| sample.ends.clone()));
-    let mut known = known.flat_map(|offsets| offsets.0).filter(|(partition, _)| !plan.is_table(partition.source()));
+    let mut known = known.flat_map(|offsets| offsets.0).filter(|(partition, _)| !plan.has_segments(partition.source()));
     match known.find(|(partition, needed)| *needed > ends.get(*partition)) {
         Some((partition, needed)) => {
             let file = log.name(partition).to_owned();

@@ -35,6 +35,7 @@ use crate::cluster::peers::PeerRequests;
 use crate::cluster::replicas::{self, InstallPacer, ReplicaContext};
 use crate::cluster::snapshots::SnapshotTask;
 use crate::cluster::{joining, ownership, peers};
+use crate::derived::DerivedSources;
 use crate::disk::eviction::EvictionFolder;
 use crate::health::HealthMonitor;
 use crate::history::{self, HistorySettings, HistoryWriter};
@@ -132,6 +133,7 @@ impl Node {
             schemas: context.schemas,
             table_sources,
             table_logs,
+            history_flush: Arc::default(),
             router,
             assignment: context.assignment,
             visible: context.visible,
@@ -146,6 +148,14 @@ impl Node {
         let usage = UsageTracker::new(Arc::clone(&services));
         let backfills = NodeBackfills::new(Arc::clone(&services), settings.backfill_rate);
         let tables = NodeTables::new(Arc::clone(&services), Arc::clone(&backfills));
+        let derived = Arc::new(DerivedSources {
+            services: Arc::clone(&services),
+            backfills: Arc::clone(&backfills),
+            tables: Arc::clone(&tables),
+            registry: settings.schema_registry.clone(),
+            buffer_bytes: settings.sinks.buffer_bytes,
+            repair_pause: settings.repair_pause,
+        });
         let sinks = NodeSinks::new(SinkContext {
             services: Arc::clone(&services),
             settings: settings.sinks,
@@ -171,6 +181,7 @@ impl Node {
         if has_effects {
             let ownership = parts.ownership.clone();
             first_tasks.extend([health.start(move || ownership.is_leased()), tables.start(), usage.start()]);
+            first_tasks.extend(derived.start());
         }
         let clock = ClockCheck::default();
         tasks.extend([
@@ -197,6 +208,7 @@ impl Node {
             clock,
             backfills,
             tables,
+            derived,
             sinks,
             health,
             usage,
@@ -367,7 +379,7 @@ fn start_replicas(
     )
 }
 
-/// Without settings, it is written for tables alone.
+/// Without settings, it is written only for the sources that need it.
 fn start_history(settings: Option<HistorySettings>, services: &NodeServices) -> Result<HistoryWriter, NodeStartError> {
     let visible = Arc::clone(&services.visible);
     let context = history::HistoryContext {
@@ -378,6 +390,7 @@ fn start_history(settings: Option<HistorySettings>, services: &NodeServices) -> 
         store: Arc::clone(&services.objects),
         visible_offsets: Box::new(move || visible.offsets()),
         has_only_tables: settings.is_none(),
+        is_flush_due: Arc::clone(&services.history_flush),
         cluster_members: services.cluster_members.clone(),
     };
     HistoryWriter::start(context, settings.unwrap_or(TABLE_HISTORY))

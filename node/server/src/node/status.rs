@@ -147,6 +147,7 @@ pub async fn status(node: &Node) -> NodeStatus {
     let mut together = held == node.router.ranges() && !node.plans.has_split();
     let plan = node.router.plan();
     let mut first_loads = BTreeMap::new();
+    let ends = plan.with_derived_ends(node.progress.log_ends());
     for partition in node.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
         let start = node.progress.start_position(partition);
@@ -164,7 +165,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         partitions.push(PartitionStatus {
             partition,
             position,
-            log_end: node.progress.log_end(partition),
+            log_end: ends.get(partition),
             halted: node.progress.halted(partition),
         });
     }

@@ -72,13 +72,16 @@ impl LoaderStatus {
 
 impl ReadRouter {
     /// Raises `at_least` to the first load of each table of the read (PROTOCOLS T R4). Returns the error for a read that
-    /// then does not get there, unless its caller has asked for offsets too.
+    /// then does not get there, unless its caller has asked for offsets too. Those of a parent also hold for its derived sources.
     pub(super) fn require_first_loads(&self, read: &mut RoutedRead) -> Result<Option<ReadError>, ReadError> {
         let plan = self.plan();
         if plan.index != read.index {
             return Ok(None);
         }
         let is_plain = read.at_least.0.is_empty();
+        for view in read.selections.iter().filter(|_| !is_plain).filter_map(|it| plan.views.get(it.view)) {
+            plan.follow_parent(view.source, &mut read.at_least);
+        }
         let mut behind = None;
         for table in read.selections.iter().filter_map(|it| plan.views.get(it.view)).filter(|view| view.table.is_some())
         {

@@ -58,7 +58,8 @@ impl AdminService {
     /// On another thread, because absent brokers would block one that serves reads.
     async fn log_ends(&self) -> Result<OffsetVector, ClassifiedError> {
         let node = Arc::clone(&self.node);
-        Ok(OutagePolicy::Fail.spawn_request(move || node.log_ends()).await?)
+        let ends = OutagePolicy::Fail.spawn_request(move || node.log_ends()).await?;
+        Ok(self.node.plans.latest().with_derived_ends(ends))
     }
 }
 
@@ -184,6 +185,13 @@ impl Admin for AdminService {
             backfill: backfill::notable(&self.node, &rights, policy).await,
             truncated_sources: plan.truncated_sources(clock::wall()).map(|source| source.name.clone()).collect(),
             imports: import::intervals(&plan),
+            derived_sources: self
+                .node
+                .derived
+                .known()
+                .into_iter()
+                .filter_map(|it| Some((it.name, it.derived?)))
+                .collect(),
             partitions: partitions.collect(),
             views: views.collect(),
             ranges: state.ranges,
@@ -349,7 +357,9 @@ impl Admin for AdminService {
         let selection = DeadLetterSelection::new(&self.node, CallerIdentity::of(&caller), filter.clone())?;
         let node = Arc::clone(&self.node);
         let plan = node.plans.latest();
-        if filter.source.as_ref().and_then(|name| plan.source_id(name)).is_some_and(|source| plan.is_table(source)) {
+        let source = filter.source.as_ref().and_then(|name| plan.source(plan.source_id(name)?));
+        source.iter().try_for_each(|source| source.require_own_events()).map_err(Status::failed_precondition)?;
+        if source.is_some_and(|source| source.table.is_some()) {
             return Err(Status::failed_precondition(
                 "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",
             ));

@@ -8,13 +8,13 @@ use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::ownership::control::PlanActivation;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_protocol::backfill::BackfillEnd;
+use featuregrid_protocol::backfill::{BackfillEnd, FillRequest};
 use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::{ChangeRights, DefinitionFile, DefinitionSet, is_backfill_within};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::sink::SinkDestination;
-use featuregrid_protocol::plan::{CoverageStart, ObjectKind, ObjectScope, Plan};
+use featuregrid_protocol::plan::{BackfillPlan, CoverageStart, ObjectKind, ObjectScope, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
@@ -42,8 +42,11 @@ pub(super) async fn apply(
     waited.map_err(|_| {
         ClassifiedError::unavailable("the node has started without its brokers; try again when they answer")
     })?;
-    if !request.cancel && !request.backfill && (request.allow_gap || !request.rebuild.is_empty()) {
-        return Err(ClassifiedError::invalid("`rebuild` and `allow_gap` need `backfill`"));
+    if !request.cancel
+        && !request.backfill
+        && (request.allow_gap || !request.rebuild.is_empty() || !request.refill.is_empty())
+    {
+        return Err(ClassifiedError::invalid("`refill`, `rebuild` and `allow_gap` need `backfill`"));
     }
     // The other half is for the last attempt.
     let patience = deadline.map_or(ACTIVATION_TIMEOUT, |end| end.saturating_duration_since(Instant::now()) / 2);
@@ -66,6 +69,9 @@ pub(super) async fn apply(
                 let left = patience.saturating_sub(began.elapsed());
                 let _ = tokio::time::timeout(RETRY_DELAY.min(left), node.plans.wait_for_change(served)).await;
             }
+            // A repair has begun or ended meanwhile, which changes no definitions.
+            Err(error)
+                if error.code() == Code::Aborted && began.elapsed() < patience && has_repaired_since(node, served) => {}
             Err(error) => return Err(redacted(error, rights)),
             Ok(mut reply) => {
                 rights.restrict_change(&mut reply);
@@ -73,6 +79,18 @@ pub(super) async fn apply(
             }
         }
     }
+}
+
+/// Whether there are entries after `served`, and all of them belong to repairs.
+pub(super) fn has_repaired_since(node: &Node, served: &Plan) -> bool {
+    let history = node.plans.history();
+    let latest = &history.latest().plan;
+    let mut backfills =
+        history.iter().filter(|it| it.index >= served.index).filter_map(|it| it.plan.backfill()).peekable();
+    latest.index > served.index
+        && node.plans.text(latest.index) == node.plans.text(served.index)
+        && backfills.peek().is_some()
+        && backfills.all(BackfillPlan::is_repair)
 }
 
 /// A denial names only what the caller has sent.
@@ -107,14 +125,17 @@ impl ApplyAttempt<'_> {
         self.check_rights(|limits| limits.check(text, &files))?;
         let defining = CallerRights::new(self.caller, served, &[AccessRole::Define]);
         request.rebuild.iter().try_for_each(|view| defining.require(ObjectKind::View, view))?;
+        request.refill.iter().try_for_each(|source| defining.require(ObjectKind::Source, source))?;
         let change = ChangeRequest {
             definitions: files.applied_to(text)?,
             rebuild: request.rebuild.iter().cloned().collect(),
             allow_gap: request.allow_gap,
             import: None,
+            fill: FillRequest { refill: request.refill.iter().cloned().collect(), ..FillRequest::default() },
         };
         let own = files.owner().map(ObjectScope::of_owner);
-        let must_wait = own.iter().chain(defining.scope()).any(|scope| !is_backfill_within(served, text, scope));
+        let must_wait = served.requested_backfill().is_some()
+            && own.iter().chain(defining.scope()).any(|scope| !is_backfill_within(served, text, scope));
         // That backfill may have other versions of these objects, and would replace them.
         let is_lasting = !must_wait || served.backfill().is_some_and(|it| files.is_in(&it.request.definitions));
         if let Some(reply) = self.repeated(&change, must_wait).filter(|_| is_lasting) {
@@ -156,7 +177,7 @@ impl ApplyAttempt<'_> {
                 source.name
             ));
         }
-        let owners = self.served.backfill().filter(|_| !self.request.only)?.target.metadata.owners();
+        let owners = self.served.requested_backfill().filter(|_| !self.request.only)?.target.metadata.owners();
         let owner =
             owners.iter().find(|owner| is_backfill_within(self.served, self.text, &ObjectScope::of_owner(owner)))?;
         Some(format!(
@@ -201,7 +222,10 @@ impl ApplyAttempt<'_> {
                 .sinks
                 .iter()
                 .filter(|sink| matches!(&sink.destination, SinkDestination::Kafka(it) if it.topic == *topic));
-            let sources = plan.sources.iter().filter(|source| source.topic == *topic && !source.past.is_pending);
+            let sources = plan
+                .sources
+                .iter()
+                .filter(|source| source.topic == *topic && source.derived.is_none() && !source.past.is_pending);
             sources.map(|source| source.name.clone()).chain(sinks.map(|sink| sink.name.clone())).collect()
         };
         match users(target).difference(&users(self.served)).next() {
@@ -216,14 +240,16 @@ impl ApplyAttempt<'_> {
     fn repeated(self, change: &ChangeRequest, is_backfill_of_others: bool) -> Option<v1::ApplyResponse> {
         let Self { node, served, .. } = self;
         let text = change.definitions.text();
-        let is_served = self.text == text && change.rebuild.is_empty();
-        let Some(running) = served.backfill().filter(|_| !is_backfill_of_others) else {
+        let is_served = self.text == text && change.rebuild.is_empty() && change.fill.is_empty();
+        let Some(running) = served.requested_backfill().filter(|_| !is_backfill_of_others) else {
             return is_served.then(|| v1::ApplyResponse {
                 warnings: definition::deprecated_uses(served),
                 ..in_force(node, served, served)
             });
         };
-        let is_running = running.request.definitions == text && change.rebuild.is_subset(&running.request.rebuild);
+        let is_running = running.request.definitions == text
+            && change.rebuild.is_subset(&running.request.rebuild)
+            && change.fill.refill.is_subset(&running.request.fill.refill);
         (is_running && (self.request.backfill || is_served))
             .then(|| v1::ApplyResponse { backfills: true, ..in_force(node, served, &running.target) })
     }

@@ -50,6 +50,7 @@ pub(super) async fn status(
         state: state.to_owned(),
         failure: failure.map(|why| why.text_for(policy)).unwrap_or_default(),
         imported_source: began.plan.running_import().map(|source| source.name.clone()).unwrap_or_default(),
+        is_repair: began.plan.requested_backfill().is_none(),
         end_index: ended.map_or(0, |ended| ended.index.0),
         at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),
         nodes: node.backfills.progress_of_all().await.into_iter().filter_map(of_node).collect(),
@@ -69,6 +70,7 @@ pub(super) async fn notable(
     match node.plans.entry(node.plans.latest().index)?.entry.change {
         ControlChange::Backfill { .. }
         | ControlChange::Import { .. }
+        | ControlChange::Fill { .. }
         | ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => status(node, rights, None, policy).await,
         _ => None,
     }

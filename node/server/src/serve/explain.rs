@@ -67,7 +67,7 @@ pub(super) async fn explain(
             Explainer { node, scans, request, plan, result, deadline, clock: clock::wall(), report: None };
         match explainer.explain(view).await {
             Err(status) if status.code() == Code::Aborted && backoff.pause_before(deadline).await => {}
-            answer => return answer,
+            answer => return answer.map(|reply| restrict_lookups(caller, &node.router.plan(), reply)),
         }
     }
 }
@@ -79,6 +79,14 @@ fn require_view(caller: &CallerIdentity, plan: &Plan, name: &str) -> Result<(), 
     let reading = CallerRights::new(caller, plan, &[AccessRole::Read, AccessRole::Operate]);
     let mut joins = plan.joined_views.iter().filter(|view| view.name == name).flat_map(|view| &view.joins);
     joins.try_for_each(|join| reading.require(ObjectKind::View, &plan.views[join.view].name))
+}
+
+/// Lookups are fields of the source, of which a view may show only some.
+fn restrict_lookups(caller: &CallerIdentity, plan: &Plan, mut reply: v1::ExplainResponse) -> v1::ExplainResponse {
+    if !CallerRights::new(caller, plan, &[AccessRole::Operate]).covers(ObjectKind::Source, &reply.source) {
+        reply.events.iter_mut().for_each(|event| event.lookups.clear());
+    }
+    reply
 }
 
 struct Explainer<'a> {
@@ -292,6 +300,9 @@ impl Explainer<'_> {
         let (replayed, listing) =
             self.scan(self.bounds(&query, ends, from, to), replay).await?.finish(&served.positions);
         reply.check = Some(self.compare(served, tile, &replayed, &listing));
+        if tile.is_none() {
+            reply.inexact_reason = reply::why_inexact(self, &self.plan.views[query.view], served, Some(&listing));
+        }
         reply.events = reply::events(listing);
         Ok(())
     }

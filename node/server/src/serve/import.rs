@@ -16,8 +16,9 @@ use featuregrid_protocol::import::{ImportId, ImportIndex, ImportInterval, Import
 use featuregrid_protocol::plan::{ObjectKind, Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
+use tonic::Code;
 
-use super::apply::{carry_out, in_force, redacted};
+use super::apply::{carry_out, has_repaired_since, in_force, redacted};
 use super::rights::{CallerRights, SEEING};
 use super::service::event_micros;
 use crate::changes::{ChangePlanner, PlannedImport};
@@ -38,8 +39,13 @@ pub(super) async fn import(
     let served = node.plans.latest();
     CallerRights::new(caller, &served, &[AccessRole::Define]).require(ObjectKind::Source, &request.source)?;
     let rights = CallerRights::new(caller, &served, SEEING);
-    let mut reply =
-        check_or_begin(node, &rights, Arc::clone(&served), request).await.map_err(|it| redacted(it, &rights))?;
+    let mut reply = loop {
+        let served = node.plans.latest();
+        match check_or_begin(node, &rights, Arc::clone(&served), request.clone()).await {
+            Err(error) if error.code() == Code::Aborted && has_repaired_since(node, &served) => {}
+            reply => break reply.map_err(|it| redacted(it, &rights))?,
+        }
+    };
     reply.change.iter_mut().for_each(|change| rights.restrict_change(change));
     Ok(v1::ImportResponse { refusal: rights.hidden_names().redact(&reply.refusal), ..reply })
 }
@@ -58,7 +64,7 @@ async fn check_or_begin(
     // A plain import would drop the other intervals.
     let is_all_of = |past: &ImportedPast| request.append || !proposal.replaces_all() || past.intervals().len() == 1;
     let has_it = |past: Option<&ImportedPast>| past.is_some_and(|past| proposal.is_part_of(past) && is_all_of(past));
-    if !has_it(earlier) && served.backfill().is_none() {
+    if !has_it(earlier) && served.requested_backfill().is_none() {
         check_interval(&request, &proposal, earlier)?;
     }
     let stored = stored_rows(&*node.objects, &request.source, id).await?;
@@ -72,7 +78,7 @@ async fn check_or_begin(
         let key = ObjectKey::Import(request.source.clone(), id, None);
         put_file(&*node.objects, key, request.index.clone()).await?;
     }
-    if let Some(running) = served.backfill() {
+    if let Some(running) = served.requested_backfill() {
         let is_same = running.request.import.as_ref().is_some_and(|it| (it.source, it.id) == (source, id));
         if !is_same || !has_it(running.target.sources[usize::from(source.0)].past.import.as_ref()) {
             let is_own =
@@ -174,6 +180,6 @@ pub(super) fn intervals(plan: &Plan) -> Vec<v1::ImportedInterval> {
         has_gap: interval.gap.is_some(),
         import: interval.id.0,
     };
-    let imports = plan.sources.iter().filter_map(|source| Some((source, source.past.import.as_ref()?)));
+    let imports = plan.event_sources().filter_map(|source| Some((source, source.past.import.as_ref()?)));
     imports.flat_map(|(source, import)| import.intervals().map(move |it| describe(source, it))).collect()
 }

@@ -10,7 +10,7 @@ mod lateness;
 mod stage;
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -26,6 +26,7 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::plan::{FieldPlan, ObjectKind, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::{self, v1};
 use prost::Message as _;
@@ -54,6 +55,15 @@ struct DecodedEvent {
     /// The values that can be join keys, by name: those of the views that accept the event, and the declared fields.
     named_keys: BTreeMap<String, String>,
     warnings: Vec<String>,
+}
+
+impl DecodedEvent {
+    fn add_keys(&mut self, plan: &Plan, rows: &RowBatch) {
+        self.keys.extend(rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))));
+        for (view, key) in self.keys.iter().rev().filter_map(|(view, key)| Some((plan.views.get(*view)?, key))) {
+            self.named_keys.extend(view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(key)));
+        }
+    }
 }
 
 /// The features that a push asks for.
@@ -110,13 +120,19 @@ async fn push_in_stages(
     let sent: BTreeMap<usize, TypedRequestColumns> = sent.collect();
     let event = v1::PushedEvent { payload: request.payload, key: request.key, headers: request.headers };
     let mut record = new_record(node, &plan, source, event)?;
-    let decoded = decode_event(node, &plan, &mut record, deadline).await?;
+    let mut decoded = decode_event(node, &plan, &mut record, deadline).await?;
     let times = (!record.admit).then_some((decoded.oldest, record.timestamp));
     let positions_before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let at = stage.append(Arc::clone(&node.log), record, deadline).await?;
     require_running(node, at.partition)?;
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
+    let read_sources: BTreeSet<SourceId> =
+        views.iter().filter_map(|view| Some(plan.views.get(*view)?.source)).collect();
+    for derived in read_sources.into_iter().filter(|it| *it != source && plan.root_source(*it) == source) {
+        let rows = node.derived.rows_of(&plan, at.partition.in_source(derived), at.offset, deadline).await;
+        decoded.add_keys(&plan, &rows.ok_or_else(|| read_failure_status(ReadError::Behind))?);
+    }
     let (before, after) = read(
         node,
         &plan,
@@ -164,8 +180,10 @@ fn deprecations(plan: &Plan, source: &str) -> Vec<String> {
 
 fn find_source(plan: &Plan, caller: &CallerIdentity, name: &str) -> Result<SourceId, Status> {
     CallerRights::new(caller, plan, &[AccessRole::Push]).require(ObjectKind::Source, name)?;
-    plan.source_id(name)
-        .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))
+    let source = plan
+        .source_id(name)
+        .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))?;
+    plan.sources[usize::from(source.0)].require_own_events().map(|()| source).map_err(Status::invalid_argument)
 }
 
 /// For the partition of an appended event.
@@ -193,16 +211,13 @@ async fn decode_event(
     });
     let CheckedEvent { chunk, warnings, .. } = checked.map_err(Status::invalid_argument)?;
     let rows = chunk.rows;
-    let keys: Vec<(usize, Arc<[u8]>)> =
-        rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))).collect();
-    let mut named_keys: BTreeMap<String, String> = fields.unwrap_or_default();
-    for (view, key) in keys.iter().rev().filter_map(|(view, key)| Some((plan.views.get(*view)?, key))) {
-        named_keys.extend(view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(key)));
-    }
+
     // A record with an empty list has no event time.
     let ts = if chunk.max_after == Timestamp::MIN { new.timestamp } else { chunk.max_after };
     let oldest = rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
-    Ok(DecodedEvent { ts, oldest, keys, named_keys, warnings })
+    let mut decoded = DecodedEvent { ts, oldest, keys: Vec::new(), named_keys: fields.unwrap_or_default(), warnings };
+    decoded.add_keys(plan, &rows);
+    Ok(decoded)
 }
 
 /// For a read that failed after the event was appended. The advice of a [`ReadError`], to try again, does not hold here.

@@ -82,7 +82,7 @@ impl DeadLetterExaminer {
         }
         let DecodedLetter { record, outcome, decoder } = self.decode(dead_letter)?;
         let allowed = decoder.source_plan().allowed_lateness;
-        let is_table = decoder.source_plan().table.is_some();
+        let is_replayable = !decoder.source_plan().has_segments();
         match &*dead_letter.reason {
             "late" if outcome.is_accepted() => {
                 let time = decoder.last_event_time();
@@ -92,7 +92,7 @@ impl DeadLetterExaminer {
             }
             _ if outcome.refusal().is_some() => decoder.explain(&record, outcome).map(InputQuotation::reveal),
             "undated" | "before_import" => None,
-            _ if is_table => Some("the definitions in force accept the record".to_owned()),
+            _ if !is_replayable => Some("the definitions in force accept the record".to_owned()),
             _ => Some("the definitions in force accept the record; `featuregrid dlq replay` applies it".to_owned()),
         }
     }

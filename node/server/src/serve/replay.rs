@@ -98,9 +98,9 @@ pub(super) fn replay(
 impl DeadLetterReplay<'_> {
     fn add(&mut self, dead_letter: DeadLetter) -> Result<(), DeadLetterError> {
         let node = self.node;
-        // An old row would replace a newer one.
-        let is_row = node.plans.latest().is_table(dead_letter.partition.source());
-        if is_row
+        // An old row would replace a newer one, and the parent of a derived source would get the event twice.
+        let is_loaded = node.plans.latest().has_segments(dead_letter.partition.source());
+        if is_loaded
             || dead_letter.payload.is_none()
             || !self.selection.matches(&dead_letter)
             || node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset)?

@@ -141,7 +141,7 @@ impl<'p> CallerRights<'p> {
                     let names = if self.covers(kind, name) { &mut visible } else { &mut hidden };
                     let sources =
                         plan.sources.iter().filter(|source| kind == ObjectKind::Source && source.name == name);
-                    names.extend(sources.map(|source| &*source.topic).chain([name]));
+                    names.extend(sources.filter(|it| it.derived.is_none()).map(|it| &*it.topic).chain([name]));
                 }
             }
             let views = plan.views.iter().filter(|view| self.covers(ObjectKind::View, &view.name));

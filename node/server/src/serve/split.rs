@@ -27,7 +27,7 @@ pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result
         if node.plans.format_level() < FormatLevel::THREE {
             return Err(Status::failed_precondition("a split needs format level 3; run `featuregrid upgrade` first"));
         }
-        if plan.backfill().is_some() {
+        if plan.requested_backfill().is_some() {
             return Err(Status::failed_precondition(
                 "a backfill is running; wait until it has ended, or end it with `featuregrid apply --cancel`",
             ));

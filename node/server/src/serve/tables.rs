@@ -27,6 +27,13 @@ impl Tables for TableService {
         let plan = self.0.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, SEEING);
         tables.retain(|table| rights.covers(ObjectKind::View, &table.name));
+        for mut derived in
+            self.0.derived.summarize().await.into_iter().filter(|it| rights.covers(ObjectKind::Source, &it.name))
+        {
+            let hidden = rights.hidden_names();
+            derived.warnings.iter_mut().chain([&mut derived.reason]).for_each(|text| *text = hidden.redact(text));
+            tables.push(derived);
+        }
         Ok(Response::new(v1::ListTablesResponse { tables }))
     }
 

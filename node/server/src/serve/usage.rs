@@ -54,7 +54,11 @@ async fn report(
     let ClusterUsage { mut record, warnings } = node.usage.of_cluster().await;
     for sink in served.sinks.iter().filter(|sink| sink.follows_log() && target.sink(&sink.name).is_some()) {
         let name = if rights.covers(ObjectKind::Sink, &sink.name) { &sink.name } else { HIDDEN };
-        record.add_results(served, sink.results(), &LastRead { time: clock::wall(), identity: format!("sink:{name}") });
+        record.add_results(
+            served,
+            served.results_of_sink(sink),
+            &LastRead { time: clock::wall(), identity: format!("sink:{name}") },
+        );
     }
     let visible = |subject: UsageSubject| {
         let read = |read: &LastRead| v1::LastRead { identity: read.identity.clone(), time_micros: read.time.0 };

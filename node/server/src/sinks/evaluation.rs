@@ -165,7 +165,7 @@ async fn join(
             let wanted = evaluator.lookup_time(view, record);
             if reads.iter().any(|(_, time, _)| *time < wanted) {
                 open.push((at, AsOf::At(including_time(wanted))));
-            } else if SinkEvaluator::fill(record, &view.current, reading).is_some() {
+            } else if evaluator.fill(record, &view.current, reading).is_some() {
                 reads.iter().for_each(|(read, time, token)| evaluator.add_token(record, *read, *time, token));
             } else {
                 *outcomes[at] = evaluator.beyond_reach(record, out_of_range);
@@ -234,14 +234,14 @@ fn needed_offsets(
     view: &SinkView,
     records: &[&SinkRecord],
 ) -> (OffsetVector, bool) {
-    let SinkEvaluator { plan, sink, .. } = evaluator;
+    let plan = &evaluator.plan;
     let reads = |source| plan.stored_views(view.view).any(|view| view.source == source);
-    let mut at_least = ends_of_events(records.iter().copied().filter(|_| reads(sink.source)));
+    let mut at_least = evaluator.offsets_of_events(view.view, &ends_of_events(records.iter().copied()));
     let has_table = plan.stored_views(view.view).any(|view| view.table.is_some());
     let accepts_backlog = (has_table || !at_least.0.is_empty()) && !router.replicas().view().recovering.is_empty();
     if accepts_backlog {
         let mut at_start = router.progress().reachable(router.progress().rebuild.target());
-        at_start.0.retain(|partition, _| partition.source() != sink.source && reads(partition.source()));
+        at_start.0.retain(|partition, _| !evaluator.shares_events(partition.source()) && reads(partition.source()));
         at_least.raise(&at_start);
     }
     (at_least, accepts_backlog)
@@ -260,7 +260,7 @@ impl NodeSinks {
                     read(&self.context.services.router, evaluator, view, &OffsetVector::default(), &[record], &now)
                         .await?
                 {
-                    SinkEvaluator::fill(record, &view.current, it.reading);
+                    evaluator.fill(record, &view.current, it.reading);
                 }
             }
         }

@@ -132,9 +132,9 @@ fn record(
             ..evaluator.new_record(format!("{read:016x}/{row}"), Vec::new(), answer.context.evaluation_time)
         });
         SinkEvaluator::fill_keys(&mut record.values, view, &key);
-        values.into_iter().for_each(|(slot, at)| {
-            record.values[slot] = SinkEvaluator::slot_value(answer.readings.at(at).value.to_value())
-        });
+        values
+            .into_iter()
+            .for_each(|(slot, at)| evaluator.fill_slot(record, slot, answer.readings.at(at).to_reading()));
     }
     record
 }

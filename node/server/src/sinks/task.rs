@@ -220,11 +220,13 @@ impl Driver {
     }
 }
 
-fn partitions(NodeServices { progress, log, .. }: &NodeServices) -> BTreeMap<PartitionId, SourcePartition> {
+fn partitions(NodeServices { progress, log, plans, .. }: &NodeServices) -> BTreeMap<PartitionId, SourcePartition> {
     let sample = progress.last_log_end_sample();
     let sampled_at = sample.as_ref().map_or(Timestamp::MIN, |sample| clock::wall() - (clock::monotonic() - sample.at));
+    let plan = plans.latest();
     let describe = |partition| SourcePartition {
-        topic: log.topic(partition),
+        // An event has the same id in a derived source as in its parent.
+        topic: log.topic(plan.root_partition(partition)),
         start: progress.start_offset(partition),
         end: sample.as_ref().map_or(0, |sample| sample.ends.get(partition)),
         sampled_at,

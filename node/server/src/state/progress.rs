@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use featuregrid_actors::decode::{LogEndHistory, LogEndSample};
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_base::clock;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::Span;
 use featuregrid_tables::log::FirstLoads;
@@ -155,10 +157,26 @@ impl IngestProgress {
     /// Records a sample of log ends, after the topic ids were verified. Halted partitions get an unreachable end, so
     /// that no state counts as up to date with them.
     pub fn record_log_ends(&self, mut sample: LogEndSample) {
-        let halted = self.partitions().into_iter().filter(|partition| self.halted(*partition).is_some());
-        sample.ends.0.extend(halted.map(|partition| (partition, Offset::MAX)));
+        sample.ends.0.extend(self.unreachable_ends());
         self.ends.write().push(sample);
         self.sampled.notify_waiters();
+    }
+
+    /// Like [`Self::record_log_ends`]. A derived source is as stale as it is behind its parent (PROTOCOLS L R9).
+    pub fn record_ends_under(&self, plan: &Plan, LogEndSample { at, mut ends }: LogEndSample) {
+        ends.0.extend(self.unreachable_ends());
+        self.record_log_ends(LogEndSample { at, ends: plan.with_derived_ends(ends) });
+    }
+
+    fn unreachable_ends(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
+        self.partitions().into_iter().filter(|it| self.halted(*it).is_some()).map(|partition| (partition, Offset::MAX))
+    }
+
+    /// About the earliest time at which the log is known to have had this offset.
+    pub fn arrival(&self, partition: PartitionId, offset: Offset) -> Option<MonotonicTime> {
+        let ends = self.ends.read();
+        let samples = ends.samples();
+        samples.get(samples.partition_point(|sample| sample.ends.get(partition) <= offset)).map(|sample| sample.at)
     }
 
     /// The samples of log ends, oldest first.
@@ -244,6 +262,11 @@ impl IngestProgress {
     #[must_use]
     pub fn log_ends(&self) -> OffsetVector {
         OffsetVector(self.partitions().into_iter().map(|partition| (partition, self.log_end(partition))).collect())
+    }
+
+    /// The partitions of a source that were found so far.
+    pub fn partitions_of(&self, source: SourceId) -> Vec<PartitionId> {
+        self.known.read().partitions.keys().copied().filter(|partition| partition.source() == source).collect()
     }
 
     /// `target` without partitions that are halted or unknown, or that need no frame to reach it.

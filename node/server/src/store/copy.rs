@@ -20,6 +20,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_files::stored::manifests::read_manifests;
+use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::read::{get_all, list};
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
@@ -127,7 +128,7 @@ async fn copy_round(
     let others = others.filter(|key| !replaced.contains_key(key)).collect();
     replaced.extend(get_all(source, others).await?);
 
-    let after = list(source, ObjectPrefix::All).await?;
+    let after = list_with_referents(source).await?;
     let control = list(source, ObjectPrefix::Control).await?;
     if outline(before.iter()) != outline(after.iter().chain(&control)) {
         return Ok(None);
@@ -145,7 +146,7 @@ async fn copy_round(
     };
     let mut left: Vec<ListedObject> = after.into_iter().filter(is_left).collect();
     // Segments are deleted an hour after they were passed, and all others much later.
-    left.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..)));
+    left.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..)));
     let copies = left.iter().map(|listed| transfer.copy(&listed.key, listed.bytes));
     let found: Vec<bool> = stream::iter(copies).buffered(OBJECTS_MAX).try_collect().await?;
     for (listed, was_found) in left.into_iter().zip(found) {
@@ -160,6 +161,19 @@ async fn copy_round(
     stream::iter(writes).buffer_unordered(OBJECTS_MAX).try_collect::<()>().await?;
     objects.extend(replaced.into_keys());
     Ok(Some(objects))
+}
+
+/// A listing passes derived segments before the history files that were made of them, and the blocks of a fill before
+/// its index. So these come from a second one, as do the table logs that the segments have looked up.
+async fn list_with_referents(source: &dyn ObjectStore) -> anyhow::Result<Vec<ListedObject>> {
+    use ObjectKey::{DerivedSegment, FillIndex, LookupBlock, Segment};
+    let mut listed = list(source, ObjectPrefix::All).await?;
+    if listed.iter().any(|it| matches!(it.key, DerivedSegment(..) | FillIndex(..))) {
+        let is_referent = |it: &ListedObject| matches!(it.key, DerivedSegment(..) | LookupBlock(..) | Segment(..));
+        listed.retain(|it| !is_referent(it));
+        listed.extend(list(source, ObjectPrefix::All).await?.into_iter().filter(is_referent));
+    }
+    Ok(listed)
 }
 
 /// Returns the manifest whose parts were copied. If one stays missing, the verification names it.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use featuregrid_actors::ownership::control::SnapshotLoss;
 use featuregrid_files::stored::control_log::{ControlLogError, StoredCluster, read_control_log};
 use featuregrid_object_store::object::ObjectStore;
+use futures_util::future::join_all;
 use thiserror::Error;
 
 use super::table_logs::{NeededRecords, lost_end};
@@ -34,10 +35,9 @@ pub async fn require_restorable(store: &Arc<dyn ObjectStore>) -> Result<Option<S
     if let Some(loss) = losses.first() {
         return Err(RestorableError::Lost(format!("{}/{loss}", store.location())));
     }
-    for needed in NeededRecords::of_tables(&**store, &cluster).await.map_err(ControlLogError::from)? {
-        if let Some(loss) = lost_end(store, &needed).await {
-            return Err(RestorableError::Lost(loss));
-        }
+    let logs = NeededRecords::all(store, &cluster).await.map_err(ControlLogError::from)?;
+    if let Some(loss) = join_all(logs.iter().map(lost_end)).await.into_iter().flatten().next() {
+        return Err(RestorableError::Lost(loss));
     }
     Ok(Some(cluster))
 }

@@ -1,23 +1,25 @@
-//! Checks that the log of a table has the segments that its snapshots and its history rely on (PROTOCOLS T R5).
+//! Checks that table logs and derived logs have the segments that snapshots and histories rely on (PROTOCOLS T R5).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_files::stored::control_log::StoredCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{get, list};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::history::HistoryBookmark;
-use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::table_log::TableSegment;
 use featuregrid_tables::log::TableLog;
+use futures_util::future::try_join_all;
 
-/// How far the snapshots and the history have read the log of one table.
+/// How far the snapshots and the history have read the log of a table, or of one partition of a derived source.
 #[derive(Debug)]
 pub(super) struct NeededRecords {
-    source: SourceId,
-    table: String,
+    log: TableLog,
+    log_name: String,
     /// One of them continues at this offset, and none before it.
     from: Offset,
     /// The log has reached this offset.
@@ -25,39 +27,54 @@ pub(super) struct NeededRecords {
 }
 
 impl NeededRecords {
-    pub(super) async fn of_tables(
-        store: &dyn ObjectStore,
+    pub(super) async fn all(
+        store: &Arc<dyn ObjectStore>,
         cluster: &StoredCluster,
     ) -> Result<Vec<Self>, StoreTimeoutError> {
-        let mut tables = Vec::new();
-        for (source, plan) in (0..).map(SourceId).zip(&cluster.log.served().sources) {
-            if plan.table.is_none() {
-                continue;
+        let plan = cluster.log.served();
+        let read = cluster.log.current(&cluster.manifests).flat_map(|manifest| manifest.positions.keys());
+        let roots: BTreeSet<_> = read.filter(|it| !it.is_import()).map(|it| plan.root_partition(*it)).collect();
+        let mut logs = Vec::new();
+        for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+            let mut add = |log| logs.push(Self::of(&**store, cluster, log, source.log_name()));
+            if let Some(derived) = &source.derived {
+                for parent in roots.iter().filter(|partition| partition.source() == derived.parent) {
+                    add(TableLog::derived(Arc::clone(store), parent.in_source(id)));
+                }
+            } else if source.table.is_some() {
+                add(TableLog::new(Arc::clone(store), id));
             }
-            let partition = PartitionId::of_table(source);
-            let bookmark = get(store, &ObjectKey::Bookmark(partition), None).await?;
-            let end_of = |bytes: &[u8]| codec::decode::<HistoryBookmark>(bytes).ok().map(|it| it.link.next);
-            let history = bookmark.map_or(Some(0), |object| end_of(&object.bytes));
-            let snapshots = cluster.log.current(&cluster.manifests);
-            let snapshots = snapshots.map(|manifest| manifest.positions.get(&partition).map_or(0, |at| at.next));
-            let offsets: Vec<Offset> = snapshots.chain(history).collect();
-            tables.push(Self {
-                source,
-                table: plan.name.clone(),
-                from: offsets.iter().copied().min().unwrap_or(0),
-                until: offsets.iter().copied().max().unwrap_or(0),
-            });
         }
-        Ok(tables)
+        try_join_all(logs).await
+    }
+
+    async fn of(
+        store: &dyn ObjectStore,
+        cluster: &StoredCluster,
+        log: TableLog,
+        log_name: String,
+    ) -> Result<Self, StoreTimeoutError> {
+        let bookmark = get(store, &ObjectKey::Bookmark(log.partition), None).await?;
+        let end_of = |bytes: &[u8]| codec::decode::<HistoryBookmark>(bytes).ok().map(|it| it.link.next);
+        let history = bookmark.map_or(Some(0), |object| end_of(&object.bytes));
+        let snapshots = cluster.log.current(&cluster.manifests);
+        let snapshots = snapshots.map(|manifest| manifest.positions.get(&log.partition).map_or(0, |at| at.next));
+        let offsets: Vec<Offset> = snapshots.chain(history).collect();
+        Ok(Self {
+            log,
+            log_name,
+            from: offsets.iter().copied().min().unwrap_or(0),
+            until: offsets.iter().copied().max().unwrap_or(0),
+        })
     }
 }
 
 /// Names the last segment if it is lost. The loader would write other records at its offsets, and nodes would skip them.
 /// A damaged segment and an outage are left to the readers of the log, which report them as obstacles.
-pub(super) async fn lost_end(store: &Arc<dyn ObjectStore>, needed: &NeededRecords) -> Option<String> {
-    let log = TableLog::new(Arc::clone(store), needed.source);
+pub(super) async fn lost_end(needed: &NeededRecords) -> Option<String> {
+    let log = &needed.log;
     let end = log.refresh().await.ok()?.end;
-    (end < needed.until).then(|| log.lost_segment(&needed.table, end, end).to_string())
+    (end < needed.until).then(|| log.lost_segment(&needed.log_name, end, end).to_string())
 }
 
 /// Decodes all segments, and checks that those which are needed form a chain. Returns their number.
@@ -66,17 +83,17 @@ pub(super) async fn verify_segments(
     needed: &NeededRecords,
     on_damage: &mut dyn FnMut(String),
 ) -> Result<u64, StoreTimeoutError> {
-    let log = TableLog::new(Arc::clone(store), needed.source);
+    let log = &needed.log;
     // `None` after a damaged segment, whose end is not known.
     let mut next = Some(needed.from);
     let mut segments = 0;
-    for listed in list(&**store, ObjectPrefix::Segments(needed.source)).await? {
-        let ObjectKey::Segment(_, first) = listed.key else { continue };
+    for listed in list(&**store, log.prefix()).await? {
+        let (ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first)) = listed.key else { continue };
         // A listing may lack a segment that was written during it.
         if let Some(gap) = next.filter(|next| *next < first)
-            && get(&**store, &ObjectKey::Segment(needed.source, gap), Some(0..1)).await?.is_none()
+            && get(&**store, &log.key(gap), Some(0..1)).await?.is_none()
         {
-            on_damage(log.lost_segment(&needed.table, gap, first).to_string());
+            on_damage(log.lost_segment(&needed.log_name, gap, first).to_string());
         }
         let Some(object) = get(&**store, &listed.key, None).await? else { continue };
         segments += 1;
@@ -86,7 +103,7 @@ pub(super) async fn verify_segments(
             on_damage(log.damaged(&listed.key, &error).to_string());
         }
     }
-    if let Some(loss) = lost_end(store, needed).await {
+    if let Some(loss) = lost_end(needed).await {
         on_damage(loss);
     }
     Ok(segments)

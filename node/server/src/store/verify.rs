@@ -27,7 +27,7 @@ const RESTORE: &str = "restore it from a copy of the object store";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreVerification {
     pub snapshots: SnapshotVerification,
-    /// Segments of table logs.
+    /// Segments of table logs and derived logs.
     pub segments: u64,
     /// The number of damages, those of the snapshots included.
     pub damaged: u64,
@@ -67,7 +67,7 @@ pub async fn verify_store(
     };
     verify_records(&**store, &mut report).await?;
     if let Some(cluster) = cluster {
-        for needed in NeededRecords::of_tables(&**store, &cluster).await? {
+        for needed in NeededRecords::all(store, &cluster).await? {
             verified.segments += verify_segments(store, &needed, &mut report).await?;
         }
         verify_past(&**store, cluster.log.served()).await?.iter().for_each(|damaged| report(damaged.to_string()));

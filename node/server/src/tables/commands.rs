@@ -16,7 +16,7 @@ use futures_util::future::ready;
 use futures_util::stream::{FuturesUnordered, SelectAll, Stream, StreamExt as _};
 
 use super::{CHECK_INTERVAL, NodeTables};
-use crate::routing::{TableReply, TableRequest};
+use crate::routing::{LoaderStatus, TableReply, TableRequest};
 use crate::services::{LiveMember, REPLY_TIMEOUT};
 
 /// After this time all nodes are asked again, because the loader may have moved.
@@ -47,22 +47,28 @@ impl NodeTables {
         members.into_iter().map(ask).collect::<FuturesUnordered<_>>()
     }
 
+    /// Those of all nodes, each with the name of its node.
+    pub(crate) async fn all_statuses(&self) -> Vec<(String, LoaderStatus)> {
+        let replies: Vec<_> = self.ask_all(TableRequest::Statuses, Instant::now() + REPLY_TIMEOUT).collect().await;
+        let statuses = replies.into_iter().flat_map(|(node, reply)| {
+            let statuses = if let TableReply::Statuses(statuses) = reply { statuses } else { Vec::new() };
+            statuses.into_iter().map(move |status| (node.clone(), status))
+        });
+        statuses.collect()
+    }
+
     /// The tables in force, and those that a backfill is adding.
     pub async fn summarize(&self, policy: QuotationPolicy) -> Vec<v1::TableSummary> {
         let plan = self.services.plans.latest();
         if plan.loaded_tables().next().is_none() {
             return Vec::new();
         }
-        let replies: Vec<_> = self.ask_all(TableRequest::Statuses, Instant::now() + REPLY_TIMEOUT).collect().await;
-        let statuses = replies.iter().flat_map(|(node, reply)| {
-            let statuses = if let TableReply::Statuses(statuses) = reply { &statuses[..] } else { &[] };
-            statuses.iter().map(move |status| (node, status))
-        });
+        let statuses = self.all_statuses().await;
         let summaries = plan.loaded_tables().map(|(plan, table)| {
             let source = plan.source_of(table);
             let log = self.services.table_logs.of(table.source);
             let last = log.last();
-            let loader = statuses.clone().find(|(_, status)| status.table == table.name);
+            let loader = statuses.iter().find(|(_, status)| status.table == table.name);
             let halted = self.halted(table.source);
             let obstacle = log.obstacle().map(|it| it.to_string());
             let (state, reason) = match (&halted, &obstacle, loader) {
@@ -83,6 +89,7 @@ impl NodeTables {
                 arrival_delay_micros: last.cursor.arrival_delay.map(|delay| delay.0),
                 last_load: last.cursor.ledger.report.map(last_load),
                 stale_rows: last.cursor.ledger.stale_rows,
+                derived: None,
             }
         });
         summaries.collect()
@@ -139,7 +146,7 @@ impl NodeTables {
         Err(if is_damaged { ClassifiedError::damaged(why) } else { ClassifiedError::timed_out(why) })
     }
 
-    /// For the lookups of sinks: the end of the table log after a load that began after this call.
+    /// For lookups: the end of the table log after a load that began after this call.
     ///
     /// # Errors
     /// The state of the table and its reason, if there is no such load by the deadline.
@@ -199,6 +206,11 @@ impl NodeTables {
 }
 
 fn find(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
+    if let Some(derived) = plan.source_id(name).and_then(|source| plan.derived(source)) {
+        let advice =
+            format!("it follows `{}` by itself, and `featuregrid tables` shows how far it is", derived.parent_name);
+        return Err(ClassifiedError::refused(format!("`{name}` is a derived source, and no table; {advice}")));
+    }
     let found = plan.loaded_tables().find(|(_, table)| table.name == name);
     found.map(|(_, table)| table.source).ok_or_else(|| {
         let names: Vec<&str> = plan.loaded_tables().map(|(_, table)| table.name.as_str()).collect();

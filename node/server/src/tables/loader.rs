@@ -163,7 +163,7 @@ impl SharedLoader {
             };
             if cleaned.elapsed() >= CLEANUP_INTERVAL {
                 cleaned = Instant::now();
-                background::handle().block_on(old_segments::delete(ports.services, ports.log, table));
+                background::handle().block_on(old_segments::delete(ports.services, ports.log, &table.name));
             }
             let least = pause.min(if ports.log.end() == end { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
             self.wait_for_request(LoadMode::Requested, least);

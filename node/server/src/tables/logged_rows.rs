@@ -46,7 +46,7 @@ impl LoggedRows<'_> {
 
     /// Like the history and backfills, it skips records without a usable time under the plan in force at their offset.
     /// Returns the end of the segment.
-    fn read_segment(&mut self, TableSegment { head, records }: TableSegment) -> Result<Offset, LoadError> {
+    fn read_segment(&mut self, TableSegment { head, records, .. }: TableSegment) -> Result<Offset, LoadError> {
         let history = self.services.plans.history();
         let mut decoder: Option<RecordDecoder> = None;
         for (offset, record) in (head.first..).zip(records) {

@@ -4,19 +4,18 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::ListedObject;
 use featuregrid_object_store::write::try_delete;
-use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::GARBAGE_AGE;
-use featuregrid_protocol::plan::ViewPlan;
 use featuregrid_tables::log::TableLog;
 
 use crate::history::HistoryChain;
 use crate::services::NodeServices;
 
 /// What fails is left to the next time.
-pub(super) async fn delete(services: &NodeServices, log: &TableLog, table: &ViewPlan) {
-    let partition = PartitionId::of_table(table.source);
+pub(crate) async fn delete(services: &NodeServices, log: &TableLog, source: &str) {
+    let partition = log.partition;
     let snapshots = services.durable();
-    let chain = HistoryChain::find(Arc::clone(&services.objects), &table.name, partition).await;
+    let chain = HistoryChain::find(Arc::clone(&services.objects), source, partition).await;
     let (Some(snapshots), Ok(Some(chain)), Ok(segments)) = (snapshots, chain, log.list().await) else { return };
     for segment in unneeded(&segments, snapshots.get(partition).min(chain.end().next)) {
         if services.plans.latest().backfill().is_none() {

@@ -26,6 +26,7 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Metric, Registry, Unit};
 
 use super::clients::ClientLibrary;
+use super::derived::DerivedMeters;
 use super::feature_status::FeatureStatusMeter;
 use super::health::HealthMeters;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, HistogramCounts, READ_EDGES, STAGE_EDGES};
@@ -112,6 +113,7 @@ pub struct NodeMetrics {
     pub input_problems: InputProblems,
     pub sinks: SinkMeters,
     pub tables: TableMeters,
+    pub derived: DerivedMeters,
     pub health: HealthMeters,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
     /// From event time until visible to reads, measured after the initial catch-up.
@@ -307,6 +309,7 @@ impl NodeMetrics {
             input_problems,
             sinks: SinkMeters::new(to),
             tables: TableMeters::new(to),
+            derived: DerivedMeters::new(to),
             health: HealthMeters::new(to),
             partitions: Mutex::default(),
             event_to_feature,

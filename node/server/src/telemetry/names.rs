@@ -525,6 +525,26 @@ pub const TABLE_STALE_ROWS: MetricDescriptor = gauge(
     &["table"],
     "Rows of its table that stay although their file is gone or their new row is rejected",
 );
+pub const DERIVED_RECORDS: MetricDescriptor = gauge(
+    "featuregrid_derived_records",
+    &["source", "outcome"],
+    "Records of the parent that a derived source has `copied` or `refused` since it began. Equal on all nodes",
+);
+pub const DERIVED_MARKED_LOOKUPS: MetricDescriptor = gauge(
+    "featuregrid_derived_marked_lookups",
+    &["source", "mark"],
+    "Its approximate lookups since it began, repaired or not: `later`, `rounded` or `unfilled`",
+);
+pub const DERIVED_NEEDS_REPAIR: MetricDescriptor = gauge(
+    "featuregrid_derived_needs_repair",
+    &["source"],
+    "1 while it has approximate lookups that no repair has replaced",
+);
+pub const DERIVED_LAG: MetricDescriptor = gauge(
+    "featuregrid_derived_lag_seconds",
+    &["source"],
+    "How far its views on this node are behind the topic of its parent",
+);
 pub const FEATURE_DRIFT: MetricDescriptor = gauge(
     "featuregrid_feature_drift",
     &["view", "feature"],
@@ -648,6 +668,10 @@ pub const ALL: &[&MetricDescriptor] = &[
     &TABLE_LAG,
     &TABLE_LOAD_ROWS,
     &TABLE_STALE_ROWS,
+    &DERIVED_RECORDS,
+    &DERIVED_MARKED_LOOKUPS,
+    &DERIVED_NEEDS_REPAIR,
+    &DERIVED_LAG,
     &FEATURE_DRIFT,
     &FEATURE_MISSING,
     &HEALTH_DROPPED,

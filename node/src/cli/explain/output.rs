@@ -26,6 +26,9 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
     let origin = if reply.is_replayed { ", replayed from past events" } else { "" };
     say!("{} = {} at {}", value.feature, escaped(&value.value), time(reply.as_of_micros));
     say!("status      {}, control index {}{origin}", marks.join(", "), reply.control_index);
+    if !reply.inexact_reason.is_empty() {
+        say!("inexact     {}", escaped(&reply.inexact_reason));
+    }
     say!("definition  {}", escaped(&reply.definition));
     for (name, window) in [("window", &reply.window), ("baseline", &reply.baseline)] {
         let Some(v1::ExplainedWindow { start_micros, end_micros, note }) = window else { continue };
@@ -58,14 +61,20 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
     section(&["input", "value", "status", "explain"], inputs);
     let events = reply.events.iter().map(|event| {
         let partition = event.partition.map_or_else(|| "import".to_owned(), |partition| partition.to_string());
-        vec![
+        let mut cells = vec![
             time(event.event_micros),
             format!("{partition}/{}", event.offset),
             event.value.clone(),
             event.outcome.clone(),
-        ]
+        ];
+        cells.extend(event.lookups.iter().map(|lookup| match lookup.mark.as_str() {
+            "" => lookup.value.clone(),
+            mark => format!("{} ({mark})", lookup.value),
+        }));
+        cells
     });
-    section(&["event", "partition/offset", "value", "outcome"], events);
+    let lookups = reply.events.iter().take(1).flat_map(|event| &event.lookups).map(|lookup| lookup.name.as_str());
+    section(&Vec::from_iter(["event", "partition/offset", "value", "outcome"].into_iter().chain(lookups)), events);
     let Some(check) = &reply.check else { return };
     let listed = if check.events > reply.events.len() as u64 {
         format!(", the newest {} listed", reply.events.len())
@@ -95,6 +104,20 @@ fn with_value(object: &Json, value: &str) -> serde_json::Result<BTreeMap<String,
     members.chain([value.map(|value| ("value".to_owned(), value))]).collect()
 }
 
+fn event_json(event: &v1::ExplainedEvent) -> serde_json::Result<BTreeMap<String, Box<RawValue>>> {
+    let v1::ExplainedEvent { event_micros, partition, offset, outcome, value, lookups } = event;
+    let head = json!({ "time": time(*event_micros), "partition": partition, "offset": offset, "outcome": outcome });
+    let mut object = with_value(&head, value)?;
+    if !lookups.is_empty() {
+        let lookups = lookups.iter().map(|it| {
+            let mark = Some(&it.mark).filter(|mark| !mark.is_empty());
+            with_value(&json!({ "name": it.name, "mark": mark }), &it.value)
+        });
+        object.insert("lookups".to_owned(), to_raw_value(&lookups.collect::<Result<Vec<_>, _>>()?)?);
+    }
+    Ok(object)
+}
+
 pub(super) fn print_json(view: &str, reply: &v1::ExplainResponse) -> serde_json::Result<()> {
     let value = reply.value.clone().unwrap_or_default();
     let window = |it: &v1::ExplainedWindow| json!({ "start": it.start_micros.map(time), "end": time(it.end_micros), "note": it.note });
@@ -120,16 +143,16 @@ pub(super) fn print_json(view: &str, reply: &v1::ExplainResponse) -> serde_json:
             &it.value,
         )
     });
-    let events = reply.events.iter().map(|it| {
-        let event = json!({ "time": time(it.event_micros), "partition": it.partition, "offset": it.offset, "outcome": it.outcome });
-        with_value(&event, &it.value)
-    });
+    let events = reply.events.iter().map(event_json);
     let check = reply.check.as_ref().map(|it| {
         let check =
             json!({ "verdict": it.verdict, "reason": it.reason, "records_read": it.records_read, "events": it.events });
         with_value(&check, &it.value)
     });
     let mut object = with_value(&head, &value.value)?;
+    if !reply.inexact_reason.is_empty() {
+        object.insert("inexact_reason".to_owned(), to_raw_value(&reply.inexact_reason)?);
+    }
     object.insert("tiles".to_owned(), to_raw_value(&tiles.collect::<Result<Vec<_>, _>>()?)?);
     object.insert("inputs".to_owned(), to_raw_value(&inputs.collect::<Result<Vec<_>, _>>()?)?);
     object.insert("events".to_owned(), to_raw_value(&events.collect::<Result<Vec<_>, _>>()?)?);

@@ -59,7 +59,7 @@ impl ParentProcessArguments {
 
 fn print_progress(progress: &Weak<TrainingProgress>) {
     let line = |progress: Arc<TrainingProgress>| {
-        let TrainingProgress { records, queries, evaluated } = &*progress;
+        let TrainingProgress { records, queries, evaluated, .. } = &*progress;
         let counts = json!({"records": records.get(), "queries": queries.get(), "evaluated": evaluated.get()});
         format!("{}\n", json!({"progress": counts}))
     };

@@ -1,14 +1,15 @@
 //! Lists the input in groups of files, and reads a group. Different processes can read the groups of one partition.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::training::{EventOrder, PartitionStart, QueryScope};
 use featuregrid_files::event_files::{BlockRows, EventFeed, EventFile};
 use featuregrid_files::input;
-use featuregrid_files::past::{fetch_import_file, open_import};
+use featuregrid_files::past::{HistoryReader, fetch_import_file, open_import};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -56,13 +57,20 @@ pub(crate) fn list(
             add(GroupFiles::Path);
             continue;
         };
-        let listing = reader.listing()?;
+        let listing = reader.listing()?.with_parents(plan);
         let (store, runtime) = reader.store();
         for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
-            if replaced.contains(&id) || !plan.views.iter().any(|view| view.source == id) {
-                continue;
-            }
-            let from = scope.earliest_needed(id).unwrap_or(Timestamp::MIN);
+            let gets_records = |view: &&ViewPlan| {
+                id == if plan.source_of(view).repeats_parent() { plan.root_source(view.source) } else { view.source }
+            };
+            let needed = plan
+                .views
+                .iter()
+                .filter(gets_records)
+                .map(|view| scope.earliest_needed(view.source).unwrap_or(Timestamp::MIN));
+            // Tokens may name a parent that has no views.
+            let unread = plan.derived_sources().iter().any(|it| plan.root_source(*it) == id).then_some(Timestamp::MAX);
+            let Some(from) = needed.chain(unread).min().filter(|_| !replaced.contains(&id)) else { continue };
             if from < Timestamp::MAX && listing.of_source(&source.name).next().is_none() {
                 bail!("{} has no event history of `{}`; {NO_HISTORY_ADVICE}", reader.place(), source.name);
             }
@@ -94,6 +102,47 @@ pub(crate) fn list(
     Ok(groups)
 }
 
+/// The stored files of a derived source that may have events of these `times`, or records from the offsets `settled` on.
+pub(crate) fn list_unfilled(
+    plan: &Plan,
+    reader: &HistoryReader,
+    id: SourceId,
+    times: Option<&Range<Timestamp>>,
+    settled: &BTreeMap<u32, Offset>,
+) -> anyhow::Result<Vec<FileGroup>> {
+    let source = &plan.sources[usize::from(id.0)];
+    let (store, runtime) = reader.store();
+    let mut groups = Vec::new();
+    if let Some(times) = times
+        && let Some(import) = runtime.block_on(open_import(&**store, source))?
+    {
+        let [first, last] = [times.start, times.end].map(|time| import.index.split_at(time).0.len());
+        // A file that ends later can still have a record with an earlier row.
+        let last = if source.rows_have_own_times() { import.index.files.len() } else { last };
+        groups.push(GroupFiles::Import {
+            source: id,
+            files: first..import.index.files.len().min(last + 1),
+            continues: false,
+        });
+    }
+    let from = times.map_or(Timestamp::MAX, |times| times.start);
+    for history in reader.listing()?.with_parents(plan).of_source(&source.name) {
+        let partition = PartitionId::of(id, history.number).context("the number of a partition is too large")?;
+        let all = &history.files;
+        let settled = settled.get(&history.number).copied().unwrap_or(0);
+        let first = first_needed(reader, source, all, from)?
+            .min(all.partition_point(|file| file.name.from <= settled).saturating_sub(1));
+        groups.push(GroupFiles::History(Box::new(HistoryGroup::new(
+            partition,
+            history,
+            first,
+            first..all.len(),
+            from,
+        ))));
+    }
+    Ok(groups.into_iter().map(|files| FileGroup { input: 0, files }).collect())
+}
+
 /// Splits files into runs of about `records` records. `offset` returns the first offset of a file.
 fn runs(mut files: Range<usize>, records: u64, offset: impl Fn(usize) -> Offset) -> impl Iterator<Item = Range<usize>> {
     std::iter::from_fn(move || {
@@ -106,6 +155,16 @@ fn runs(mut files: Range<usize>, records: u64, offset: impl Fn(usize) -> Offset)
 impl FileGroup {
     pub(crate) fn of_path(input: usize) -> Self {
         Self { input, files: GroupFiles::Path }
+    }
+
+    /// Whether it may have records of a source that is no table. Those of a file may name their own.
+    pub(crate) fn may_have(&self, plan: &Plan, inputs: &[EventInput], source: SourceId) -> bool {
+        match &self.files {
+            GroupFiles::Path => inputs[self.input].source(plan).is_none_or(|own| !plan.is_table(own)),
+            GroupFiles::Import { source: own, .. } => *own == source,
+            GroupFiles::History(group) => group.partition.source() == source,
+            GroupFiles::Unread(_) => false,
+        }
     }
 
     /// `events` is its input. If it continues a partition, it starts from the maximum event time that was stored.

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// Consecutive files of one partition. A group checks the gap after each of its files, and the first one also the start.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HistoryGroup {
-    partition: PartitionId,
+    pub(super) partition: PartitionId,
     /// With the files of the group.
     history: PartitionHistory,
     /// The file before the first group, which is skipped.

@@ -23,7 +23,7 @@ pub struct AppendableRecord {
     pub record: NewRecord,
     /// That of its newest row; `None` if it is unusable.
     pub event_time: Option<Timestamp>,
-    /// The index of the view and the key of each row, even if the record is late.
+    /// The index of the view and the key of each row, even if the record is late. All lookups count as null.
     pub rows: Vec<(usize, Vec<u8>)>,
 }
 
@@ -43,6 +43,7 @@ pub fn read_records(
         plan,
         schemas: schemas.clone(),
         decoders: BTreeMap::new(),
+        derived: plan.derived_sources().into_iter().map(|source| decoder_of(plan, source)).collect(),
         report: InputReport::default(),
         take,
     };
@@ -65,10 +66,15 @@ pub fn read_records(
     Ok(sampler.report.lines())
 }
 
+fn decoder_of(plan: &Arc<Plan>, source: SourceId) -> RecordDecoder {
+    RecordDecoder::new(Arc::clone(plan), PartitionId::of_table(source), PartitionPosition::start(0))
+}
+
 struct RecordSampler<'a> {
     plan: &'a Arc<Plan>,
     schemas: SharedSchemas,
     decoders: BTreeMap<SourceId, RecordDecoder>,
+    derived: Vec<RecordDecoder>,
     report: InputReport,
     take: &'a mut dyn FnMut(AppendableRecord) -> anyhow::Result<()>,
 }
@@ -76,9 +82,7 @@ struct RecordSampler<'a> {
 impl RecordVisitor for RecordSampler<'_> {
     fn record(&mut self, default: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
         let source = record.source(self.plan, default)?;
-        let new_decoder =
-            || RecordDecoder::new(Arc::clone(self.plan), PartitionId::of_table(source), PartitionPosition::start(0));
-        let decoder = self.decoders.entry(source).or_insert_with(new_decoder);
+        let decoder = self.decoders.entry(source).or_insert_with(|| decoder_of(self.plan, source));
         let source_plan = decoder.source_plan();
         if record.is_json && !source_plan.format.is_json() && source_plan.files().is_none() {
             bail!(
@@ -94,9 +98,14 @@ impl RecordVisitor for RecordSampler<'_> {
         if let Some(outcome) = outcome {
             self.report.record(decoder, &raw, outcome, || row.at.to_string());
         }
-        let chunk = decoder.cut();
+        let mut chunks = Vec::from_iter(decoder.cut());
+        for derived in self.derived.iter_mut().filter(|it| self.plan.root_source(it.partition().source()) == source) {
+            self.schemas.prepare(derived, record, &raw)?;
+            derived.record(&raw);
+            chunks.extend(derived.cut());
+        }
         let rows =
-            chunk.iter().flat_map(|chunk| chunk.rows.iter()).map(|row| (usize::from(row.head.view), row.key.to_vec()));
+            chunks.iter().flat_map(|chunk| chunk.rows.iter()).map(|row| (usize::from(row.head.view), row.key.to_vec()));
         (self.take)(AppendableRecord {
             record: NewRecord {
                 source,

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{DecodedField, InputReport};
+use featuregrid_actors::decode::{DecodedField, InputReport, RecordDecoder};
 use featuregrid_actors::training::{ClockAdvance, DraftBatch, HistoryFacts, RowBuckets, TrainingHistory};
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
-use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::lookups::PreparedLookups;
 use crate::progress::TrainingProgress;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,6 +43,7 @@ type TakeAdvances<'a> = dyn FnMut(PartitionId, Vec<ClockAdvance>) -> anyhow::Res
 
 pub(crate) struct EventSink<'a> {
     history: TrainingHistory,
+    lookups: PreparedLookups,
     progress: &'a TrainingProgress,
     findings: EventFindings,
     missing: Vec<(SourceId, Timestamp)>,
@@ -51,11 +53,13 @@ pub(crate) struct EventSink<'a> {
 impl<'a> EventSink<'a> {
     pub(crate) fn new(
         history: TrainingHistory,
+        lookups: PreparedLookups,
         progress: &'a TrainingProgress,
         take_advances: impl FnMut(PartitionId, Vec<ClockAdvance>) -> anyhow::Result<()> + 'a,
     ) -> Self {
         Self {
             history,
+            lookups,
             progress,
             findings: EventFindings::default(),
             missing: Vec::new(),
@@ -63,13 +67,32 @@ impl<'a> EventSink<'a> {
         }
     }
 
+    /// It may have only some of the views of the plan by which files are read.
+    pub(super) fn plan(&self) -> &Arc<Plan> {
+        self.history.plan()
+    }
+
+    /// A source, and the derived ones that get its records.
+    fn receivers(&self, source: SourceId) -> Vec<SourceId> {
+        let derived = self.lookups.repeating(self.plan()).filter(|it| self.plan().root_source(*it) == source);
+        [source].into_iter().chain(derived).collect()
+    }
+
     /// `drafts` are those of the piece's records.
     pub(super) fn add(&mut self, piece: InputPiece<'_>, drafts: &DraftBatch) -> anyhow::Result<()> {
         match piece {
             InputPiece::Order(order) => self.history.set_order(order)?,
-            InputPiece::Partition(partition, None) => self.history.register_partition(partition)?,
-            InputPiece::Partition(partition, Some(start)) => self.history.start_partition(partition, start)?,
-            InputPiece::Missing(source, newest) => self.missing.push((source, newest)),
+            InputPiece::Partition(partition, start) => {
+                for partition in self.receivers(partition.source()).into_iter().map(|it| partition.in_source(it)) {
+                    match start {
+                        None => self.history.register_partition(partition)?,
+                        Some(start) => self.history.start_partition(partition, start)?,
+                    }
+                }
+            }
+            InputPiece::Missing(source, newest) => {
+                self.missing.extend(self.receivers(source).into_iter().map(|it| (it, newest)))
+            }
             InputPiece::Warning { path, text } => {
                 self.findings.files.entry(text).or_insert_with(|| path.display().to_string());
             }
@@ -80,19 +103,30 @@ impl<'a> EventSink<'a> {
 
     fn add_block(&mut self, block: &RecordBlock<'_>, drafts: &DraftBatch) -> anyhow::Result<()> {
         let plan = &Arc::clone(self.history.plan());
+        self.progress.check()?;
         let report = &mut self.findings.records;
+        let schemas = &block.schemas;
+        let repeating: Vec<SourceId> = self.lookups.repeating(plan).collect();
+        let lookups = &mut self.lookups;
         let accepted = self.history.add_batch(drafts, block.row_count(), |history, rows| {
-            block.read(rows, &mut OrderedDecoder { plan, history, report, schemas: &block.schemas })
+            block.read(rows, &mut OrderedDecoder { plan, history, report, schemas, lookups, derived: None })
         })?;
+        for derived in repeating.into_iter().map(Some) {
+            let history = &mut self.history;
+            block
+                .read(0..block.row_count(), &mut OrderedDecoder { plan, history, report, schemas, lookups, derived })?;
+        }
         report.add_plain(accepted.routed, accepted.unmatched);
         self.progress.records.add(block.row_count() as u64);
         self.history.take_advances().try_for_each(|(partition, advances)| (self.take_advances)(partition, advances))?;
         Ok(self.history.spill_if_full()?)
     }
 
-    pub(crate) fn finish(self) -> anyhow::Result<(RowBuckets, EventTotals)> {
+    pub(crate) fn finish(mut self) -> anyhow::Result<(RowBuckets, EventTotals)> {
         let (rows, mut facts) = self.history.finish()?;
         self.missing.into_iter().for_each(|(source, newest)| facts.add_missing(source, newest));
+        facts.add_missing_of(&self.lookups.facts);
+        self.findings.files.extend(self.lookups.warnings);
         Ok((rows, EventTotals { facts, findings: self.findings }))
     }
 }
@@ -103,15 +137,34 @@ struct OrderedDecoder<'a> {
     history: &'a mut TrainingHistory,
     report: &'a mut InputReport,
     schemas: &'a SharedSchemas,
+    lookups: &'a mut PreparedLookups,
+    /// If set, only the records of its parent are decoded, and for this source.
+    derived: Option<SourceId>,
+}
+
+impl OrderedDecoder<'_> {
+    fn receiver(&self, source: SourceId) -> Option<SourceId> {
+        self.derived.map_or(Some(source), |derived| (self.plan.root_source(derived) == source).then_some(derived))
+    }
+
+    /// The decoder of a record, with its lookups.
+    fn decoder(&mut self, partition: PartitionId, offset: Offset) -> anyhow::Result<Option<&mut RecordDecoder>> {
+        self.history.register_partition(partition)?;
+        let Some(decoder) = self.history.decoder_mut(partition) else { return Ok(None) };
+        if let Some(filled) = self.lookups.sources.get_mut(&partition.source()) {
+            filled.prepare(decoder, offset)?;
+        }
+        Ok(Some(decoder))
+    }
 }
 
 impl RecordVisitor for OrderedDecoder<'_> {
     fn record(&mut self, default: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
-        let source = record.source(self.plan, default)?;
+        let Some(source) = self.receiver(record.source(self.plan, default)?) else { return Ok(()) };
         let (partition, raw) = record.to_raw(self.plan, source, |partition| self.history.next(partition))?;
-        self.history.register_partition(partition)?;
-        if let Some(decoder) = self.history.decoder_mut(partition) {
-            self.schemas.prepare(decoder, record, &raw)?;
+        let schemas = self.schemas;
+        if let Some(decoder) = self.decoder(partition, raw.offset)? {
+            schemas.prepare(decoder, record, &raw)?;
         }
         let outcome = self.history.record(partition, &raw, record.applied_at)?;
         if let Some(decoder) = self.history.decoder(partition) {
@@ -127,8 +180,10 @@ impl RecordVisitor for OrderedDecoder<'_> {
         fields: &[DecodedField<'_>],
         row: RowOfBlock<'_>,
     ) -> anyhow::Result<()> {
+        let Some(source) = self.receiver(source) else { return Ok(()) };
         let (partition, event) =
             record.to_event(self.plan, source, fields, |partition| self.history.next(partition))?;
+        self.decoder(partition, event.offset)?;
         let outcome = self.history.event(partition, &event, record.applied_at)?;
         if let Some(decoder) = self.history.decoder(partition) {
             self.report.event(decoder, &event, outcome, || row.at.to_string());

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::training::{EventOrder, KeyBuckets, TrainingHistory};
+use featuregrid_actors::training::{EventOrder, KeyBuckets, KeyFilter, QueryScope, TrainingHistory};
 
 use super::StepTask;
-use super::messages::{StepInbox, StepMessage, StepOutbox, misrouted};
+use super::lookups::{ReadSender, ReceivedAnswers};
+use super::messages::{GroupTask, StepInbox, StepMessage, StepOutbox, misrouted};
 use crate::events::{self, EventSink, FileGroup};
+use crate::lookups::{LookedUpFacts, LookupSources};
 use crate::progress::TrainingProgress;
 use crate::report::TrainingTotals;
 use crate::spill::TemporaryFile;
@@ -14,34 +16,73 @@ use crate::spill::TemporaryFile;
 /// The records of a part of a frame are numbered from its number times this.
 const FRAME_PART_RECORDS: u64 = 1 << 32;
 
+struct DecodeMessages {
+    scope: QueryScope,
+    filter: Option<KeyFilter>,
+    /// Without one, the events are a part of a frame.
+    group: Option<GroupTask>,
+    looked_up: Vec<LookedUpFacts>,
+    answers: ReceivedAnswers,
+}
+
+impl DecodeMessages {
+    fn read(mut inbox: StepInbox) -> anyhow::Result<Self> {
+        let Some(StepMessage::Scope(scope)) = inbox.next().transpose()? else { return Err(misrouted()) };
+        let mut all =
+            Self { scope, filter: None, group: None, looked_up: Vec::new(), answers: ReceivedAnswers::default() };
+        for message in inbox {
+            match message? {
+                StepMessage::Filter(filter) => all.filter = Some(filter),
+                StepMessage::Group(group) => all.group = Some(group),
+                StepMessage::LookedUp(facts) => all.looked_up.push(*facts),
+                StepMessage::Answers(answers) => all.answers.add(&answers)?,
+                _ => return Err(misrouted()),
+            }
+        }
+        Ok(all)
+    }
+}
+
 impl StepTask<'_> {
-    /// Without a group among the messages, the events are a part of a frame.
-    pub(super) fn decode(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
-        let mut next = || inbox.next().transpose();
-        let (Some(StepMessage::Scope(scope)), Some(StepMessage::Filter(filter))) = (next()?, next()?) else {
-            return Err(misrouted());
+    pub(super) fn decode(&self, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+        let readable = match inbox.lookups_of {
+            Some(source) => Arc::clone(self.evaluator(source)?.readable()),
+            None => Arc::clone(&self.plan),
         };
+        let DecodeMessages { scope, filter, group, looked_up, mut answers } = DecodeMessages::read(inbox)?;
         let file = Arc::new(TemporaryFile::default());
-        let rows = file.buckets(KeyBuckets::distributed(self.buckets), self.options.memory, 0);
-        let mut history = TrainingHistory::new(Arc::clone(&self.plan), &scope, Some(filter), rows);
+        let buckets = KeyBuckets::distributed(self.buckets);
+        let mut history = TrainingHistory::new(readable, &scope, filter, file.buckets(buckets, self.options.memory, 0));
         let mut options = self.options.clone();
-        let group = match next()? {
-            Some(StepMessage::Group(group)) => {
-                group.starts.iter().try_for_each(|(partition, start)| history.start_partition(*partition, *start))?;
-                Some(group)
-            }
-            None => {
-                options.order = Some(EventOrder::Time);
-                history.number_from(u64::from(self.number) * FRAME_PART_RECORDS);
-                None
-            }
-            Some(_) => return Err(misrouted()),
-        };
+        if let Some(group) = &group {
+            group.starts.iter().try_for_each(|(partition, start)| history.start_partition(*partition, *start))?;
+        } else {
+            options.order = Some(EventOrder::Time);
+            history.number_from(u64::from(self.number) * FRAME_PART_RECORDS);
+        }
         let number = group.as_ref().map_or(self.number, |group| group.number);
         let files = group.as_ref().map_or(FileGroup::of_path(0), |group| group.files.clone());
         outbox.order_as_group(number);
         let progress = TrainingProgress::default();
-        let mut sink = EventSink::new(history, &progress, |partition, advances| match group {
+
+        let first_offset = |partition| history.next(partition);
+        let events = LookupSources { plan: &self.plan, inputs: self.events, options: &options, progress: &progress };
+        let mut is_complete = true;
+        let mut lookups = events.prepare_with(&scope, std::slice::from_ref(&files), |mut pass, groups, prepared| {
+            let mut sender = ReadSender::new(pass.id, number, buckets);
+            pass.first_offset = &first_offset;
+            pass.run_with(groups, prepared, &mut |evaluator, events| {
+                events.iter_mut().try_for_each(|event| sender.advance(evaluator, event, &mut answers, outbox))
+            })?;
+            is_complete &= sender.finish(outbox)?;
+            Ok(())
+        })?;
+        if !is_complete {
+            return Ok(());
+        }
+        looked_up.into_iter().for_each(|facts| facts.report(&mut lookups));
+
+        let mut sink = EventSink::new(history, lookups, &progress, |partition, advances| match group {
             Some(_) => outbox.send(("clocks", Some(number)), &StepMessage::Advances(partition, advances)),
             // As known, only a table can be a frame, and its rows count as they happened.
             None => Ok(()),

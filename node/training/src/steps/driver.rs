@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::bail;
 use featuregrid_actors::training::{KeyFilter, PartitionStart, QueryScope, TrainingHistoryError};
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
@@ -15,6 +15,7 @@ use super::clocks::ProgressIndex;
 use super::messages::{GroupTask, StepInbox, StepMessage, StepOutbox, misrouted};
 use crate::checks::HistoryFindings;
 use crate::events::EventTotals;
+use crate::lookups::{LookedUpFacts, looked_up_scope};
 use crate::report::{TrainingReport, TrainingTotals};
 use crate::{StoredPast, events};
 
@@ -43,19 +44,65 @@ impl StepTask<'_> {
         }
         // All rounds and tasks must have the same past, also if the cluster changes it meanwhile.
         let past = inbox.past.map_or_else(|| StoredPast::read(&self.plan, self.events), Ok)?;
+        outbox.send(("link", None), &StepMessage::Scope(scope.clone()))?;
+        self.send_groups(past, None, scope, outbox)?;
+        outbox.send(("decode", None), &StepMessage::Filter(filter))?;
+        Ok(warnings)
+    }
+
+    /// It sends no filter, because the rows also serve the reads whose keys are not known yet.
+    pub(super) fn plan_lookups(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+        let Some(StepMessage::Oldest(source, mut from)) = inbox.next().transpose()? else { return Err(misrouted()) };
+        for message in &mut inbox {
+            let StepMessage::Oldest(_, oldest) = message? else { return Err(misrouted()) };
+            from = from.min(oldest);
+        }
+        outbox.send(("link", None), &StepMessage::Oldest(source, from))?;
+        let scope = looked_up_scope(self.evaluator(source)?.readable(), from);
+        self.send_groups(inbox.past.ok_or_else(misrouted)?, Some(source), scope, outbox)
+    }
+
+    fn send_groups(
+        &self,
+        past: StoredPast,
+        lookups_of: Option<SourceId>,
+        scope: QueryScope,
+        outbox: &mut StepOutbox,
+    ) -> anyhow::Result<()> {
         let mut groups = events::list(&past.apply(&self.plan), self.events, &scope, self.group_records)?;
         groups.retain(|group| self.events[group.input].path(&self.plan) != Some(Path::new(FRAME)));
-        outbox.send(("all", None), &StepMessage::Past(past))?;
-        outbox.send(("link", None), &StepMessage::Scope(scope.clone()))?;
+        outbox.send(("all", None), &StepMessage::Past(past, lookups_of))?;
         outbox.send(("decode", None), &StepMessage::Scope(scope))?;
-        outbox.send(("decode", None), &StepMessage::Filter(filter))?;
         for (number, files) in (0..).zip(groups) {
             outbox.send(
                 ("decode", Some(number)),
                 &StepMessage::Group(GroupTask { number, files, starts: BTreeMap::new() }),
             )?;
         }
-        Ok(warnings)
+        Ok(())
+    }
+
+    pub(super) fn link(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+        let planned = inbox.next().transpose()?;
+        let Some(LinkedGroups { all, progress, spilled_bytes }) = link_groups(&self.plan, inbox, outbox)? else {
+            return Ok(());
+        };
+        match planned {
+            Some(StepMessage::Scope(scope)) => {
+                scope.check(&self.plan, &all.facts)?;
+                outbox.send(("queries", None), &StepMessage::Progress(progress))?;
+                let facts = StepMessage::Facts(all.facts.clone());
+                ["queries", "replay"].into_iter().try_for_each(|step| outbox.send((step, None), &facts))?;
+                let events = [(self.round, all)].into();
+                outbox.send_totals(TrainingTotals { events, spilled_bytes, ..TrainingTotals::default() })
+            }
+            Some(StepMessage::Oldest(source, from)) => {
+                let evaluator = self.evaluator(source)?;
+                let facts = LookedUpFacts::check(&self.plan, self.events, source, evaluator.readable(), from, all)?;
+                outbox.send(("answer", None), &StepMessage::LookedUp(Box::new(facts)))
+            }
+            _ => Err(misrouted()),
+        }
     }
 
     pub(super) fn finish(&self, inbox: StepInbox) -> anyhow::Result<(TrainingReport, HistoryFindings)> {
@@ -72,10 +119,15 @@ impl StepTask<'_> {
     }
 }
 
+struct LinkedGroups {
+    all: EventTotals,
+    progress: ProgressIndex,
+    spilled_bytes: u64,
+}
+
 /// Lateness and duplicates depend on the maximum event time of the records before. A group assumes the one that was
 /// stored with its files, which is wrong if the definitions now find other times. Such groups are sent to `decode` again.
-pub(super) fn link(plan: &Plan, round: usize, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
-    let Some(StepMessage::Scope(scope)) = inbox.next().transpose()? else { return Err(misrouted()) };
+fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<Option<LinkedGroups>> {
     let mut all = EventTotals::default();
     let mut progress = ProgressIndex::default();
     let mut ends: BTreeMap<PartitionId, PartitionStart> = BTreeMap::new();
@@ -102,7 +154,12 @@ pub(super) fn link(plan: &Plan, round: usize, mut inbox: StepInbox, outbox: &mut
                 let before = all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |it| it.last_applied_at);
                 // Records from before the first start are known from the maximum event time, so that must be right.
                 if applied_at < before && is_linked && has_right_starts {
+                    let is_recorded = plan.source(partition.source()).is_some_and(|it| it.past.derived.is_recorded);
                     let partition = plan.partition_name(partition);
+                    // Only within a group are the times of a derived source raised to the last one of its parent.
+                    if is_recorded {
+                        bail!("{partition} cannot be split into groups at offset {offset}; increase `group_records`");
+                    }
                     bail!(TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before });
                 }
                 // A maximum that the group has not raised is only its assumption.
@@ -118,12 +175,5 @@ pub(super) fn link(plan: &Plan, round: usize, mut inbox: StepInbox, outbox: &mut
         }
         all.append(decoded);
     }
-    if !is_linked {
-        return Ok(());
-    }
-    scope.check(plan, &all.facts)?;
-    outbox.send(("queries", None), &StepMessage::Progress(progress))?;
-    let facts = StepMessage::Facts(all.facts.clone());
-    ["queries", "replay"].into_iter().try_for_each(|step| outbox.send((step, None), &facts))?;
-    outbox.send_totals(TrainingTotals { events: [(round, all)].into(), spilled_bytes, ..TrainingTotals::default() })
+    Ok(is_linked.then_some(LinkedGroups { all, progress, spilled_bytes }))
 }

@@ -19,15 +19,17 @@ use featuregrid_actors::training::{
     ClockAdvance, EventChunk, HistoryFacts, KeyFilter, PartitionCutoff, PartitionStart, QueryScope, VisibilityCutoff,
 };
 use featuregrid_protocol::codec;
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::clocks::ProgressIndex;
+use super::lookups::ReadId;
 use crate::StoredPast;
 use crate::checks::HistoryFindings;
 use crate::events::{EventTotals, FileGroup};
+use crate::lookups::{LookedUpFacts, PastAnswer, PastRead};
 use crate::report::TrainingTotals;
 
 const MESSAGE: &str = "message between the steps of a training set";
@@ -41,7 +43,8 @@ pub(super) type QueryId = u128;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum StepMessage {
-    Past(StoredPast),
+    /// With [`StepInbox::lookups_of`].
+    Past(StoredPast, Option<SourceId>),
     /// The [`KeyFilter::hash`] of some queried entities.
     Keys(Vec<u64>),
     Scope(QueryScope),
@@ -60,6 +63,11 @@ pub(super) enum StepMessage {
     Clocks(Vec<(QueryId, Timestamp)>),
     Results(Vec<(QueryId, ViewReading)>),
     Totals(Box<TrainingTotals>),
+    /// The time of the oldest event of a derived source that has sent reads.
+    Oldest(SourceId, Timestamp),
+    LookedUp(Box<LookedUpFacts>),
+    Reads(Vec<(ReadId, PastRead)>),
+    Answers(Vec<(ReadId, PastAnswer)>),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -99,6 +107,8 @@ pub(super) type StepRecipient = (&'static str, Option<u32>);
 /// The messages of a task.
 pub(super) struct StepInbox {
     pub(super) past: Option<StoredPast>,
+    /// The derived source for whose lookups the task runs, instead of for the spine.
+    pub(super) lookups_of: Option<SourceId>,
     messages: Box<dyn Iterator<Item = anyhow::Result<StepMessage>>>,
 }
 
@@ -119,8 +129,12 @@ impl StepInbox {
             messages.into_iter().flatten().chain(error)
         });
         Ok(match messages.next().transpose()? {
-            Some(StepMessage::Past(past)) => Self { past: Some(past), messages: Box::new(messages) },
-            other => Self { past: None, messages: Box::new(other.map(Ok).into_iter().chain(messages)) },
+            Some(StepMessage::Past(past, lookups_of)) => {
+                Self { past: Some(past), lookups_of, messages: Box::new(messages) }
+            }
+            other => {
+                Self { past: None, lookups_of: None, messages: Box::new(other.map(Ok).into_iter().chain(messages)) }
+            }
         })
     }
 }

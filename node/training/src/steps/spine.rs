@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use featuregrid_actors::shard::ViewReading;
-use featuregrid_actors::training::{KeyBuckets, TrainingMode, TrainingQueries};
+use featuregrid_actors::training::{KeyBuckets, TrainingMode, TrainingQueries, VisibilityCutoff};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::time::Timestamp;
@@ -61,17 +61,23 @@ impl StepTask<'_> {
             let id = id_of(&query)?;
             let SpineQuery { read, view, key, as_of, cutoff, sent, .. } = query;
             let bucket = buckets.of(KeyHash::of(key)) as u32;
+            let source = self.plan.views[view].source;
+            let cutoff = match cutoff {
+                VisibilityCutoff::Token(token) => {
+                    VisibilityCutoff::Token(self.plan.token_of(source, token).into_owned())
+                }
+                VisibilityCutoff::At(_) => cutoff.clone(),
+            };
             let mut clock = Timestamp::MIN;
             if self.options.known == TrainingMode::AsKnown {
                 let open;
-                (clock, open) = progress.locate(self.plan.views[view].source, |it| cutoff.in_partition(as_of, it));
+                (clock, open) = progress.locate(source, |it| cutoff.in_partition(as_of, it));
                 for (group, partition, cutoff) in open {
                     cutoffs.push(outbox, group, SentCutoff { id, bucket, partition, cutoff })?;
                 }
             }
             let part = self.number;
-            let query =
-                SentQuery { id, part, read, view, key: key.to_vec(), as_of, cutoff: cutoff.clone(), sent, clock };
+            let query = SentQuery { id, part, read, view, key: key.to_vec(), as_of, cutoff, sent, clock };
             queries.push(outbox, bucket, query)
         })?;
         queries.flush(outbox)?;

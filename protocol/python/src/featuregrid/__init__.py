@@ -15,7 +15,7 @@ from .aio import AsyncClient
 from .client import Client
 from .definition_types import DefinitionsDict
 from .definitions import dump, infer, plan, validate
-from .description import Description, Metadata
+from .description import DerivedSource, Description, Metadata
 from .errors import (
     Aborted,
     Damaged,
@@ -58,6 +58,7 @@ __all__ = [
     "DefinitionsDict",
     "DefinitionsError",
     "DeprecatedWarning",
+    "DerivedSource",
     "Description",
     "Error",
     "Identity",

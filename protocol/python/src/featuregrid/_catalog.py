@@ -49,6 +49,10 @@ class Source:
     event_timestamp: Field
     event_id: Field | None
     is_table: bool
+    parent: str
+    """Empty unless it is derived."""
+    looked_up: list[str]
+    """The names of views and tables."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -117,6 +121,31 @@ class Catalog:
             raise NotFound(f"there is no source `{name}`; {suggest(name, self.sources)}")
         return self.sources[name]
 
+    def input_source(self, name: str) -> Source:
+        """A source to which events are given."""
+        source = self.source(name)
+        if parent := source.parent:
+            raise InvalidRequest(
+                f"`{name}` is derived from `{parent}`, and gets all its events from there; use `{parent}`"
+            )
+        return source
+
+    def inputs_of(self, views: Iterable[View]) -> set[str]:
+        """The sources whose events the views need. A derived one stands for its parent and for what it looks up."""
+        sources = [source for view in views for source in view.sources.values()]
+        return {name for it in sources for name in (it.parent or it.name, *self.inputs_of(self._looked_up(it)))}
+
+    def keys_of(self, source: Source) -> set[str]:
+        """The join keys of its views, and of the views and the lookups of the sources that are derived from it."""
+        family = [it for it in self.sources.values() if source.name in (it.name, it.parent)]
+        views = [view for view in self.views.values() if view.sources.get(view.name) in family]
+        views += [view for it in family for view in self._looked_up(it)]
+        return {key for view in views for key in view.keys}
+
+    def _looked_up(self, source: Source) -> list[View]:
+        """Those that the caller may see."""
+        return [self.views[name] for name in source.looked_up if name in self.views]
+
     def view(self, name: str) -> View:
         if name not in self.views:
             raise NotFound(f"there is no view `{name}`; {suggest(name, self.views)}")
@@ -174,9 +203,9 @@ def _view(view: Message, sources: dict[str, Source]) -> View:
 def _source(source: Message) -> Source:
     fields = {field.name: _field(field.name, field) for field in source.fields}
     event_id = _field("event_id", source.event_id) if source.HasField("event_id") else None
-    return Source(
-        source.name, source.id, fields, _field("event_timestamp", source.event_timestamp), event_id, source.is_table
-    )
+    timestamp = _field("event_timestamp", source.event_timestamp)
+    looked_up = [lookup.view for lookup in source.lookups]
+    return Source(source.name, source.id, fields, timestamp, event_id, source.is_table, source.parent, looked_up)
 
 
 def _field(name: str, field: Message) -> Field:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,7 +14,7 @@ from ._program import run_program
 from ._progress import ShowProgress
 from ._usage import usage_of
 from ._waiting import CallContext, Steps
-from ._wire import APPLY, GET_BACKFILL, GET_DEFINITIONS, Message
+from ._wire import APPLY, GET_BACKFILL, GET_DEFINITIONS, LIST_TABLES, Message, Method
 from .errors import (
     Aborted,
     DeadlineExceeded,
@@ -24,10 +25,12 @@ from .errors import (
     RateLimited,
     Refused,
     Unavailable,
+    UnsupportedNode,
 )
 
 _BACKFILL_LEVEL = 3
 _OWNERS_LEVEL = 4
+_DERIVED_LEVEL = 4
 # What the errors of a node call them.
 _ALL_FILES = "the definitions"
 _POLL_SECONDS = 0.2
@@ -42,6 +45,7 @@ class ApplyRequest:
     only: bool = False
     from_now: bool = False
     rebuild: Sequence[str] = ()
+    refill: Sequence[str] = ()
     allow_gap: bool = False
 
     def message(self, format_level: int, dry_run: bool) -> Message:
@@ -53,13 +57,17 @@ class ApplyRequest:
             )
         if self.only and format_level < _OWNERS_LEVEL:
             raise Refused(f"`only` needs format level {_OWNERS_LEVEL}; run `featuregrid upgrade`")
-        if self.rebuild and not backfill:
-            raise InvalidRequest("`rebuild` needs a backfill; omit `from_now`, or run `featuregrid upgrade`")
+        if self.refill and format_level < _DERIVED_LEVEL:
+            raise Refused(f"`refill` needs format level {_DERIVED_LEVEL}; run `featuregrid upgrade`")
+        if (self.rebuild or self.refill) and not backfill:
+            option = "rebuild" if self.rebuild else "refill"
+            raise InvalidRequest(f"`{option}` needs a backfill; omit `from_now`, or run `featuregrid upgrade`")
         return APPLY.request(
             **self._files(),
             backfill=backfill,
             dry_run=dry_run,
             rebuild=[self.rebuild] if isinstance(self.rebuild, str) else self.rebuild,
+            refill=[self.refill] if isinstance(self.refill, str) else self.refill,
             allow_gap=backfill and self.allow_gap,
         )
 
@@ -135,7 +143,8 @@ def start_import(nodes: NodePool, arguments: Sequence[str], show: ShowProgress) 
 
 def follow(nodes: NodePool, index: int, show: ShowProgress, context: CallContext) -> Steps[int]:
     """Waits for the end of a backfill, and returns the control index from which its definitions answer."""
-    while (status := (yield from _status(nodes, index, context))).state == "running":
+    request = GET_BACKFILL.request(control_index=index)
+    while (status := (yield from _poll(nodes, GET_BACKFILL, request, context))).state == "running":
         if context.remaining() <= 0:
             raise DeadlineExceeded(f"backfill {index} continues after {context.timeout:g} s; see `featuregrid status`")
         for node in sorted(status.nodes, key=lambda node: node.records_left)[-1:]:
@@ -146,14 +155,35 @@ def follow(nodes: NodePool, index: int, show: ShowProgress, context: CallContext
         raise Error(f"the backfill has failed, and nothing has changed: {status.failure}")
     if status.state != "switched":
         raise Error("the backfill was cancelled, or replaced by other definitions")
+    # A node that cannot list tables has no derived sources.
+    with suppress(UnsupportedNode):
+        yield from _await_repairs(nodes, index, show, context)
     return int(status.end_index)
 
 
-def _status(nodes: NodePool, index: int, context: CallContext) -> Steps[Message]:
+def _await_repairs(nodes: NodePool, index: int, show: ShowProgress, context: CallContext) -> Steps[None]:
+    """Events that arrive during a backfill may get their lookups only from the repair that follows it."""
+    while True:
+        listed = yield from _poll(nodes, LIST_TABLES, LIST_TABLES.request(), context)
+        filled = [it for it in listed.tables if it.derived.fill_index >= index]
+        running = next((it for it in filled if it.derived.completes_change and it.state != "halted"), None)
+        if running is None:
+            break
+        step = f"`{running.name}` repairs the lookups of the events that came meanwhile"
+        if context.remaining() <= 0:
+            raise DeadlineExceeded(f"the change is active, and {step}; see `featuregrid status`")
+        show(running.reason or step, 0, 0)
+        yield _POLL_SECONDS
+    for source in filled:
+        for warning in filter(None, [*source.warnings, source.reason]):
+            warn(f"source `{source.name}`: {warning}")
+
+
+def _poll(nodes: NodePool, method: Method, request: Message, context: CallContext) -> Steps[Message]:
     call = CallContext(_SILENCE_SECONDS, context.wake)
     while True:
         try:
-            return (yield from ClusterCall(nodes, call, GET_BACKFILL, GET_BACKFILL.request(control_index=index)).run())
+            return (yield from ClusterCall(nodes, call, method, request).run())
         except (Unavailable, RateLimited) as error:
             pause = max(error.retry_after if isinstance(error, RateLimited) else 0, _POLL_SECONDS)
             if min(call.remaining(), context.remaining()) <= pause:

@@ -45,6 +45,7 @@ class ApplyOptions(TypedDict, total=False):
     only: bool
     from_now: bool
     rebuild: Sequence[str]
+    refill: Sequence[str]
     allow_gap: bool
 
 
@@ -157,7 +158,7 @@ class ClientBase:
         catalog = run_blocking(self._backend.fetch_catalog, seconds)
         with scratch_folder() as folder, progress_bar(progress, "reading the events", "records") as show:
             paths = import_paths(
-                events, catalog.source(source), catalog, zone, folder, show, options.get("skip_invalid", False)
+                events, catalog.input_source(source), catalog, zone, folder, show, options.get("skip_invalid", False)
             )
             arguments = [*flags(**values), "--", source, *paths]
             return run_blocking(partial(self._backend.import_files, arguments, show), seconds)

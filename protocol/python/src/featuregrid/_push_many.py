@@ -43,7 +43,7 @@ def push_many(
         warnings.append(warning)
 
     with scratch_folder() as folder:
-        paths = _paths(events, catalog.source(name), catalog, options.get("zone"), folder, show)
+        paths = _paths(events, catalog.input_source(name), catalog, options.get("zone"), folder, show)
         arguments = [f"--address={nodes.addresses()[0]}", "--child", JSON, *flags(**options)]
         arguments += [*(f"--events={path}" for path in paths), "--", name]
         environment = nodes.credentials.environment()

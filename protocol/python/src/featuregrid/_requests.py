@@ -100,7 +100,7 @@ class PushRequest:
     def message(self, catalog: Catalog) -> Message:
         batch = self.empty_batch(catalog, exact=False)
         return PUSH.request(
-            source=catalog.source(self.source).name,
+            source=catalog.input_source(self.source).name,
             payload=self.payload(),
             key=_bytes(self.key),
             delete=self.deletes,

@@ -49,6 +49,7 @@ APPLY = _method("Admin", "Apply")
 GET_BACKFILL = _method("Admin", "GetBackfill")
 WAIT_DURABLE = _method("Admin", "WaitDurable")
 LIST_EVENTS = _method("Activity", "ListEvents")
+LIST_TABLES = _method("Tables", "ListTables")
 SYNC_TABLE = _method("Tables", "SyncTable")
 
 _ERRORS: dict[StatusCode, type[errors.Error]] = {

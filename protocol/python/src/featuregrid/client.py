@@ -156,6 +156,7 @@ class Client(ClientBase):
             progress: Whether to show a bar. Default: in terminals and notebooks, after a second.
             from_now: Whether new features begin empty, without a backfill.
             rebuild: Views to compute again from past events.
+            refill: Derived sources whose lookups are all computed again.
             allow_gap: Whether to continue although whole features become partial.
         """
         request = ApplyRequest(read(definitions, variables), **options)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from ._wire import Message
 
-__all__ = ["Description", "Metadata"]
+__all__ = ["DerivedSource", "Description", "Metadata"]
 
 
 @dataclass(frozen=True)
@@ -23,6 +23,14 @@ class Metadata:
 
 
 @dataclass(frozen=True)
+class DerivedSource:
+    parent: str
+    """The source whose events it has."""
+    lookups: dict[str, str]
+    """The view or the table of each."""
+
+
+@dataclass(frozen=True)
 class Description:
     """The objects that the caller may see, by name."""
 
@@ -37,6 +45,8 @@ class Description:
     services: dict[str, Metadata]
     sinks: dict[str, Metadata]
     """Those with metadata."""
+    derived_sources: dict[str, DerivedSource] = field(default_factory=dict)
+    """They are among `sources` too."""
 
 
 def description_of(message: Message) -> Description:
@@ -49,6 +59,11 @@ def description_of(message: Message) -> Description:
         features={f"{view.name}:{it.name}": _metadata(it.metadata) for view in views for it in view.features},
         services=_by_name(message.services),
         sinks=_by_name(message.sinks),
+        derived_sources={
+            source.name: DerivedSource(source.parent, {it.name: it.view for it in source.lookups})
+            for source in message.sources
+            if source.parent
+        },
     )
 
 

@@ -134,7 +134,7 @@ class _FakeBackend:
     def push_many(
         self, catalog: Catalog, source: str, events: Any, options: PushManyOptions, show: ShowProgress
     ) -> PushCounts:
-        name = catalog.source(source).name
+        name = catalog.input_source(source).name
         if not isinstance(events, list | tuple):
             table = InputTable(events, "events")
             rows = zip(*map(table.values, table.names), strict=True)
@@ -145,7 +145,7 @@ class _FakeBackend:
 
     def push(self, request: PushRequest, context: CallContext) -> Steps[PushResult]:
         catalog = yield from self.fetch_catalog(context)
-        paths = {name: field.path for name, field in catalog.source(request.source).fields.items()}
+        paths = {name: field.path for name, field in catalog.input_source(request.source).fields.items()}
         batch = request.empty_batch(catalog, self.exact)
         if batch.columns:
             keys = {key: request.value_at(paths.get(key, [key])) for key in batch.selection.keys}

@@ -4,15 +4,18 @@
 //! and type, not by name; order and repetition of the operands of `&&` and `||` are ignored. Strings are
 //! length-prefixed to avoid ambiguity.
 
+use std::collections::BTreeMap;
+
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::fields::FieldResolver;
 use crate::expression::{Expression, canonical};
 use crate::ids::{ColumnId, ControlIndex, ViewId};
+use crate::lookups::LookupId;
 use crate::number::NumericDomain;
 use crate::plan::{
-    DatedRows, FieldPlan, FieldRules, FieldSlot, JoinKey, Measure, MeasureType, PathStep, ReadingVersion, RecordPart,
-    TablePlan, TableRow, TableValue,
+    DatedRows, FieldPlan, FieldRules, FieldSlot, JoinKey, LookupPlan, Measure, MeasureType, PathStep, ReadingVersion,
+    RecordPart, TablePlan, TableRow, TableValue,
 };
 
 pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
@@ -76,6 +79,19 @@ pub(super) fn table_id(
     let deletes = row.delete_if.is_some();
     let all = format!("table {rows} {deletes} values({}) keep {} {dated}", values.collect::<String>(), table.keep.0);
     ColumnId(xxh3_64(all.as_bytes()))
+}
+
+/// The id of the result of a lookup that has this `meaning`. `request` has the request values that the result needs.
+pub(super) fn lookup_id(
+    lookup: &LookupPlan,
+    meaning: &str,
+    request: &BTreeMap<String, Expression>,
+    fields: &FieldResolver<'_>,
+) -> LookupId {
+    let key: Vec<_> = lookup.key.iter().map(|part| (String::new(), part.clone())).collect();
+    let request: String = request.iter().map(|(name, it)| text(name) + &text(&expression_text(it, fields))).collect();
+    let read = rows(&lookup.view, &key, None, fields);
+    LookupId(xxh3_64(format!("lookup {read} wait {} {} {request}", lookup.wait.0, text(meaning)).as_bytes()))
 }
 
 fn text(text: &str) -> String {

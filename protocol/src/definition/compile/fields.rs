@@ -1,5 +1,6 @@
 //! Resolves the fields of a source. A field's type is declared, computed, or inferred from its first use.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::definition::draft::{DeclaredType, FieldDraft, FieldOrigin};
@@ -10,13 +11,13 @@ use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::expression::{self, Expression, NameResolver, SyntaxTree, TypeClass, ValueType};
 use crate::limits::EVENT_STEPS_MAX;
 use crate::number::DEFAULT_DOMAIN;
-use crate::plan::{FieldKind, FieldPlan, FieldSlot, JoinKey, ReadingVersion};
+use crate::plan::{FieldKind, FieldPlan, FieldSlot, JoinKey, ReadingVersion, RecordPart};
 
 #[derive(Clone)]
 pub(super) struct FieldResolver<'d> {
     /// Fields with a path, by slot. `None` if the section is invalid; unknown names are then not reported.
-    list: Option<Vec<(&'d FieldDraft, &'d FieldPlan)>>,
-    by_name: BTreeMap<&'d str, FieldSlot>,
+    list: Option<Vec<(DeclaredType, Cow<'d, FieldPlan>)>>,
+    by_name: BTreeMap<String, FieldSlot>,
     /// `None` for a computed field with a reported error.
     computed: BTreeMap<&'d str, Option<Expression>>,
     /// Type class and location of the first use of each field without a declared type.
@@ -29,11 +30,11 @@ impl<'d> FieldResolver<'d> {
         let mut computed = Vec::new();
         for field in all.unwrap_or_default() {
             match &field.origin {
-                FieldOrigin::Path(plan) => list.push((field, plan)),
+                FieldOrigin::Path(plan) => list.push((field.declared, Cow::Borrowed(plan))),
                 FieldOrigin::Computed(tree) => computed.push((field.name.value.as_str(), tree)),
             }
         }
-        let by_name = list.iter().enumerate().map(|(slot, (field, _))| (field.name.value.as_str(), slot)).collect();
+        let by_name = list.iter().enumerate().map(|(slot, (_, field))| (field.name.clone(), slot)).collect();
         let list = all.map(|_| list);
         let mut fields = Self { list, by_name, computed: BTreeMap::new(), used: BTreeMap::new() };
         let names: Vec<&str> = computed.iter().map(|(name, _)| *name).collect();
@@ -60,6 +61,20 @@ impl<'d> FieldResolver<'d> {
         expression::check(tree, None, self, errors)
     }
 
+    /// Adds the value of a looked-up result, and then its mark, which definitions cannot name.
+    pub(super) fn add_lookup(&mut self, value: FieldPlan, mark: FieldPlan) {
+        let list = self.list.get_or_insert_default();
+        self.by_name.insert(value.name.clone(), list.len());
+        list.extend(
+            [value, mark].map(|it| (it.kind.map_or(DeclaredType::Invalid, DeclaredType::Kind), Cow::Owned(it))),
+        );
+    }
+
+    /// Adds a field of a derived source; `None` after an error in it.
+    pub(super) fn add_computed(&mut self, name: &'d str, expression: Option<Expression>) {
+        self.computed.insert(name, expression);
+    }
+
     fn report_unknown(&self, word: &LocatedText, errors: &mut ErrorCollector) {
         if expression::request_name(&word.value).is_some() {
             let advice = "it can be used in `derived` only";
@@ -68,7 +83,9 @@ impl<'d> FieldResolver<'d> {
                 format!("{} is a request value, which events do not have; {advice}", quoted(&word.value)),
             );
         } else if word.value.contains('.') {
-            let advice = "define the path under `fields` of the source, and use its name here";
+            let has_lookups = self.list.iter().flatten().any(|(_, field)| field.from == RecordPart::Lookups);
+            let what = if has_lookups { "a field for it" } else { "the path" };
+            let advice = format!("define {what} under `fields` of the source, and use its name here");
             errors.add(word.at, format!("{} is not the name of a field; {advice}", quoted(&word.value)));
         } else if word.value == "event_time" {
             errors.add(
@@ -76,7 +93,7 @@ impl<'d> FieldResolver<'d> {
                 "the source has no field `event_time`; write event_time(), or [event_time] in a sequence",
             );
         } else if self.list.is_some() {
-            let known = self.by_name.keys().chain(self.computed.keys()).copied();
+            let known = self.by_name.keys().map(String::as_str).chain(self.computed.keys().copied());
             errors.add_unknown(word.at, format!("the source has no field {}", quoted(&word.value)), &word.value, known);
         }
     }
@@ -89,12 +106,12 @@ impl<'d> FieldResolver<'d> {
         self.by_name.get(name).copied()
     }
 
-    pub(super) fn field(&self, slot: FieldSlot) -> Option<&'d FieldPlan> {
-        self.list.as_ref()?.get(slot).map(|(_, field)| *field)
+    pub(super) fn field(&self, slot: FieldSlot) -> Option<&FieldPlan> {
+        self.list.as_ref()?.get(slot).map(|(_, field)| &**field)
     }
 
     fn declared(&self, slot: FieldSlot) -> DeclaredType {
-        self.list.as_ref().and_then(|list| list.get(slot)).map_or(DeclaredType::Invalid, |(field, _)| field.declared)
+        self.list.as_ref().and_then(|list| list.get(slot)).map_or(DeclaredType::Invalid, |(declared, _)| *declared)
     }
 
     /// Resolves a field used as a join key.

@@ -8,7 +8,7 @@ use crate::definition::draft::joined::{JoinDraft, JoinedViewDraft};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::LocatedText;
-use crate::expression::{SyntaxTree, ValueType, field_name, request_name};
+use crate::expression::{Expression, SyntaxTree, ValueType, field_name, request_name};
 use crate::limits::{FEATURES_PER_VIEW_MAX, REQUEST_VALUES_PER_VIEW_MAX};
 use crate::plan::{DerivedFeature, JoinInput, JoinPlan, JoinedViewPlan, RequestValue, ViewPlan};
 
@@ -33,7 +33,7 @@ fn resolve(
     errors: &mut ErrorCollector,
 ) -> Option<JoinedViewPlan> {
     check_shape(draft, file, errors)?;
-    let found: Vec<_> = draft.joins.iter().map(|join| find_view(join, file, views, errors)).collect();
+    let found: Vec<_> = draft.joins.iter().map(|join| find_view("join", join, file, views, errors)).collect();
     let found: Vec<usize> = found.into_iter().collect::<Option<_>>()?;
     let joined: Vec<&ViewPlan> = found.iter().map(|view| &views[*view]).collect();
     let mut sequences = BTreeMap::new();
@@ -84,7 +84,8 @@ fn check_shape(draft: &JoinedViewDraft, file: &DefinitionsDraft, errors: &mut Er
 }
 
 /// A view that is declared, but has an error, is not reported again.
-fn find_view(
+pub(super) fn find_view(
+    noun: &str,
     join: &JoinDraft,
     file: &DefinitionsDraft,
     views: &[ViewPlan],
@@ -92,12 +93,13 @@ fn find_view(
 ) -> Option<usize> {
     let LocatedText { at, value: name } = &join.view;
     let declared = || file.view_names();
-    let owner = format!("join {}", quoted(&join.name.value));
+    let owner = format!("{noun} {}", quoted(&join.name.value));
     if declared().any(|known| known == name) || file.views.is_none() {
         return views.iter().position(|view| view.name == *name);
     }
     if file.joined_views.iter().any(|view| view.name.value == *name) {
-        return reject(errors, *at, format!("{owner}: {} is a joined view; join its feature views", quoted(name)));
+        let verb = if noun == "join" { noun } else { "look up" };
+        return reject(errors, *at, format!("{owner}: {} is a joined view; {verb} its feature views", quoted(name)));
     }
     errors.add_unknown(*at, format!("{owner}: there is no feature view or table {}", quoted(name)), name, declared());
     None
@@ -154,12 +156,7 @@ fn resolve_key(
     errors: &mut ErrorCollector,
 ) -> Option<Vec<DerivedFeature>> {
     let owner = format!("join {}, `key`", quoted(&join.name.value));
-    let names = || view.keys.iter().map(|(name, _)| name.as_str());
-    if let Some((stray, _)) = parts.iter().find(|(part, _)| names().all(|name| name != part.value)) {
-        let message = format!("{owner}: {} has no join key {}", quoted(&view.name), quoted(&stray.value));
-        errors.add_unknown(stray.at, message, &stray.value, names());
-        return None;
-    }
+    check_key_names(&owner, parts, view, errors)?;
     let is_early = |name: &str| {
         let is_of = |join: &JoinDraft| name.split_once('.').is_some_and(|(prefix, _)| prefix == join.name.value);
         request_name(name).is_some() || draft.joins.iter().any(|join| join.key.is_none() && is_of(join))
@@ -174,14 +171,39 @@ fn resolve_key(
             return reject(errors, used.at, format!("{owner}: {} is not known yet; {advice}", quoted(&used.value)));
         }
         let checked = resolver.check(formula, errors)?;
-        if checked.of != ValueType::Text && checked.of.scale() != Some(0) {
-            let advice = "a key is a text or a whole number, so convert it with string(...) or int(...)";
-            return reject(errors, formula.at, format!("{owner}: this is {}; {advice}", checked.of));
-        }
+        let checked = check_key_type(&owner, formula, checked, errors)?;
         Some(DerivedFeature { name: name.to_owned(), formula: checked, default: None })
     };
-    let key: Vec<_> = names().map(part).collect();
+    let key: Vec<_> = view.keys.iter().map(|(name, _)| name.as_str()).map(part).collect();
     key.into_iter().collect()
+}
+
+pub(super) fn check_key_names(
+    owner: &str,
+    parts: &[(LocatedText, SyntaxTree)],
+    view: &ViewPlan,
+    errors: &mut ErrorCollector,
+) -> Option<()> {
+    let names = || view.keys.iter().map(|(name, _)| name.as_str());
+    let Some((stray, _)) = parts.iter().find(|(part, _)| names().all(|name| name != part.value)) else {
+        return Some(());
+    };
+    let message = format!("{owner}: {} has no join key {}", quoted(&view.name), quoted(&stray.value));
+    errors.add_unknown(stray.at, message, &stray.value, names());
+    None
+}
+
+pub(super) fn check_key_type(
+    owner: &str,
+    formula: &SyntaxTree,
+    checked: Expression,
+    errors: &mut ErrorCollector,
+) -> Option<Expression> {
+    if checked.of == ValueType::Text || checked.of.scale() == Some(0) {
+        return Some(checked);
+    }
+    let advice = "a key is a text or a whole number, so convert it with string(...) or int(...)";
+    reject(errors, formula.at, format!("{owner}: this is {}; {advice}", checked.of))
 }
 
 fn request_values(

@@ -73,6 +73,7 @@ pub(super) fn plan(
     for (at, mut candidate) in candidates.into_iter().enumerate().filter(|(_, candidate)| !candidate.wanted.is_empty())
     {
         candidate.add_row_column(&view, index);
+        candidate.add_mark_columns(&view, index);
         places.insert(at, ladders.len());
         ladders.push(candidate.ladder());
     }
@@ -251,6 +252,15 @@ impl CandidateLadder {
         let since = self.since(view, 0, AccumulatorSet::NOTHING).unwrap_or(index);
         let keeps = self.wanted.entry((0, None, since)).or_default();
         *keeps = keeps.and(self.rows);
+    }
+
+    /// The marks of a measure are counted for as long as the measure itself.
+    fn add_mark_columns(&mut self, view: &ResolvedView, index: ControlIndex) {
+        let all: Vec<usize> = self.wanted.keys().filter_map(|(measure, ..)| view.measures[*measure].marks).collect();
+        for marks in all {
+            let since = self.since(view, marks, AccumulatorSet::NOTHING).unwrap_or(index);
+            self.wanted.entry((marks, None, since)).or_default();
+        }
     }
 
     /// Columns are ordered by measure, decay and start index, so the view's rows come first.

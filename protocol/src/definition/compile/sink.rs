@@ -106,6 +106,7 @@ fn resolve(
         model: None,
         destination: chain[0].destination.value.clone(),
         tokens: None,
+        inexact_input: None,
         pauses_ingest: chain[0].pauses_ingest,
     };
     // A copy, so that the types that one sink infers do not bind another.

@@ -11,8 +11,8 @@ use crate::expression::{self, NameResolver, TypeClass};
 use crate::ids::{ColumnId, ControlIndex, SourceId};
 use crate::limits::{EVALUATION_TIME_STEP, FEATURES_PER_VIEW_MAX, TABLE_ROW_BYTES_MAX};
 use crate::plan::{
-    AccumulatorSet, ColumnPlan, FieldKind, JoinKey, LadderLevel, LadderPlan, Measure, MissingPolicy, Plan, TableField,
-    TableRow, TableValue, ViewBackfill, ViewPlan,
+    AccumulatorSet, ColumnPlan, FieldKind, JoinKey, LadderLevel, LadderPlan, Measure, MissingPolicy, Plan, SourcePast,
+    TableField, TableRow, TableValue, ViewBackfill, ViewPlan,
 };
 use crate::time::Span;
 
@@ -23,6 +23,14 @@ pub(super) struct PlanOrigin<'a> {
     /// The control entry of the new plan.
     pub(super) index: ControlIndex,
     pub(super) backfill: Option<&'a BackfillRequest>,
+}
+
+impl PlanOrigin<'_> {
+    /// That of a source which the new definitions declare.
+    pub(super) fn past_of(self, source: SourceId) -> SourcePast {
+        let before = self.previous.and_then(|plan| plan.source(source));
+        SourcePast { is_pending: false, ..before.map(|it| it.past.clone()).unwrap_or_default() }
+    }
 }
 
 /// Returns the view of a table; `None` for other sources, and after an error.
@@ -110,7 +118,7 @@ fn results(
 }
 
 fn measure(id: ColumnId) -> Measure {
-    Measure { id, filter: None, value: None, rank: None, exact_up_to: None }
+    Measure { id, filter: None, value: None, rank: None, exact_up_to: None, marks: None }
 }
 
 /// A row counts however old it is, as in a lifetime window.

@@ -24,10 +24,21 @@ pub(super) fn check(
             Some(draft) if draft.table.is_some() || before.table.is_some() => {
                 check_table(draft, before, previous, errors)
             }
+            Some(draft) if draft.derived.is_some() || before.derived.is_some() => check_parent(draft, before, errors),
             Some(draft) => check_source(draft, before, errors),
             None => {}
         }
     }
+}
+
+/// Its log has the offsets of the parent, also while it is removed.
+fn check_parent(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
+    let was = match (&draft.derived, &before.derived) {
+        (Some(now), Some(was)) if now.parent.as_ref().is_none_or(|parent| parent.value == was.parent_name) => return,
+        (_, Some(was)) => format!("derived from {}", quoted(&was.parent_name)),
+        (_, None) => "the source of a topic".to_owned(),
+    };
+    refuse_other_kind(draft, &was, errors);
 }
 
 /// Its table log stays, also while the table is removed.
@@ -47,7 +58,11 @@ fn check_table(draft: &SourceDraft, before: &SourcePlan, previous: &Plan, errors
             None => return,
         },
     };
-    let name = quoted(&before.name);
+    refuse_other_kind(draft, &was, errors);
+}
+
+fn refuse_other_kind(draft: &SourceDraft, was: &str, errors: &mut ErrorCollector) {
+    let name = quoted(&draft.name.value);
     errors
         .add(draft.name.at, format!("{name} is {was} in the running cluster, and that cannot change; use a new name"));
 }

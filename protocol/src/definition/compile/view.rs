@@ -1,6 +1,6 @@
 //! Resolves the names of a view: keys, filters, and the measures that its features share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::constant::{self, ConstantError};
 use super::fields::FieldResolver;
@@ -14,8 +14,8 @@ use crate::ids::{ColumnId, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
 use crate::plan::{
-    ConstantValue, DerivedFeature, FieldPlan, JoinKey, Measure, MeasureType, MissingPolicy, Operator, OperatorArgument,
-    RequestValue, ResultType, SequenceField,
+    ConstantValue, DerivedFeature, FieldPlan, FieldSlot, JoinKey, Measure, MeasureType, MissingPolicy, Operator,
+    OperatorArgument, RecordPart, RequestValue, ResultType, SequenceField,
 };
 use crate::time::{Span, Timestamp};
 
@@ -23,7 +23,8 @@ use crate::time::{Span, Timestamp};
 const COMPUTED_SCALE_MAX: u8 = 9;
 
 /// Without its id, which depends on the view.
-const ALL_ROWS: Measure = Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None };
+const ALL_ROWS: Measure =
+    Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None, marks: None };
 
 /// A view, ready to be planned.
 #[derive(Clone)]
@@ -106,6 +107,16 @@ pub(super) fn resolve(
             field: fields.get(at).map(|field| SequenceField { sequence: named.name.value.clone(), ..field.clone() }),
         }));
     }
+    let shared: Vec<FieldSlot> = keys.iter().flat_map(|(_, key)| key.slots()).chain(slots_of(&filter)).collect();
+    for at in 0..measures.list.len() {
+        let marks = marked_rows(&measures.list[at], &shared, fields).map(|marks| measures.index(with_id(marks)));
+        measures.list[at].marks = marks;
+    }
+    if measures.list.len() > limits::MEASURES_PER_VIEW_MAX {
+        let limit = format!("more than {} pairs of field and `where`", limits::MEASURES_PER_VIEW_MAX);
+        let advice = "each set of lookups that a feature uses counts as one; move features to another view";
+        return reject(errors, view.name.at, format!("{owner} has {limit}; {advice}"));
+    }
     let mut derived = derived?;
     let is_wide =
         |result: &ResolvedResult| matches!(measures.list[result.measure].items(), MeasureType::WideDecimals(_));
@@ -125,6 +136,22 @@ pub(super) fn resolve(
         derived,
         request: request?,
     })
+}
+
+fn slots_of<'e>(expressions: impl IntoIterator<Item = &'e Expression>) -> impl Iterator<Item = FieldSlot> {
+    expressions.into_iter().flat_map(Expression::inputs).map(|(slot, _)| slot)
+}
+
+/// The measure of the rows in which a lookup of `measure`, or one among the `shared` fields of its view, has a mark.
+fn marked_rows(measure: &Measure, shared: &[FieldSlot], fields: &FieldResolver<'_>) -> Option<Measure> {
+    let own = measure.filter.iter().chain(&measure.rank).chain(measure.value.iter().map(|(value, _)| value));
+    let mut slots: BTreeSet<FieldSlot> = slots_of(own).chain(shared.iter().copied()).collect();
+    slots.retain(|slot| fields.field(*slot).is_some_and(|field| field.from == RecordPart::Lookups));
+    let call = |function, arguments| Expression::call(function, arguments, ValueType::Bool);
+    let unmarked =
+        slots.iter().map(|slot| call(ExpressionFunction::IsNull, vec![Expression::input(slot + 1, ValueType::Text)]));
+    let filter = call(ExpressionFunction::Not, vec![call(ExpressionFunction::And, unmarked.collect())]);
+    (!slots.is_empty()).then_some(Measure { filter: Some(filter), ..ALL_ROWS })
 }
 
 /// Resolves the request values. They are sent together with join keys, so their names must differ from those.

@@ -198,7 +198,7 @@ fn read_place(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut Err
     field.from = from.map(|from| from.value).unwrap_or_default();
     let node = match field.from {
         RecordPart::Payload if section.get("from").is_none() => section.require("path", "path: payload.amount", errors),
-        RecordPart::Payload | RecordPart::Key | RecordPart::Schema => section.get("path"),
+        RecordPart::Payload | RecordPart::Key | RecordPart::Schema | RecordPart::Lookups => section.get("path"),
         RecordPart::Headers => section.require("path", "path: tenant", errors),
         RecordPart::Record => section.require("path", "path: timestamp", errors),
     };

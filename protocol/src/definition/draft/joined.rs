@@ -52,20 +52,29 @@ fn joins_of(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut Err
     if let Some((extra, _)) = section.entries.get(JOINS_MAX) {
         return reject(errors, extra.at, format!("{what}: the limit is {JOINS_MAX} joins; split the joined view"));
     }
-    let joins: Vec<_> = section.entries.iter().map(|(name, node)| join(name, node, text, errors)).collect();
+    let joins: Vec<_> =
+        section.entries.iter().map(|(name, node)| join("join", &JOIN, name, node, text, errors)).collect();
     joins.into_iter().collect()
 }
 
-fn join(name: &LocatedText, node: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<JoinDraft> {
-    check_name(name, "a join", errors);
+/// Parses a join or a lookup, which is the `noun`.
+pub(super) fn join(
+    noun: &str,
+    keys: &SectionKeys,
+    name: &LocatedText,
+    node: &YamlNode,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<JoinDraft> {
+    check_name(name, &format!("a {noun}"), errors);
     if name.value == "request" {
-        return reject(errors, name.at, "`request` is the prefix of request values; rename the join");
+        return reject(errors, name.at, format!("`request` is the prefix of request values; rename the {noun}"));
     }
-    let owner = format!("join {}", quoted(&name.value));
+    let owner = format!("{noun} {}", quoted(&name.value));
     if !matches!(node.value, YamlValue::Map(_)) {
         return Some(JoinDraft { name: name.clone(), view: node.word(&owner, errors)?, key: None });
     }
-    let section = YamlSection::with_keys(node, name.at, owner, &JOIN, errors)?;
+    let section = YamlSection::with_keys(node, name.at, owner, keys, errors)?;
     let view = section.require("view", "view: user_spend", errors)?.word(&section.label("view"), errors)?;
     let Some(key) = section.get("key") else { return Some(JoinDraft { name: name.clone(), view, key: None }) };
     let label = section.label("key");

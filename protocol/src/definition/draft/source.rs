@@ -125,6 +125,7 @@ pub(super) fn read(
         late_policy,
         undated,
         table: None,
+        derived: None,
     };
     format::check_paths(&source, errors);
     Some(source)

@@ -122,6 +122,7 @@ pub(super) fn read(
         lateness_clock: LocatedValue { at, value: LatenessClock::default() },
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::Accept,
+        derived: None,
         table: Some(TableDraft {
             entity,
             delete_if,

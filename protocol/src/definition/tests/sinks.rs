@@ -1,6 +1,7 @@
 //! Tests of sinks: their errors, their identity across changes, and the examples of their page.
 
 use super::*;
+use crate::plan::sink::ConditionStage;
 
 const TO: &str = "kafka: { topic: out }";
 
@@ -73,4 +74,39 @@ fn the_examples_of_the_page_compile() {
         include_str!("../../../../docs/use/sinks.md").split("```").filter_map(|block| block.strip_prefix("yaml\n"));
     let examples = blocks.filter(|block| block.starts_with("sinks:"));
     assert!(examples.map(|block| plan(&[FRAUD, block].concat()).sinks.len()).sum::<usize>() >= 5);
+}
+
+/// Adds the view `w` of a source that is derived from that of `v`, and the joined view `j` of both.
+fn with_lookups(sink: &str) -> String {
+    let derived = "  d: { from: s, with: { before: v }, fields: { earlier: before.amount } }
+joined_views:
+  j: { joins: { a: v, b: w }, derived: { rest: a.amount - b.most } }
+feature_views:
+  w: { entity: user, source: d, features: { most: { max: earlier, window: 1h } } }";
+    with_sink(&format!("trigger: event, {sink}")).replace("feature_views:", derived)
+}
+
+#[test]
+fn only_a_sink_over_lookups_has_the_flag_and_its_model_does_not_get_it() {
+    let sink = |keys| plan(&with_lookups(keys)).sinks.remove(0);
+    assert!(sink("features: [v], TO").inexact_input.is_none());
+    assert!(sink("features: [v, j], TO").inexact_input.is_some());
+    let scored = sink("features: [w], model: { connection: m }, where: not inexact_input, TO");
+    let columns = Vec::from_iter(scored.columns().iter().map(|column| &*column.name));
+    assert_eq!(columns, ["user_id", "most", "prediction", "inexact_input", "event_timestamp"]);
+    assert_eq!(scored.model.as_ref().unwrap().inputs, [1]);
+    assert_eq!(scored.conditions[0].stage, ConditionStage::Features);
+}
+
+#[test]
+fn a_sink_over_lookups_can_neither_loop_nor_deadlock_nor_hide_its_flag() {
+    for (text, expected) in [
+        (with_lookups("features: [w], kafka: { topic: t }"), "feeds its own source"),
+        (with_lookups("features: [v, w], behind: pause, TO"), "needs views of one entity and source"),
+        (with_lookups("features: [w], behind: pause, TO"), "views of a derived source"),
+        (with_lookups("features: [w], TO").replace("most", "inexact_input"), "a column that sinks add"),
+    ] {
+        let found = mistakes(&text, None);
+        assert!(matches!(&found[..], [one] if one.contains(expected)), "{found:?}");
+    }
 }

@@ -1,5 +1,7 @@
 //! Several files, variables, owners, protection and limited rights.
 
+mod derived_sources;
+
 use super::*;
 use crate::plan::{ObjectKind, ObjectScope};
 

@@ -43,6 +43,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         dedup_window: None,
         past: Default::default(),
         table: None,
+        derived: None,
     };
     let mut features = Vec::new();
     let ladders = ladders.iter().enumerate().map(|(at, (since, list))| {
@@ -100,7 +101,7 @@ fn ladder(since: ControlIndex, list: Features<'_>, columns: usize) -> LadderPlan
 }
 
 pub(super) fn rows() -> Measure {
-    Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None }
+    Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None, marks: None }
 }
 
 pub(super) fn amount() -> Measure {
@@ -111,6 +112,7 @@ pub(super) fn amount() -> Measure {
         value: Some((amount, MeasureType::Numbers(NumericDomain::Decimal(2)))),
         rank: None,
         exact_up_to: None,
+        marks: None,
     }
 }
 
@@ -121,6 +123,7 @@ pub(super) fn kind() -> Measure {
         value: Some((Expression::input(2, ValueType::Text), MeasureType::Texts)),
         rank: None,
         exact_up_to: None,
+        marks: None,
     }
 }
 
@@ -131,6 +134,7 @@ pub(super) fn vip() -> Measure {
         value: Some((Expression::input(3, ValueType::Bool), MeasureType::Bools)),
         rank: None,
         exact_up_to: None,
+        marks: None,
     }
 }
 

@@ -85,8 +85,9 @@ impl ProblemList {
 
     pub(super) fn add_tables(&mut self, tables: &[TableSummary]) {
         for it in tables {
+            let kind = if it.derived.is_some() { "Source" } else { "Table" };
             for line in [&it.reason].into_iter().chain(&it.warnings).filter(|line| !line.is_empty()) {
-                self.add(if it.state == "refused" { Bad } else { Warning }, format!("Table `{}`: {line}", it.name));
+                self.add(if it.state == "refused" { Bad } else { Warning }, format!("{kind} `{}`: {line}", it.name));
             }
         }
     }

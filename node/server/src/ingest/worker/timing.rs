@@ -33,7 +33,7 @@ impl IngestWorker {
         let polls = |(partition, state): (&PartitionId, &PartitionState)| {
             state.waits.is_waiting()
                 || !state.decoded.is_empty()
-                || plan.is_table(partition.source()) && state.feed.next().is_some()
+                || plan.has_segments(partition.source()) && state.feed.next().is_some()
         };
         // Only a flag stops it, and new replicas wait for that.
         let is_replay = self.context.dead_letters.is_none();

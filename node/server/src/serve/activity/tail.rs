@@ -10,7 +10,7 @@ use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_base::log::LogEvent;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_files::event_files::SharedSchemas;
-use featuregrid_files::past::{PastError, open_import};
+use featuregrid_files::past::{HistoryListing, PastError, open_import};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
@@ -54,21 +54,61 @@ impl SourceTail {
         into: &mut dyn TailCollector,
     ) -> Result<(), PastError> {
         let schemas = crate::explain::schemas(services);
-        let tails = self.partitions(services, into)?;
+        let mut tails = self.partitions(services, into)?;
         let logged = tails.values().map(|tail| tail.unread.end - tail.unread.start).sum();
         let lacking = into.depth(1).saturating_sub(logged);
+        let source = &self.plan.sources[usize::from(self.source.0)];
+        // The last fill of a removed source may be deleted.
+        let mut filled = if source.past.is_pending { None } else { crate::explain::filled_lookups(services, source)? };
+        let mut take = |record: &PastRecord<'_>, decoder: &mut RecordDecoder| {
+            filled.iter_mut().try_for_each(|filled| filled.prepare(decoder, record.offset))?;
+            into.take(record, decoder, &schemas)
+        };
         if lacking > 0
-            && let Some(source) = self.plan.source(self.source)
             && let Some(import) = services.runtime.block_on(open_import(&*services.objects, source))?
             && let Some(file) = import.index.files.last()
         {
             let first = file.first_row + file.rows.saturating_sub(lacking);
             let mut decoder = self.decoder(PartitionId::import(self.source), first);
-            let take = &mut |row: &PastRecord<'_>| into.take(row, &mut decoder, &schemas).map(ControlFlow::Continue);
+            let take = &mut |row: &PastRecord<'_>| take(row, &mut decoder).map(ControlFlow::Continue);
             let reader = PastReader::new(&self.plan, services, is_cancelled);
             reader.read_import(self.source, &import, file, first, take).map(drop)?;
         }
-        read_log(services, tails, is_cancelled, |record, decoder| into.take(record, decoder, &schemas))
+        self.read_inherited(services, &mut tails, is_cancelled, &mut take)?;
+        read_log(services, tails, is_cancelled, take)
+    }
+
+    /// Reads the records from before the start of a derived source, which are in the history of its parent.
+    fn read_inherited(
+        &self,
+        services: &NodeServices,
+        tails: &mut BTreeMap<PartitionId, PartitionTail>,
+        is_cancelled: &AtomicBool,
+        mut take: impl FnMut(&PastRecord<'_>, &mut RecordDecoder) -> anyhow::Result<()>,
+    ) -> Result<(), PastError> {
+        let source = &self.plan.sources[usize::from(self.source.0)];
+        let start = |partition: &PartitionId| source.past.derived.start_of(*partition).next;
+        let early: Vec<_> = tails.iter_mut().filter(|(partition, tail)| tail.unread.start < start(partition)).collect();
+        if early.is_empty() {
+            return Ok(());
+        }
+        let listing = services.runtime.block_on(HistoryListing::read(&*services.objects, None))?;
+        let reader = PastReader::new(&self.plan, services, is_cancelled);
+        for (partition, PartitionTail { unread, decoder }) in early {
+            let inherited = unread.start..start(partition).min(unread.end);
+            let files =
+                listing.of_partition(source.import_name(), *partition).map_or(&[][..], |history| &history.files);
+            let first = files.partition_point(|file| file.name.from <= inherited.start).saturating_sub(1);
+            for file in files[first..].iter().take_while(|file| file.name.from < inherited.end) {
+                let take = &mut |record: &PastRecord<'_>| match inherited.contains(&record.offset) {
+                    true => take(record, decoder).map(ControlFlow::Continue),
+                    false => Ok(ControlFlow::Continue(())),
+                };
+                reader.read_history(self.source, reader.fetch(file)?, take).map(drop)?;
+            }
+            unread.start = inherited.end;
+        }
+        Ok(())
     }
 
     /// Those that have records.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use featuregrid_actors::entity::PartKind;
-use featuregrid_actors::explain::EventListing;
+use featuregrid_actors::explain::{EventListing, ListedEvent, ListedLookup, inexact_reason};
 use featuregrid_actors::shard::{EntityExplanation, TileFacts};
 use featuregrid_base::convert::encode;
 use featuregrid_protocol::key;
@@ -63,6 +63,7 @@ pub(super) fn of_entity(
             }
             .to_owned(),
         }),
+        inexact_reason: why_inexact(explainer, view, explanation, None),
         values,
         ..Default::default()
     }
@@ -130,14 +131,33 @@ fn limited(mut tiles: Vec<v1::ExplainedTile>, window: Option<Window>) -> Vec<v1:
 }
 
 pub(super) fn events(listing: EventListing) -> Vec<v1::ExplainedEvent> {
-    let events = listing.events.into_iter().map(|((time, partition, place), (outcome, value))| v1::ExplainedEvent {
-        event_micros: time.0,
-        partition: (!partition.is_import()).then(|| partition.number()),
-        offset: place.offset(),
-        outcome: outcome.name().to_owned(),
-        value: value.map(|value| value.to_string()).unwrap_or_default(),
-    });
+    let events =
+        listing.events.into_iter().map(|((time, partition, place), ListedEvent { outcome, value, lookups })| {
+            v1::ExplainedEvent {
+                event_micros: time.0,
+                partition: (!partition.is_import()).then(|| partition.number()),
+                offset: place.offset(),
+                outcome: outcome.name().to_owned(),
+                value: value.map(|value| value.to_string()).unwrap_or_default(),
+                lookups: lookups.into_iter().map(lookup).collect(),
+            }
+        });
     events.collect()
+}
+
+fn lookup(ListedLookup { name, value, mark }: ListedLookup) -> v1::ExplainedLookup {
+    v1::ExplainedLookup { name, value: value.to_string(), mark: mark.map_or("", |mark| mark.name()).to_owned() }
+}
+
+/// Empty unless the requested result has the flag `inexact_input`, and uses lookups.
+pub(super) fn why_inexact(
+    Explainer { plan, result, .. }: &Explainer<'_>,
+    view: &ViewPlan,
+    explanation: &EntityExplanation,
+    listing: Option<&EventListing>,
+) -> String {
+    let flagged = result.filter(|result| explanation.reading.readings[*result].inexact_input);
+    flagged.and_then(|result| inexact_reason(plan.source_of(view), view, result, listing)).unwrap_or_default()
 }
 
 /// Another result of the requested view.

@@ -52,6 +52,7 @@ impl CallerRights<'_> {
         status.partial_features.retain(|it| self.sees_feature(&it.view, &it.feature));
         status.truncated_sources.retain(|source| self.sees_source(source));
         status.imports.retain(|import| self.sees_source(&import.source));
+        status.derived_sources.retain(|source, _| self.covers(ObjectKind::Source, source));
         let hidden = self.hidden_names();
         status.input_problems.retain(|problem| !hidden.occur_in(problem));
         status.schema_conflicts.clear();

@@ -126,6 +126,7 @@ fn script_call(
     let features = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |slot| (view, *slot)));
     let features =
         features.filter(|(_, slot)| *slot < sink.columns).map(|(view, at)| (view, &sink.slots[at], &record.values[at]));
+    let flag = sink.inexact_input.map(|at| (&sink.views[0], &sink.slots[at], &record.values[at]));
     if to.layout == RedisLayout::Plain {
         let entity = parts.join(":");
         call.key(format!("{entity}:{guard}"));
@@ -135,6 +136,10 @@ fn script_call(
             } else {
                 format!("={}", to_text(value))
             });
+        }
+        if let Some((_, slot, value)) = flag {
+            // Several sinks may write one entity.
+            call.key(format!("{entity}:{}:{}", slot.name, sink.name)).arg(format!("={value}"));
         }
         return Ok(call);
     }
@@ -148,7 +153,7 @@ fn script_call(
     for view in &sink.views {
         call.arg(format!("_ts:{}", view.name)).arg(feast_layout::timestamp(record.at.0));
     }
-    for (view, slot, value) in features {
+    for (view, slot, value) in features.chain(flag) {
         feast_layout::check_items(slot, value)?;
         call.arg(&feast_layout::field(&view.name, &slot.name)[..]).arg(feast_layout::value(slot.of, value));
     }

@@ -39,7 +39,7 @@ def event_arguments(
         and isinstance(events[-1], Mapping)
     ):
         arguments = [f"--events={path}" for path in paths_of(events[:-1])]
-        by_source = {catalog.source(name).name: content for name, content in events[-1].items()}
+        by_source = {catalog.input_source(name).name: content for name, content in events[-1].items()}
     else:
         by_source = events_by_source(events, catalog, spine)
     for name, content in by_source.items():
@@ -144,7 +144,7 @@ def absolute_path(path: str) -> str:
 
 
 def events_by_source(events: Any, catalog: Catalog, spine: Spine) -> dict[str, Any]:
-    needed = sorted({source.name for view in spine.selection.views for source in view.sources.values()})
+    needed = sorted(catalog.inputs_of(spine.selection.views))
     if isinstance(events, Mapping) and not spine.has_selected:
         needed = []
     if not isinstance(events, Mapping):
@@ -153,7 +153,7 @@ def events_by_source(events: Any, catalog: Catalog, spine: Spine) -> dict[str, A
                 f"the features need the sources {', '.join(needed)}; pass `events` as a dict by source"
             )
         return dict.fromkeys(needed, events)
-    by_source = {catalog.source(name).name: content for name, content in events.items()}
+    by_source = {catalog.input_source(name).name: content for name, content in events.items()}
     for name in needed:
         if name not in by_source:
             raise InvalidRequest(f"`events` lacks the source `{name}`; add it, or select other `features`")
@@ -176,7 +176,7 @@ def _records(table: InputTable) -> Any:
 
 def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool, skips_invalid: bool = False) -> Any:
     """The columns that the source reads. Plain keys and times are converted as in reads; the program reads the rest."""
-    keys = {key for view in catalog.views.values() if view.sources.get(view.name) is source for key in view.keys}
+    keys = catalog.keys_of(source)
     is_by_name = _is_by_name(table, source)
     columns = {}
     for field in _fields_of(source):

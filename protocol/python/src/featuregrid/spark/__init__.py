@@ -1,7 +1,8 @@
 """Training sets on Spark, which distributes the steps of the `featuregrid` program. See docs/use/spark.md.
 
-On the driver, `_inputs` checks the arguments and `_job` connects the steps. On executors, `_tasks` converts rows and
-`_program_steps` runs the program. `_remote` ships a task to the executors, and its error back.
+On the driver, `_inputs` checks the arguments, `_job` and `_decoding` connect the steps, and `_runner` starts them. On
+executors, `_tasks` converts rows and `_program_steps` runs the program. `_remote` ships a task to the executors, and
+its error back.
 """
 
 from __future__ import annotations

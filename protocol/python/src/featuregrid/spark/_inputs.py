@@ -92,6 +92,7 @@ class SparkEvents:
         self.arguments: list[str] = []
         self.frames: list[EventFrame] = []
         self._catalog = catalog = conversion.catalog()
+        self.has_derived_sources = any(source.parent for source in catalog.sources.values())
         is_list = isinstance(events, list | tuple) and events
         for item in events if is_list else [events]:
             if paths := paths_of(item):
@@ -100,7 +101,7 @@ class SparkEvents:
             by_source = item if is_list and isinstance(item, Mapping) else events_by_source(item, catalog, spine)
             for name, content in by_source.items():
                 paths = [absolute_path(path) for path in paths_of(content)]
-                self.arguments += [f"{catalog.source(name).name}={path}" for path in paths or ["-"]]
+                self.arguments += [f"{catalog.input_source(name).name}={path}" for path in paths or ["-"]]
                 if not paths:
                     self.frames.append(self._frame(name, content, as_known))
 

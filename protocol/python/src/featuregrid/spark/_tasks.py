@@ -73,28 +73,37 @@ def decode_groups(steps: ProgramSteps, groups: Sequence[bytes], batches: Batches
             yield from read_outbox(folder)
 
 
+def decode_groups_again(steps: ProgramSteps, groups: Mapping[int, bytes], answers: Batches) -> Batches:
+    for number, own in _by_target(answers):
+        with scratch_folder() as folder:
+            steps.run("decode", folder, chain([groups[number]], _unpack(own, folder)))
+            yield from read_outbox(folder)
+
+
 def decode_frame(
     steps: ProgramSteps, conversion: RowConversion, source: str, names: Sequence[str], batches: Batches
 ) -> Batches:
+    """Rows that have `data` are answers to lookups. They come before the events of their partition."""
     catalog = conversion.catalog()
 
     def convert(batch: Any) -> Any:
-        table = conversion.table(pa.table(batch).drop_columns("target"), names, f"events of `{source}`")
+        table = conversion.table(pa.table(batch).select(range(len(names))), names, f"events of `{source}`")
         return convert_events(table, catalog.source(source), catalog, as_known=False)
+
+    def unpack(own: Batches, path: Path) -> Iterator[bytes]:
+        """Saves the events, and returns the answers."""
+        for batch in own:
+            answers = batch["data"].drop_null().to_pylist() if "data" in batch.schema.names else []
+            yield from answers
+            if len(answers) < len(batch):
+                _write_events(map(convert, chain([batch[len(answers) :]], own)), path)
 
     for partition, own in _by_target(batches):
         with scratch_folder() as folder:
             path = folder / f"events-{source}.parquet"
-            tables = map(convert, own)
             with _warnings_as_messages() as found:
-                first = next(tables)
-                # The file is read once, so nothing is spent on making it small.
-                plain = {"use_dictionary": False, "compression": "none", "write_statistics": False}
-                with pq.ParquetWriter(path, first.schema, **plain) as writer:
-                    for table in chain([first], tables):
-                        writer.write_table(table)
+                replace(steps, events=[f"{source}={path}"]).run("decode", folder, unpack(own, path), partition)
             yield from found
-            replace(steps, events=[f"{source}={path}"]).run("decode", folder, task=partition)
             yield from read_outbox(folder)
 
 
@@ -106,6 +115,14 @@ def write_table(steps: ProgramSteps, added: AddedColumns, selection: Selection, 
             for column in added.columns(selection, pq.read_table(folder / OUTPUT)):
                 table = table.append_column(f"_{table.num_columns}", column.to_arrow())
         yield from table.to_batches()
+
+
+def _write_events(tables: Iterator[Any], path: Path) -> None:
+    first = next(tables)
+    # Only one task reads the file, so nothing is spent on making it small.
+    with pq.ParquetWriter(path, first.schema, use_dictionary=False, compression="none", write_statistics=False) as file:
+        for table in chain([first], tables):
+            file.write_table(table)
 
 
 def _by_target(batches: Batches) -> Iterator[tuple[int, Batches]]:

@@ -40,6 +40,10 @@ fn destination(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> Option
         _ if sink.pauses_ingest && sink.views.iter().any(|view| view.is_joined) => {
             "`behind: pause` needs views of one entity and source; remove it"
         }
+        // After a restart, the backlog would wait for the loader, whose lookups are answered only after the backlog.
+        _ if sink.pauses_ingest && plan.derived(sink.source).is_some() => {
+            "`behind: pause` does not work with the views of a derived source; remove it"
+        }
         SinkDestination::Kafka(kafka) if kafka.is_exactly_once && kafka.connection.is_some() => {
             "`exactly_once` needs a topic on the Kafka cluster of the sources; remove `connection` or `delivery`"
         }
@@ -70,13 +74,13 @@ fn beyond_slack(key: &str, delay: Span, sink: &SinkPlan) -> Option<String> {
     (delay > most).then(|| format!("`{key}` can be at most half of the source's `slack`; write {most} or less"))
 }
 
-/// Directly, or through the sinks of other sources.
+/// Directly, or through the sinks of other sources. What feeds a parent also feeds its derived sources.
 fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool {
     let fed_source = |sink: &SinkPlan| match &sink.destination {
         SinkDestination::Kafka(KafkaDestination { topic, connection: None, .. }) if sink.follows_log() => plan
             .sources
             .iter()
-            .position(|source| source.table.is_none() && source.topic == *topic)
+            .position(|source| !source.has_segments() && source.topic == *topic)
             .map(|at| SourceId(at as u16)),
         _ => None,
     };
@@ -84,10 +88,15 @@ fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool 
     let mut next = Vec::from_iter(fed_source(sink));
     while let Some(source) = next.pop() {
         if reached.insert(source) {
-            next.extend(others.iter().filter(|other| other.source == source).filter_map(|other| fed_source(other)));
+            next.extend(
+                others
+                    .iter()
+                    .filter(|other| plan.root_source(other.source) == source)
+                    .filter_map(|other| fed_source(other)),
+            );
         }
     }
-    reached.contains(&sink.source)
+    reached.contains(&plan.root_source(sink.source))
 }
 
 fn always_empty(sink: &SinkPlan, plan: &Plan) -> Option<String> {

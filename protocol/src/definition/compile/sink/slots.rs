@@ -30,7 +30,7 @@ impl<'p> SlotResolver<'p> {
         Self { sink, plan, fields, reads_previous: false }
     }
 
-    /// Keys, fields, features, prediction and event time, in this order.
+    /// Keys, fields, features, prediction, flag and event time, in this order.
     pub(super) fn add_columns(
         &mut self,
         record: &RecordDraft,
@@ -59,6 +59,7 @@ impl<'p> SlotResolver<'p> {
         if let Some(model) = &record.model {
             self.add_model(model, first_feature, errors);
         }
+        self.add_inexact_input(features, errors);
         self.sink.columns = self.push(SinkPlan::EVENT_TIMESTAMP, ResultType::Scalar(ValueType::Timestamp)) + 1;
         for ((at, feature), view) in features.iter().zip(views) {
             self.add_request_values(*at, view, errors);
@@ -119,7 +120,8 @@ impl<'p> SlotResolver<'p> {
     fn stage(&self, slot: SlotIndex) -> ConditionStage {
         if self.sink.model.as_ref().is_some_and(|model| model.prediction == slot) {
             ConditionStage::Prediction
-        } else if self.sink.views.iter().any(|it| it.current.slots.contains(&slot) || it.previous.slots.contains(&slot))
+        } else if self.sink.inexact_input == Some(slot)
+            || self.sink.views.iter().any(|it| it.current.slots.contains(&slot) || it.previous.slots.contains(&slot))
         {
             ConditionStage::Features
         } else {
@@ -237,6 +239,19 @@ impl<'p> SlotResolver<'p> {
             let slot = exists.then(|| self.field(&field, &[EVENT, &value.name].concat(), Some(wanted), errors));
             self.sink.views[view].request.push(slot.flatten());
         }
+    }
+
+    fn add_inexact_input(&mut self, features: &[(TextLocation, ServiceResult)], errors: &mut ErrorCollector) {
+        let has_lookups = |view| self.plan.stored_views(view).any(|stored| stored.uses_lookups());
+        let Some((at, _)) = features.iter().find(|(_, feature)| has_lookups(feature.view)) else { return };
+        let name = SinkPlan::INEXACT_INPUT;
+        if self.find(name).is_some() {
+            errors.add(
+                *at,
+                format!("`{name}` is also a column that sinks add for lookups; rename it, or do not list it"),
+            );
+        }
+        self.sink.inexact_input = Some(self.push(name, ResultType::Scalar(ValueType::Bool)));
     }
 
     fn add_model(&mut self, model: &ModelDraft, first_feature: SlotIndex, errors: &mut ErrorCollector) {

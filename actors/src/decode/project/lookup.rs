@@ -1,0 +1,65 @@
+//! Computes the key and the request values of a lookup from the fields of an event, by the rules of views.
+
+use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::{FieldKind, LookupPlan, RequestValue, SourcePlan};
+use featuregrid_protocol::request::{TypedRequestColumns, TypedRequestValue};
+use featuregrid_protocol::row::RowPlace;
+use featuregrid_protocol::time::Timestamp;
+
+use super::{CompiledKeyPart, ProjectionInput, encode_key};
+use crate::decode::DecodedField;
+use crate::decode::fault::FieldFaults;
+use crate::decode::typed::{RecordCells, RequiredCells};
+use crate::expression::{CompiledExpression, ExpressionInputs};
+
+pub(crate) struct LookupArguments {
+    inputs: ExpressionInputs,
+    key: Vec<CompiledKeyPart>,
+    /// One for each request value of the view; `None` if the lookup does not need it.
+    request: Vec<Option<CompiledRequestValue>>,
+}
+
+struct CompiledRequestValue {
+    needs: RequiredCells,
+    program: CompiledExpression,
+    of: ValueType,
+    declared: FieldKind,
+}
+
+impl LookupArguments {
+    pub(crate) fn new(lookup: &LookupPlan, declared: &[RequestValue]) -> Self {
+        let mut inputs = ExpressionInputs::default();
+        let key = lookup.key.iter().map(|part| CompiledKeyPart::new(part, &mut inputs)).collect();
+        let request = declared.iter().map(|declared| {
+            let value = lookup.request.get(&declared.name)?;
+            Some(CompiledRequestValue {
+                needs: RequiredCells::of(value, &mut inputs),
+                program: CompiledExpression::new(value, &mut inputs),
+                of: value.of,
+                declared: declared.kind,
+            })
+        });
+        Self { request: request.collect(), key, inputs }
+    }
+
+    /// The key as `source` spells it, and the request values. `None` if the key is null or of a wrong type.
+    pub(crate) fn of_event(
+        &self,
+        source: &SourcePlan,
+        fields: &[DecodedField<'_>],
+        ts: Timestamp,
+    ) -> Option<(Vec<u8>, TypedRequestColumns)> {
+        let event = &ProjectionInput { source, fields, ts, place: RowPlace::of(0), id: Ok(None) };
+        let mut faults = FieldFaults::default();
+        let mut cells = RecordCells::new(&self.inputs, &mut faults);
+        let mut key = Vec::new();
+        encode_key(&self.key, &self.inputs, &mut cells, event, &mut key).ok()?;
+        let mut typed = |value: &CompiledRequestValue| {
+            cells.load(&value.needs, &self.inputs, event).ok()?;
+            let computed = value.program.run(&cells.row(ts), |cell| cell.to_value(value.of));
+            TypedRequestValue::read(&(&computed).into(), value.declared)
+        };
+        let request = self.request.iter().map(|value| value.as_ref().and_then(&mut typed).unwrap_or_default());
+        Some((key, TypedRequestColumns::of_one(request.collect())))
+    }
+}

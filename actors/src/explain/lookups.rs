@@ -1,0 +1,77 @@
+//! What was looked up for the events of a derived source, and how that gives a result the flag `inexact_input`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use featuregrid_protocol::lookups::{LookupMark, LookupValue};
+use featuregrid_protocol::plan::{SourcePlan, ViewPlan};
+use featuregrid_protocol::value::Value;
+
+use super::{EventListing, EventOutcome};
+
+#[derive(Debug)]
+pub struct ListedLookup {
+    /// `LOOKUP.RESULT`
+    pub name: String,
+    pub value: Value,
+    pub mark: Option<LookupMark>,
+}
+
+impl ListedLookup {
+    /// One for each result that the source uses. `recorded` may be of other definitions.
+    pub(super) fn all(source: &SourcePlan, recorded: &[LookupValue]) -> Vec<Self> {
+        let listed = source.derived.iter().flat_map(|derived| &derived.inputs).map(|input| {
+            let found = recorded.iter().find(|value| value.id == input.id).cloned();
+            let LookupValue { value, mark, .. } = found.unwrap_or_else(|| LookupValue::unfilled(input.id));
+            Self { name: source.fields[input.slot].name.clone(), value, mark }
+        });
+        listed.collect()
+    }
+}
+
+/// Why a result has the flag `inexact_input`; `None` if it uses no lookup. `listing` has the events of its windows.
+#[must_use]
+pub fn inexact_reason(
+    source: &SourcePlan,
+    view: &ViewPlan,
+    result: usize,
+    listing: Option<&EventListing>,
+) -> Option<String> {
+    let derived = source.derived.as_ref()?;
+    let names =
+        |measure| derived.inputs_of_measure(view, measure).into_iter().map(|it| source.fields[it.slot].name.as_str());
+    let measures = view.features_behind(result).map(|it| view.ladders[it.ladder].columns[it.column].measure);
+    let used: BTreeSet<&str> = measures.flat_map(names).collect();
+    if used.is_empty() {
+        return None;
+    }
+    if let Some(found) = listing.and_then(|listing| listed_marks(listing, &used)) {
+        return Some(found);
+    }
+    let mut causes = Vec::new();
+    if listing.is_none_or(|listing| listing.count > listing.events.len() as u64) {
+        let used = Vec::from_iter(used).join(" or ");
+        causes.push(format!("{used} has a mark in an event of the window (see --events and --tile)"));
+    }
+    let placing = Vec::from_iter(names(0)).join(" or ");
+    if !placing.is_empty() {
+        causes.push(format!("{placing} awaits a repair in an event that may belong to any entity"));
+    }
+    causes.push("an event has an invalid value".to_owned());
+    Some(causes.join(", or "))
+}
+
+fn listed_marks(listing: &EventListing, used: &BTreeSet<&str>) -> Option<String> {
+    let events = listing.events.values();
+    let applied = events.filter(|event| ![EventOutcome::Duplicate, EventOutcome::Replaced].contains(&event.outcome));
+    let mut counts: BTreeMap<(&str, LookupMark), usize> = BTreeMap::new();
+    for lookup in applied.flat_map(|event| &event.lookups).filter(|lookup| used.contains(lookup.name.as_str())) {
+        if let Some(mark) = lookup.mark.filter(|mark| mark.is_flagged()) {
+            *counts.entry((&lookup.name, mark)).or_default() += 1;
+        }
+    }
+    let lines = counts.iter().map(|((name, mark), count)| {
+        let end = if mark.needs_repair() { ", until a repair" } else { "" };
+        format!("{name} has the mark `{}` in {count} of the listed events{end}", mark.name())
+    });
+    (!counts.is_empty()).then(|| Vec::from_iter(lines).join("; "))
+}

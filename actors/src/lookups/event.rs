@@ -1,0 +1,117 @@
+//! How far the lookups of one event are.
+
+use featuregrid_protocol::lookups::{LookupId, LookupMark, LookupValue};
+use featuregrid_protocol::plan::FillPlan;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::value::Value;
+use smallvec::SmallVec;
+
+use crate::decode::DecodedField;
+
+#[derive(Clone, Debug)]
+pub struct EventLookups {
+    pub(super) time: Timestamp,
+    /// The time at which undated tables from topics are read.
+    pub(super) arrival: Timestamp,
+    /// Those of its fields that keys and request values use.
+    pub(super) fields: Box<[DecodedField<'static>]>,
+    /// By lookup.
+    pub(super) steps: SmallVec<[LookupStep; 8]>,
+    pub(super) inputs: Box<[InputState]>,
+}
+
+/// The next read of a lookup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LookupStep {
+    AtEvent,
+    /// After a miss.
+    AfterWait,
+    /// The present row of a table, after a second miss.
+    PresentRow,
+    /// The present values, because the time was out of range.
+    Later,
+    Done,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct InputState {
+    pub(super) known: LookupValue,
+    /// Whether a read replaces the value.
+    pub(super) is_open: bool,
+    /// Whether the record had one.
+    pub(super) is_recorded: bool,
+    /// Whether views have that one without a mark.
+    was_trusted: bool,
+    pub(super) has_changed: bool,
+}
+
+impl InputState {
+    pub(super) fn open(id: LookupId) -> Self {
+        Self {
+            known: LookupValue::unfilled(id),
+            is_open: true,
+            is_recorded: false,
+            was_trusted: false,
+            has_changed: false,
+        }
+    }
+
+    pub(super) fn set(&mut self, value: Value, mark: Option<LookupMark>) {
+        self.has_changed = self.known.value != value;
+        self.known.value = value;
+        self.known.mark = mark;
+    }
+}
+
+impl EventLookups {
+    /// Takes the values that its record has. Those stay that need no repair, unless the fill lists them.
+    pub fn recall(&mut self, recorded: &[LookupValue], fill: &FillPlan) {
+        for input in &mut self.inputs {
+            let Some(known) = recorded.iter().find(|value| value.id == input.known.id) else { continue };
+            let [is_recomputed, is_outdated] = [&fill.recomputed, &fill.outdated]
+                .map(|all| all.get(&known.id).is_some_and(|it| it.contains(&self.time)));
+            *input = InputState {
+                known: LookupValue {
+                    mark: known.mark.max(is_outdated.then_some(LookupMark::Inexact)),
+                    ..known.clone()
+                },
+                is_open: is_recomputed || known.needs_repair(),
+                is_recorded: known.mark != Some(LookupMark::Unfilled) || known.value != Value::Null,
+                was_trusted: !known.needs_repair(),
+                has_changed: false,
+            };
+        }
+        if self.inputs.iter().all(|input| !input.is_open) {
+            self.steps.fill(LookupStep::Done);
+        }
+    }
+
+    #[must_use]
+    pub fn time(&self) -> Timestamp {
+        self.time
+    }
+
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.steps.iter().all(|step| *step == LookupStep::Done)
+    }
+
+    /// Whether a recorded value has changed that needed no repair.
+    #[must_use]
+    pub fn is_corrected(&self) -> bool {
+        self.inputs.iter().any(|input| input.was_trusted && input.has_changed)
+    }
+
+    /// Roughly its memory.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let texts = self.fields.iter().map(|it| if let DecodedField::Text(text) = it { text.len() } else { 0 });
+        let values = self.inputs.iter().map(|input| size_of_val(input) + input.known.value.bytes());
+        size_of::<Self>() + size_of_val(&*self.fields) + texts.chain(values).sum::<usize>()
+    }
+
+    #[must_use]
+    pub fn into_values(self) -> Vec<LookupValue> {
+        self.inputs.into_iter().map(|input| input.known).collect()
+    }
+}

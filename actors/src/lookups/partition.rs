@@ -1,0 +1,186 @@
+//! The records of one partition on their way from the parent's log to the derived log (PROTOCOLS L R2 and R3).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::limits::SEGMENT_BYTES;
+use featuregrid_protocol::lookups::{DerivedCursor, LookupMark, LookupValue, RecordLookups, RecordPlace};
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::{LogCursor, PartitionPosition};
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::table_log::{LoaderCursor, SegmentHead, SourcePosition, TableRecord, TableSegment};
+use featuregrid_protocol::time::Timestamp;
+
+use super::repair::cursor_under;
+use super::{EventLookups, LookupEvaluator};
+use crate::decode::{RawRecord, RecordDecoder};
+use crate::ownership::control::ActivationHistory;
+use crate::ports::MonotonicTime;
+use crate::schemas::NeededSchema;
+
+pub(super) struct PartitionLoader {
+    /// The end of the derived log, with `cursor`.
+    end: Offset,
+    cursor: DerivedCursor,
+    /// Judges the records of the parent, under the plan of their offsets.
+    pub(super) parent: RecordDecoder,
+    /// The offset from which the decoders need another plan.
+    next_switch: Offset,
+    /// For each evaluator, a decoder if its definitions have other fields than that plan.
+    decoders: Vec<Option<RecordDecoder>>,
+    pub(super) pending: VecDeque<PendingRecord>,
+    pub(super) bytes: usize,
+    /// Up to the position of `parent`.
+    refused: u64,
+}
+
+pub(super) struct PendingRecord {
+    place: RecordPlace,
+    record: TableRecord,
+    pub(super) arrived: MonotonicTime,
+    /// By evaluator and row.
+    pub(super) events: Vec<Vec<EventLookups>>,
+    bytes: usize,
+    max_before: Timestamp,
+    refused_before: u64,
+}
+
+impl PartitionLoader {
+    /// `begin` is the first offset of the parent that belongs to the cluster.
+    pub(super) fn new(history: &ActivationHistory, partition: PartitionId, head: &SegmentHead, begin: Offset) -> Self {
+        let plan = &history.latest().plan;
+        let cursor = cursor_under(history, partition, head);
+        let max = if enabled(Mutation::L2NoMaximum) { Timestamp::MIN } else { cursor.max };
+        let position = LogCursor { next: head.end.max(begin), max }.into();
+        let mut parent = RecordDecoder::without_views(Arc::clone(plan), plan.root_partition(partition), position);
+        parent.skip_to(plan.sources[usize::from(partition.source().0)].past.derived.start_of(partition));
+        Self {
+            end: head.end,
+            refused: cursor.counts.refused,
+            cursor: DerivedCursor { index: plan.index, ..cursor },
+            parent,
+            next_switch: 0,
+            decoders: Vec::new(),
+            pending: VecDeque::new(),
+            bytes: 0,
+        }
+    }
+
+    /// Must precede [`Self::record`].
+    pub(super) fn prepare<E>(
+        &mut self,
+        history: &ActivationHistory,
+        evaluators: &[LookupEvaluator],
+        record: &RawRecord<'_>,
+        mut schemas: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
+    ) -> Result<(), E> {
+        if record.offset >= self.next_switch {
+            let partition = self.parent.partition();
+            let plan = history.plan_at(partition, record.offset);
+            self.parent =
+                RecordDecoder::without_views(Arc::clone(plan), partition, self.parent.position().clone()).of_log();
+            self.next_switch = history.next_switch(partition, record.offset).map_or(Offset::MAX, |(at, _)| at);
+            let decoders = evaluators.iter().map(|LookupEvaluator { definitions, .. }| {
+                definitions.source(partition.source()).filter(|it| it.fields != self.parent.source_plan().fields)?;
+                let own = Plan { sources: definitions.sources_as_under(plan), ..Plan::clone(definitions) };
+                Some(RecordDecoder::without_views(Arc::new(own), partition, PartitionPosition::start(0)))
+            });
+            self.decoders = decoders.collect();
+        }
+        let mut all = self.decoders.iter_mut().flatten().chain([&mut self.parent]);
+        all.try_for_each(|decoder| decoder.load_schemas(record, &mut schemas))
+    }
+
+    pub(super) fn record(&mut self, evaluators: &[LookupEvaluator], record: &RawRecord<'_>, arrived: MonotonicTime) {
+        let max_before = self.parent.position().max;
+        let mut events = vec![Vec::new(); evaluators.len()];
+        let outcome = self.parent.record_and_inspect(record, |event| {
+            for at in (0..evaluators.len()).filter(|at| self.decoders[*at].is_none()) {
+                events[at].push(evaluators[at].begin(event));
+            }
+        });
+        let Some(outcome) = outcome else { return };
+        if !outcome.is_accepted() || record.repeats_rejected() {
+            self.refused += 1;
+            return;
+        }
+        for (at, decoder) in self.decoders.iter_mut().enumerate().filter_map(|(at, it)| Some((at, it.as_mut()?))) {
+            decoder.record_and_inspect(&RawRecord { admit: true, ..*record }, |it| {
+                events[at].push(evaluators[at].begin(it))
+            });
+        }
+        let RawRecord { offset, log_timestamp, admit, key, payload, .. } = *record;
+        let mut headers = record.headers.to_vec();
+        headers.retain(|(name, _)| !name.starts_with(RecordLookups::HEADER));
+        let record = TableRecord { key: key.map(<[u8]>::to_vec), payload: payload.map(<[u8]>::to_vec), headers };
+        let bytes = size_of::<PendingRecord>()
+            + record.bytes()
+            + events.iter().flatten().map(EventLookups::bytes).sum::<usize>();
+        self.bytes += bytes;
+        let place = RecordPlace { offset, log_timestamp, admit };
+        self.pending.push_back(PendingRecord {
+            place,
+            record,
+            arrived,
+            events,
+            bytes,
+            max_before,
+            refused_before: self.refused,
+        });
+    }
+
+    /// Takes the records up to the first that lacks a lookup. `None` if the derived log would not grow.
+    pub(super) fn take_segment(&mut self, evaluators: &[LookupEvaluator], now: Timestamp) -> Option<TableSegment> {
+        let mut segment = TableSegment::default();
+        let mut bytes = 0;
+        while let Some(pending) = self
+            .pending
+            .pop_front_if(|it| bytes < SEGMENT_BYTES && it.events.iter().flatten().all(EventLookups::is_complete))
+        {
+            let PendingRecord { place, mut record, events, .. } = pending;
+            self.bytes -= pending.bytes;
+            record.add_header(RecordLookups::HEADER, self.note(evaluators, place.offset, events).encode());
+            bytes += record.bytes();
+            segment.records.push(record);
+            segment.places.push(place);
+        }
+        let next = self.pending.front();
+        self.cursor.max = next.map_or(self.parent.position().max, |next| next.max_before);
+        self.cursor.counts.refused = next.map_or(self.refused, |next| next.refused_before);
+        let end = next.map_or(self.parent.position().next, |next| next.place.offset);
+        let first = std::mem::replace(&mut self.end, end);
+        (first < end).then(|| {
+            let cursor =
+                LoaderCursor { position: SourcePosition::Parent(self.cursor.clone()), ..LoaderCursor::default() };
+            TableSegment { head: SegmentHead { first, end, load_time: now, cursor }, ..segment }
+        })
+    }
+
+    /// Counts a record and its marks, and returns the values of all evaluators.
+    fn note(
+        &mut self,
+        evaluators: &[LookupEvaluator],
+        offset: Offset,
+        events: Vec<Vec<EventLookups>>,
+    ) -> RecordLookups {
+        self.cursor.counts.copied += 1;
+        if let Some((newest, events)) = evaluators.last().zip(events.last()) {
+            events.iter().for_each(|event| newest.count_marks(event, &mut self.cursor.counts));
+        }
+        let mut rows: Vec<Vec<LookupValue>> = vec![Vec::new(); events.iter().map(Vec::len).max().unwrap_or(0)];
+        for (row, event) in events.into_iter().flat_map(|rows| rows.into_iter().enumerate()) {
+            let mut values = event.into_values();
+            values.retain(|value| rows[row].iter().all(|known| known.id != value.id));
+            rows[row].append(&mut values);
+        }
+        for value in rows.iter().flatten().filter(|value| value.needs_repair()) {
+            self.cursor.marked_until.insert(value.id, offset + 1);
+            if value.mark == Some(LookupMark::Unfilled) {
+                self.cursor.unfilled_until = offset + 1;
+            }
+        }
+        RecordLookups(rows)
+    }
+}

@@ -1,0 +1,151 @@
+//! Whether a derived source needs a repair, and when that may begin (PROTOCOLS L R11).
+//!
+//! Every fill replaces the marked values before its entry. So a ladder has a mark only if the derived log has one after
+//! the entry that began the ladder, and nothing about repairs is stored.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
+use featuregrid_protocol::lookups::DerivedCursor;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::{LookupInput, ViewPlan};
+use featuregrid_protocol::table_log::SegmentHead;
+use featuregrid_protocol::time::Span;
+
+use crate::ownership::control::ActivationHistory;
+use crate::ports::MonotonicTime;
+
+/// Each repair reads the past of its views again.
+const PAUSE_MAX: Span = Span::seconds(6 * 3600);
+/// Between two attempts to complete a change, if other repairs are off.
+const RETRY_PAUSE: Span = Span::seconds(60);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DueRepair {
+    /// Those that may have marked values. Training sets need the repair even if there is none.
+    pub views: BTreeSet<String>,
+    /// Set if events have arrived while a backfill was changing what they look up: the entry of the last fill.
+    pub completes: Option<ControlIndex>,
+}
+
+impl DueRepair {
+    /// `heads` has the last segment of each partition of the source.
+    #[must_use]
+    pub fn of(
+        history: &ActivationHistory,
+        source: SourceId,
+        heads: &BTreeMap<PartitionId, SegmentHead>,
+    ) -> Option<Self> {
+        let plan = &history.latest().plan;
+        let own = plan.source(source).filter(|source| !source.past.is_pending)?;
+        let derived = own.derived.as_ref()?;
+        let cursors: Vec<_> =
+            heads.iter().map(|(it, head)| (plan.root_partition(*it), cursor_under(history, *it, head))).collect();
+        let reaches = |entry: ControlIndex, end: &dyn Fn(&DerivedCursor) -> Offset| {
+            let last = |(partition, cursor): &(_, _)| Some(history.index_at(*partition, end(cursor).checked_sub(1)?));
+            cursors.iter().filter_map(last).any(|index| index >= entry)
+        };
+        let is_marked =
+            |input: &LookupInput, entry| reaches(entry, &|it| it.marked_until.get(&input.id).copied().unwrap_or(0));
+        let has_marks = |view: &&ViewPlan| {
+            let since = view.ladders.iter().map(|ladder| ladder.columns[0].since).min().unwrap_or_default();
+            view.source == source && derived.inputs_of_view(view).any(|input| is_marked(input, since))
+        };
+        let views: BTreeSet<String> = plan.views.iter().filter(has_marks).map(|view| view.name.clone()).collect();
+        let fill = own.past.derived.fill.unwrap_or_default();
+        let is_due = !views.is_empty() || derived.inputs.iter().any(|input| is_marked(input, fill));
+        is_due.then(|| Self { views, completes: reaches(fill, &|cursor| cursor.unfilled_until).then_some(fill) })
+    }
+}
+
+/// The cursor of a segment. A node that has died may have copied records beyond an activation that it never saw, and
+/// those may lack any value (trace L12).
+pub(super) fn cursor_under(history: &ActivationHistory, partition: PartitionId, head: &SegmentHead) -> DerivedCursor {
+    let Some(mut cursor) = head.derived().cloned() else { return DerivedCursor::default() };
+    let plan = &history.latest().plan;
+    let inputs =
+        plan.declaring(partition.source()).filter_map(|it| it.derived(partition.source())).flat_map(|it| &it.inputs);
+    let ids: BTreeSet<_> = inputs.map(|input| input.id).collect();
+    cursor.marked_until.retain(|id, _| ids.contains(id));
+    let in_force = history.index_at(plan.root_partition(partition), head.end.saturating_sub(1));
+    if in_force > cursor.index && !enabled(Mutation::L12TrustsOldSegment) {
+        cursor.marked_until = ids.into_iter().map(|id| (id, head.end)).collect();
+        cursor.unfilled_until = head.end;
+    }
+    cursor
+}
+
+/// Spaces the repairs of one source.
+#[derive(Clone, Debug)]
+pub struct RepairSchedule {
+    /// `None` allows only the repairs that complete a change.
+    first_pause: Option<Span>,
+    last: Option<LastRepair>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LastRepair {
+    ended: MonotonicTime,
+    pause: Span,
+    completes: Option<ControlIndex>,
+}
+
+impl RepairSchedule {
+    #[must_use]
+    pub fn new(first_pause: Option<Span>) -> Self {
+        Self { first_pause, last: None }
+    }
+
+    #[must_use]
+    pub fn allows(&self, now: MonotonicTime, due: &DueRepair) -> bool {
+        let has_paused = self.last.is_none_or(|last| now - last.ended >= last.pause);
+        match due.completes {
+            Some(_) => has_paused || self.last.is_some_and(|last| last.completes != due.completes),
+            None => has_paused && self.first_pause.is_some(),
+        }
+    }
+
+    /// Notes an attempt, whatever its outcome. The pause doubles, unless twice the last one has passed.
+    pub fn note(&mut self, began: MonotonicTime, ended: MonotonicTime, due: &DueRepair) {
+        let doubled = self.last.map(|last| (began - last.ended, last.pause + last.pause));
+        let pause = match doubled {
+            Some((rest, doubled)) if rest < doubled && due.completes.is_none() => doubled.min(PAUSE_MAX),
+            _ => self.first_pause.unwrap_or(RETRY_PAUSE),
+        };
+        self.last = Some(LastRepair { ended, pause, completes: due.completes });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MARKED: DueRepair = DueRepair { views: BTreeSet::new(), completes: None };
+
+    fn minute(number: i64) -> MonotonicTime {
+        MonotonicTime(Span::seconds(60 * number).0)
+    }
+
+    #[test]
+    fn pause_doubles_up_to_six_hours_and_shrinks_after_a_quiet_time() {
+        let mut schedule = RepairSchedule::new(Some(Span::seconds(60)));
+        let mut begun = Vec::new();
+        for now in (0..1300).chain(3000..3004) {
+            if schedule.allows(minute(now), &MARKED) {
+                schedule.note(minute(now), minute(now), &MARKED);
+                begun.push(now);
+            }
+        }
+        assert_eq!(begun, [0, 1, 3, 7, 15, 31, 63, 127, 255, 511, 871, 1231, 3000, 3001, 3003]);
+    }
+
+    #[test]
+    fn change_is_completed_at_once_even_if_repairs_are_off_but_a_failure_pauses() {
+        let completing = |entry| DueRepair { completes: Some(ControlIndex(entry)), ..MARKED };
+        let mut schedule = RepairSchedule::new(None);
+        assert!(!schedule.allows(minute(0), &MARKED) && schedule.allows(minute(0), &completing(1)));
+        schedule.note(minute(0), minute(0), &completing(1));
+        assert!(!schedule.allows(minute(0), &completing(1)) && schedule.allows(minute(1), &completing(1)));
+        assert!(schedule.allows(minute(0), &completing(5)));
+    }
+}

@@ -1,0 +1,81 @@
+//! Computes the lookups of the events of a case as happened, like a training set from files.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
+use featuregrid_actors::lookups::{EventLookups, LookupEvaluator, LookupRead};
+use featuregrid_actors::training::TrainingHistoryError;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::limits::LOOKUP_WAIT_MAX;
+use featuregrid_protocol::lookups::{LookupValue, RecordLookups};
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::value::EdgePrecision;
+
+use super::{CaseReplay, EntityReadings, ReplayedRecord};
+use crate::document::CaseMistake;
+use crate::record::ACCEPTED;
+
+impl CaseReplay<'_> {
+    /// Gives a derived source the records of its parent. One that was accepted so far gets the outcome that it has here.
+    pub(super) fn derive(&mut self, source: SourceId) -> Result<(), CaseMistake> {
+        let plan = self.plan;
+        let Some(evaluator) = LookupEvaluator::of_past(plan, source) else { return Ok(()) };
+        let mut decoders = BTreeMap::new();
+        for at in 0..self.records.len() {
+            let ReplayedRecord { written, partition, raw, .. } = self.records[at];
+            if written.source != plan.root_source(source) {
+                continue;
+            }
+            let lookups =
+                self.look_up(&evaluator, &self.records[at]).map_err(|error| CaseMistake::new(written.at, error))?;
+            let new_decoder =
+                || RecordDecoder::new(Arc::clone(plan), partition.in_source(source), PartitionPosition::start(0));
+            let decoder = decoders.entry(partition).or_insert_with(new_decoder);
+            let derived = ReplayedRecord::decode(decoder, written, raw, Some(lookups.encode()));
+            let original = &mut self.records[at];
+            if original.outcome == ACCEPTED && derived.outcome != ACCEPTED {
+                original.outcome = derived.outcome;
+                original.problem =
+                    derived.problem.as_ref().map(|why| format!("in `{}`: {why}", decoder.source_plan().name));
+            }
+            self.derived.push(derived);
+        }
+        Ok(())
+    }
+
+    fn look_up(
+        &self,
+        evaluator: &LookupEvaluator,
+        record: &ReplayedRecord<'_>,
+    ) -> Result<RecordLookups, TrainingHistoryError> {
+        let mut decoder =
+            RecordDecoder::without_views(Arc::clone(self.plan), record.partition, PartitionPosition::start(0));
+        record.prepare(&mut decoder);
+        let mut events = Vec::new();
+        decoder
+            .record_and_inspect(&RawRecord { admit: true, ..record.raw }, |event| events.push(evaluator.begin(event)));
+        events.into_iter().map(|event| self.complete(evaluator, event)).collect::<Result<_, _>>().map(RecordLookups)
+    }
+
+    fn complete(
+        &self,
+        evaluator: &LookupEvaluator,
+        mut event: EventLookups,
+    ) -> Result<Vec<LookupValue>, TrainingHistoryError> {
+        for lookup in evaluator.lookups() {
+            while let Some(LookupRead { key, time, sent }) = evaluator.next_read(&mut event, lookup, LOOKUP_WAIT_MAX)
+                && let Some(selection) = evaluator.selection(lookup)
+                && let Some(view) = self.plan.view_index(&evaluator.readable().views[selection.view].name)
+            {
+                let as_of = time.unwrap_or(event.time());
+                let mut entity =
+                    EntityReadings { view, key, as_of, sent, edge: EdgePrecision::Exact, readings: Vec::new() };
+                self.compute(&mut entity)?;
+                let readings = selection.results.iter().map(|result| entity.readings[*result].clone());
+                evaluator.accept(&mut event, lookup, entity.edge, readings.collect());
+            }
+        }
+        Ok(event.into_values())
+    }
+}

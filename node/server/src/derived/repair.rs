@@ -1,0 +1,118 @@
+//! Begins the backfills that replace marked lookups, on the owner of the first range (PROTOCOLS L R11).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::lookups::{DueRepair, RepairSchedule};
+use featuregrid_actors::tables::LoadError;
+use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::tasks::TaskKind;
+use featuregrid_protocol::backfill::{BackfillEnd, FillRequest};
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::definition::DefinitionSet;
+use featuregrid_protocol::ids::{ControlIndex, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+
+use super::DerivedSources;
+use crate::changes::{ChangePlanner, ChangeRequest, PlannedChange};
+use crate::services::ACTIVATION_TIMEOUT;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+struct SourceRepairs {
+    schedule: RepairSchedule,
+    /// The ends of the parent when the marks were found. A repair before those would miss most of a backlog.
+    backlog: Option<OffsetVector>,
+}
+
+pub(super) async fn run(node: Arc<DerivedSources>) {
+    let mut all: BTreeMap<SourceId, SourceRepairs> = BTreeMap::new();
+    loop {
+        clock::next_tick(CHECK_INTERVAL).await;
+        for source in node.services.plans.latest().derived_sources() {
+            let new = || SourceRepairs { schedule: RepairSchedule::new(node.repair_pause), backlog: None };
+            all.entry(source).or_insert_with(new).check(&node, source).await;
+        }
+    }
+}
+
+impl SourceRepairs {
+    async fn check(&mut self, node: &DerivedSources, source: SourceId) {
+        let services = &node.services;
+        let history = services.plans.history();
+        let served = &history.latest().plan;
+        let name = &served.sources[usize::from(source.0)].name;
+        let is_own = services.is_coordinator() && served.backfill().is_none() && services.progress.rebuild.has_ended();
+        let Some(due) = is_own.then(|| DueRepair::of(&history, source, &node.heads(source))).flatten() else {
+            self.backlog = None;
+            return node.report(name, TaskKind::Repairs, None);
+        };
+        let backlog = self.backlog.get_or_insert_with(|| served.with_derived_ends(services.progress.log_ends()));
+        let has_caught_up = node.log_ends(source).0.iter().all(|(partition, end)| *end >= backlog.get(*partition));
+        let began = clock::monotonic();
+        if !has_caught_up || !self.schedule.allows(began, &due) {
+            return;
+        }
+        self.backlog = None;
+        let failure = match repair(node, served, name, &due).await {
+            Ok(()) => None,
+            Err(error) if error.is_permanent() => Some(error.to_string()),
+            Err(error) => return tracing::info!(source = name, %error, "the repair is tried again"),
+        };
+        failure.iter().for_each(|why| tracing::warn!(source = name, why, "approximate lookups stay, with their flags"));
+        node.report(name, TaskKind::Repairs, failure.map(|why| Err(LoadError::Refused(why.into()))));
+        self.schedule.note(began, clock::monotonic(), &due);
+    }
+}
+
+/// Returns when the backfill has ended.
+async fn repair(
+    node: &DerivedSources,
+    served: &Arc<Plan>,
+    source: &str,
+    due: &DueRepair,
+) -> Result<(), ClassifiedError> {
+    let services = &node.services;
+    let planned = match plan(node, served, source, due.views.clone()).await {
+        Err(error) if error.is_permanent() && due.views.len() > 1 => {
+            // The history may suffice for the views with shorter windows.
+            let mut possible = BTreeSet::new();
+            for view in &due.views {
+                possible.extend(plan(node, served, source, [view.clone()].into()).await.map(|_| view.clone()));
+            }
+            if possible.is_empty() { Err(error) } else { plan(node, served, source, possible).await }
+        }
+        planned => planned,
+    };
+    let begun = services.activate(&planned?.change, served.revision(), Instant::now() + ACTIVATION_TIMEOUT).await;
+    let index = begun.map_err(ClassifiedError::unavailable)?.index;
+    tracing::info!(source, %index, "a repair replaces approximate lookups");
+    let history = services.plans.wait_for(ControlIndex(index.0 + 1)).await;
+    let end = history.iter().find(|it| it.index > index).and_then(|it| services.plans.entry(it.index));
+    match end.as_ref().map(|it| &it.entry.change) {
+        Some(ControlChange::EndBackfill { end, .. }) => match end {
+            BackfillEnd::Switched => Ok(()),
+            BackfillEnd::Cancelled => Err(ClassifiedError::refused("it was cancelled")),
+            BackfillEnd::Failed(why) => Err(ClassifiedError::refused(why)),
+        },
+        _ => Err(ClassifiedError::unavailable("another change has replaced it")),
+    }
+}
+
+async fn plan(
+    node: &DerivedSources,
+    served: &Arc<Plan>,
+    source: &str,
+    rebuild: BTreeSet<String>,
+) -> Result<PlannedChange, ClassifiedError> {
+    let request = ChangeRequest {
+        definitions: DefinitionSet::of_text(&*node.services.plans.text(served.index), ""),
+        rebuild,
+        fill: FillRequest { repair: [source.to_owned()].into(), ..FillRequest::default() },
+        ..ChangeRequest::default()
+    };
+    ChangePlanner::new(&node.services).plan(Arc::clone(served), &request).await
+}

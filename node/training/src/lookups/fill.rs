@@ -1,0 +1,76 @@
+//! The fill of one derived source in a running backfill.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use featuregrid_actors::training::TrainingMode;
+use featuregrid_files::input::TableNotation;
+use featuregrid_files::past::HistoryReader;
+use featuregrid_files::schemas::RegistryClient;
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::{ControlIndex, SourceId};
+use featuregrid_protocol::import::ImportedPast;
+use featuregrid_protocol::lookups::{FillIndex, RecordSequence};
+use featuregrid_protocol::plan::{BackfillPlan, Plan};
+use featuregrid_protocol::time::Timestamp;
+
+use super::pass::LookupPass;
+use super::{LookupSources, PreparedLookups};
+use crate::events::{self, EventInput, histories};
+use crate::progress::TrainingProgress;
+use crate::{StoredPast, TrainingOptions};
+
+pub struct FillJob<'a> {
+    pub served: &'a Plan,
+    pub backfill: &'a BackfillPlan,
+    pub source: SourceId,
+    /// Takes the target of the backfill for the plan in force.
+    pub reader: HistoryReader,
+    pub registry: Option<RegistryClient>,
+    /// See [`TrainingOptions::memory`].
+    pub memory: usize,
+    pub threads: usize,
+}
+
+impl FillJob<'_> {
+    /// Stores the blocks, and returns their index. The event history must have all that is needed, and the derived
+    /// sources that are looked up must have their fills.
+    ///
+    /// # Errors
+    /// An object is damaged or gone, the store does not answer, or the disk is full.
+    pub fn run(self, progress: &TrainingProgress) -> anyhow::Result<FillIndex> {
+        let Self { served, backfill, source, reader, registry, memory, threads } = self;
+        let target = &backfill.target.sources[usize::from(source.0)];
+        let request = &backfill.request;
+        // This is the remedy for a damaged fill, and so must not need its objects.
+        let starts_over = request.fill.allow_gap && request.fill.refill.contains(&target.name);
+        let last = served.source(source).and_then(|source| source.past.derived.fill).filter(|_| !starts_over);
+        let mut earlier = reader.fills(&target.name).open(last)?;
+        let FillIndex { mut blocks, ends: settled, has_inherited, .. } = std::mem::take(&mut earlier.index);
+        let imports: BTreeSet<_> =
+            target.past.import.iter().flat_map(ImportedPast::intervals).map(|it| it.id).collect();
+        blocks.retain(|place, _| !matches!(place.sequence, RecordSequence::Import(id) if !imports.contains(&id)));
+        let own = backfill.at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
+        let ends = own.map(|(partition, end)| (partition.number(), *end)).collect();
+        earlier.index = FillIndex { blocks, ends, ..FillIndex::default() };
+
+        // In a plan without earlier versions, every column has all events that are read.
+        let inputs = &[EventInput::History(reader)];
+        let plan = definition::compile(&request.definitions, "the control log", None, ControlIndex(0))?;
+        let plan = &Arc::new(StoredPast::read(&plan, inputs)?.apply(&plan));
+        let (id, reader) = plan.source_id(&target.name).zip(histories(inputs).next()).context("the source is gone")?;
+        let fill = backfill.fills.get(&source).context("the backfill has no fill of the source")?;
+        let times = if has_inherited { Some(Timestamp::MIN..Timestamp::MAX) } else { fill.times() };
+        let groups = events::list_unfilled(plan, reader, id, times.as_ref(), &settled)?;
+
+        let notation = TableNotation::default();
+        let options =
+            &TrainingOptions { known: TrainingMode::AsHappened, order: None, memory, threads, registry, notation };
+        let mut prepared = PreparedLookups::default();
+        LookupPass::new(LookupSources { plan, inputs, options, progress }, id, earlier, Some(fill))?
+            .run(&groups, &mut prepared)?;
+        let index = prepared.sources.remove(&id).map(|filled| filled.index).unwrap_or_default();
+        Ok(FillIndex { warnings: prepared.warnings.into_keys().collect(), ..index })
+    }
+}

@@ -1,0 +1,211 @@
+//! Reads the events of a derived source, and stores the lookups of those that need any, in batches that fit in memory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+use featuregrid_actors::lookups::{EventLookups, LookupEvaluator};
+use featuregrid_files::event_files::{FileRecord, InputPiece, RecordVisitor, RowOfBlock, SharedSchemas};
+use featuregrid_files::past::FilledLookups;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::lookups::{LookupValue, RecordLookups};
+use featuregrid_protocol::plan::{FillPlan, SourcePlan};
+use featuregrid_protocol::position::PartitionPosition;
+
+use super::answers::PastAnswers;
+use super::{LookupSources, PreparedLookups};
+use crate::events::{self, FileGroup};
+
+/// The share of the memory for a batch. Its queries need about as much again, and the rest is for looked-up rows.
+const BATCH_SHARE: usize = 4;
+/// Each batch replays the looked-up rows, so tiny ones would never end.
+const BATCH_BYTES_MIN: usize = 4 << 20;
+
+/// Answers the reads of a batch.
+type CompleteBatch<'c> = dyn FnMut(&LookupEvaluator, &mut [EventLookups]) -> anyhow::Result<()> + 'c;
+
+pub(crate) struct LookupPass<'a> {
+    sources: LookupSources<'a>,
+    pub(crate) id: SourceId,
+    /// The offset of the first record of a partition, if its records have none.
+    pub(crate) first_offset: &'a dyn Fn(PartitionId) -> Offset,
+    source: &'a SourcePlan,
+    evaluator: LookupEvaluator,
+    /// `None` if the records are the parent's, and all values are computed.
+    fill: Option<&'a FillPlan>,
+    earlier: FilledLookups,
+    /// For a fill, its index has the offsets at which the pass ends.
+    filled: FilledLookups,
+    decoders: BTreeMap<PartitionId, RecordDecoder>,
+    records: Vec<BatchRecord>,
+    /// Those of `records`, in their order.
+    events: Vec<EventLookups>,
+    bytes: usize,
+}
+
+struct BatchRecord {
+    partition: PartitionId,
+    offset: Offset,
+    events: usize,
+}
+
+impl<'a> LookupPass<'a> {
+    pub(super) fn new(
+        sources: LookupSources<'a>,
+        id: SourceId,
+        earlier: FilledLookups,
+        fill: Option<&'a FillPlan>,
+    ) -> anyhow::Result<Self> {
+        Ok(Self {
+            sources,
+            id,
+            first_offset: &|_| 0,
+            source: &sources.plan.sources[usize::from(id.0)],
+            evaluator: LookupEvaluator::of_past(sources.plan, id).context("the source is not derived")?,
+            fill,
+            filled: earlier.clone(),
+            earlier,
+            decoders: BTreeMap::new(),
+            records: Vec::new(),
+            events: Vec::new(),
+            bytes: 0,
+        })
+    }
+
+    pub(super) fn run(self, groups: &[FileGroup], prepared: &mut PreparedLookups) -> anyhow::Result<()> {
+        let mut answers = PastAnswers::new(self.sources, self.id);
+        self.run_with(groups, prepared, &mut |evaluator, events| answers.complete(evaluator, events))?;
+        answers.report(prepared);
+        Ok(())
+    }
+
+    pub(crate) fn run_with(
+        mut self,
+        groups: &[FileGroup],
+        prepared: &mut PreparedLookups,
+        complete: &mut CompleteBatch<'_>,
+    ) -> anyhow::Result<()> {
+        let LookupSources { plan, inputs, options, progress } = self.sources;
+        events::split(plan, inputs, groups, options, &mut |piece| {
+            let InputPiece::Records(block) = piece else { return Ok(()) };
+            progress.check()?;
+            block.read(0..block.row_count(), &mut BlockScan { pass: &mut self, schemas: &block.schemas })?;
+            progress.records.add(block.row_count() as u64);
+            if self.bytes < (options.memory / BATCH_SHARE).max(BATCH_BYTES_MIN) {
+                Ok(())
+            } else {
+                self.end_batch(complete)
+            }
+        })?;
+        self.end_batch(complete)?;
+        self.filled.flush()?;
+        prepared.sources.insert(self.id, self.filled);
+        Ok(())
+    }
+
+    fn has_records_of(&self, source: SourceId) -> bool {
+        self.sources.plan.root_source(source) == self.sources.plan.root_source(self.id)
+    }
+
+    fn next_offset(&self, partition: PartitionId) -> Offset {
+        self.decoders.get(&partition).map_or_else(|| (self.first_offset)(partition), |decoder| decoder.position().next)
+    }
+
+    /// Adds a record to the batch, unless it has all its values. `decode` passes on its events.
+    fn add(
+        &mut self,
+        partition: PartitionId,
+        offset: Offset,
+        decode: impl FnOnce(&mut RecordDecoder, &mut dyn FnMut(&ParsedRecord<'_>)) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let end = || self.filled.index.ends.get(&partition.number()).copied().unwrap_or(0);
+        if self.fill.is_some() && !partition.is_import() && offset >= end() {
+            return Ok(());
+        }
+        let new =
+            || RecordDecoder::without_views(Arc::clone(self.sources.plan), partition, PartitionPosition::start(0));
+        let decoder = self.decoders.entry(partition).or_insert_with(new);
+        match self.fill {
+            Some(_) => self.earlier.prepare(decoder, offset)?,
+            None => decoder.set_filled_lookups(Some(&[])),
+        }
+        let first = self.events.len();
+        decode(decoder, &mut |event| self.events.push(self.evaluator.begin(event)))?;
+        let events = &mut self.events[first..];
+        if let Some(fill) = self.fill {
+            let recorded = decoder.take_lookups();
+            // The same rows may have been imported before, with other events around them.
+            let imported = fill.imported.as_ref().filter(|_| partition.is_import());
+            let known = events
+                .iter_mut()
+                .enumerate()
+                .filter(|(_, it)| imported.is_none_or(|times| !times.contains(&it.time())));
+            known.for_each(|(row, event)| event.recall(recorded.of_row(row), fill));
+        }
+        if events.iter().all(EventLookups::is_complete) {
+            self.events.truncate(first);
+        } else {
+            self.bytes += size_of::<BatchRecord>() + events.iter().map(EventLookups::bytes).sum::<usize>();
+            self.records.push(BatchRecord { partition, offset, events: events.len() });
+        }
+        Ok(())
+    }
+
+    fn end_batch(&mut self, complete: &mut CompleteBatch<'_>) -> anyhow::Result<()> {
+        complete(&self.evaluator, &mut self.events)?;
+        let index = &mut self.filled.index;
+        index.computed += self.events.iter().map(|event| self.evaluator.count_computed(event)).sum::<u64>();
+        index.corrected += self.events.iter().filter(|event| event.is_corrected()).count() as u64;
+        let mut events = self.events.drain(..);
+        for BatchRecord { partition, offset, events: count } in self.records.drain(..) {
+            let lookups = RecordLookups(events.by_ref().take(count).map(EventLookups::into_values).collect());
+            self.filled.index.has_inherited |= lookups.0.iter().flatten().any(LookupValue::needs_repair);
+            self.filled.set(self.source, partition, offset, lookups.encode())?;
+        }
+        self.bytes = 0;
+        Ok(())
+    }
+}
+
+/// Admits all records: whether one counts is decided when it is read with its lookups.
+struct BlockScan<'s, 'a> {
+    pass: &'s mut LookupPass<'a>,
+    schemas: &'s SharedSchemas,
+}
+
+impl RecordVisitor for BlockScan<'_, '_> {
+    fn record(&mut self, default: SourceId, record: &FileRecord<'_>, _: RowOfBlock<'_>) -> anyhow::Result<()> {
+        let Self { pass, schemas } = self;
+        if !pass.has_records_of(record.source(pass.sources.plan, default)?) {
+            return Ok(());
+        }
+        let (partition, raw) = record.to_raw(pass.sources.plan, pass.id, |partition| pass.next_offset(partition))?;
+        pass.add(partition, raw.offset, |decoder, take| {
+            schemas.prepare(decoder, record, &raw)?;
+            decoder.record_and_inspect(&RawRecord { admit: true, ..raw }, take);
+            Ok(())
+        })
+    }
+
+    fn event(
+        &mut self,
+        source: SourceId,
+        record: &FileRecord<'_>,
+        fields: &[DecodedField<'_>],
+        _: RowOfBlock<'_>,
+    ) -> anyhow::Result<()> {
+        let pass = &mut *self.pass;
+        if !pass.has_records_of(source) {
+            return Ok(());
+        }
+        let (partition, event) =
+            record.to_event(pass.sources.plan, pass.id, fields, |partition| pass.next_offset(partition))?;
+        pass.add(partition, event.offset, |decoder, take| {
+            if decoder.event(&ParsedRecord { admit: true, ..event }).is_some_and(RecordOutcome::is_accepted) {
+                take(&ParsedRecord { fields: &decoder.all_fields(&event), ..event });
+            }
+            Ok(())
+        })
+    }
+}

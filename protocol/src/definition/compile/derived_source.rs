@@ -1,0 +1,81 @@
+//! Finds the parents of derived sources, and an order in which each follows the views that it looks up.
+
+use crate::definition::draft::derived_source::{DerivedSourceDraft, LookupDraft};
+use crate::definition::draft::{SourceDraft, ViewDraft};
+use crate::definition::shape::reject;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::LocatedText;
+use crate::ids::SourceId;
+
+#[derive(Clone, Copy)]
+pub(super) struct DerivedEntry<'d> {
+    /// Its index among the sources.
+    pub(super) at: usize,
+    pub(super) parent: SourceId,
+    pub(super) name: &'d str,
+    pub(super) draft: &'d DerivedSourceDraft,
+}
+
+/// Leaves out those with an error. `views` has each view with the index of its source.
+pub(super) fn in_order<'d>(
+    sources: &[Option<&'d SourceDraft>],
+    views: &[(usize, &ViewDraft)],
+    errors: &mut ErrorCollector,
+) -> Vec<DerivedEntry<'d>> {
+    let entries = sources.iter().enumerate().filter_map(|(at, source)| {
+        let SourceDraft { name, derived, .. } = (*source)?;
+        let draft = derived.as_ref()?;
+        let parent = find_parent(&name.value, draft.parent.as_ref()?, sources, errors)?;
+        Some(DerivedEntry { at, parent, name: &name.value, draft })
+    });
+    let mut left: Vec<DerivedEntry<'d>> = entries.collect();
+    let mut ordered = Vec::new();
+    while let Some(next) = left.iter().position(|entry| entry.waits_for(&left, views).is_none()) {
+        ordered.push(left.remove(next));
+    }
+    // Each of the others waits for one of them, so that many steps end inside a cycle.
+    let step = |entry: &DerivedEntry<'d>| entry.waits_for(&left, views);
+    let cyclic = std::iter::successors(left.first().copied(), |it| step(it).map(|(_, next)| next)).nth(left.len());
+    if let Some((entry, (LookupDraft { join, .. }, _))) = cyclic.and_then(|entry| Some((entry, step(&entry)?))) {
+        let [name, lookup, view] = [entry.name, &join.name.value, &join.view.value].map(quoted);
+        let advice = "look up a view of the parent, or move this lookup to a second derived source";
+        errors.add(
+            join.view.at,
+            format!("lookup {lookup}: {view} depends on source {name} itself, which is a cycle; {advice}"),
+        );
+    }
+    ordered
+}
+
+impl<'d> DerivedEntry<'d> {
+    /// A lookup of a view of one of the `others`, and that source.
+    fn waits_for(&self, others: &[Self], views: &[(usize, &ViewDraft)]) -> Option<(&'d LookupDraft, Self)> {
+        self.draft.lookups.iter().flatten().find_map(|lookup| {
+            let (source, _) = views.iter().find(|(_, view)| view.name.value == lookup.join.view.value)?;
+            Some((lookup, *others.iter().find(|other| other.at == *source)?))
+        })
+    }
+}
+
+fn find_parent(
+    name: &str,
+    parent: &LocatedText,
+    sources: &[Option<&SourceDraft>],
+    errors: &mut ErrorCollector,
+) -> Option<SourceId> {
+    let owner = format!("source {}, `from`", quoted(name));
+    let shown = quoted(&parent.value);
+    let Some(at) = sources.iter().position(|source| source.is_some_and(|it| it.name.value == parent.value)) else {
+        let known = sources.iter().flatten().filter(|it| it.table.is_none() && it.derived.is_none());
+        let message = format!("{owner}: there is no source {shown}");
+        errors.add_unknown(parent.at, message, &parent.value, known.map(|it| it.name.value.as_str()));
+        return None;
+    };
+    let problem = match sources[at]? {
+        _ if parent.value == name => "is this source itself, which is a cycle; name the source of a topic",
+        SourceDraft { table: Some(_), .. } => "is a table; name the source of a topic, and put the table under `with`",
+        SourceDraft { derived: Some(_), .. } => "is derived itself; name its parent, and put its views under `with`",
+        _ => return Some(SourceId(at as u16)),
+    };
+    reject(errors, parent.at, format!("{owner}: {shown} {problem}"))
+}

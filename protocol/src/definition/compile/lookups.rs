@@ -1,0 +1,291 @@
+//! Resolves the lookups and the fields of one derived source.
+
+use std::collections::BTreeMap;
+
+use super::fields::FieldResolver;
+use super::{canonical, joined, wide};
+use crate::definition::draft::DefinitionsDraft;
+use crate::definition::draft::derived_source::{ComputedFieldDraft, DerivedSourceDraft, LookupDraft};
+use crate::definition::draft::joined::JoinDraft;
+use crate::definition::meaning::result_meaning;
+use crate::definition::shape::reject;
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::LocatedText;
+use crate::expression::{self, Expression, NameResolver, ResultType, SyntaxKind, SyntaxTree, ValueType, request_name};
+use crate::ids::SourceId;
+use crate::limits::LOOKUP_ROUNDS_MAX;
+use crate::number::NumericDomain;
+use crate::plan::{
+    DerivedPlan, FieldKind, FieldPlan, FormulaInput, JoinKey, LookupInput, LookupPlan, MeasureType, RecordPart,
+    SourcePlan, TableValue, ViewPlan,
+};
+use crate::time::Span;
+
+/// The default `wait` for a table from a topic, whose row is often produced together with the event.
+const TOPIC_WAIT: Span = Span::seconds(2);
+/// Fields are inlined into each other, so a chain of them could double in size with each.
+const FIELD_PARTS_MAX: usize = 256;
+
+/// What is compiled so far.
+pub(super) struct LookupScope<'a> {
+    pub(super) file: &'a DefinitionsDraft,
+    pub(super) sources: &'a [Option<SourcePlan>],
+    pub(super) views: &'a [ViewPlan],
+}
+
+struct LookupResolver<'a, 'd> {
+    fields: &'a mut FieldResolver<'d>,
+    errors: &'a mut ErrorCollector,
+    /// The fields that use a name which is not known yet.
+    waiting: Vec<&'d ComputedFieldDraft>,
+    /// Each `LOOKUP.RESULT` of the source.
+    uses: Vec<LocatedText>,
+    slots: Vec<FieldPlan>,
+    derived: DerivedPlan,
+}
+
+impl LookupScope<'_> {
+    /// Returns the source with the name and the past of its parent. `fields` has those of the parent, and gets the rest.
+    pub(super) fn resolve<'d>(
+        &self,
+        draft: &'d DerivedSourceDraft,
+        parent: SourceId,
+        fields: &mut FieldResolver<'d>,
+        errors: &mut ErrorCollector,
+    ) -> Option<SourcePlan> {
+        let lookups = draft.lookups.as_ref()?;
+        let own = draft.fields.as_ref()?;
+        let inherited = self.sources[usize::from(parent.0)].as_ref()?;
+        let errors_before = errors.len();
+        for ComputedFieldDraft { name, .. } in own.iter().filter(|field| fields.contains(&field.name.value)) {
+            let [field, parent] = [name.value.as_str(), &inherited.name].map(quoted);
+            errors.add(name.at, format!("the field {field} is inherited from {parent}; remove or rename this one"));
+        }
+        let uses = find_uses(lookups, own, errors);
+        let views = lookups.iter().map(|it| joined::find_view("lookup", &it.join, self.file, self.views, errors));
+        let views: Option<Vec<usize>> = Vec::from_iter(views).into_iter().collect();
+        let views = views.filter(|_| errors.len() == errors_before)?;
+        let derived = DerivedPlan {
+            parent,
+            parent_name: inherited.name.clone(),
+            inherited: inherited.fields.len(),
+            every: draft.every,
+            lookups: Vec::new(),
+            inputs: Vec::new(),
+        };
+        let slots = inherited.fields.clone();
+        let mut resolver = LookupResolver { fields, errors, waiting: own.iter().collect(), uses, slots, derived };
+        for (lookup, view) in lookups.iter().zip(views.into_iter().map(|view| &self.views[view])) {
+            resolver.add_ready_fields();
+            resolver.add_lookup(lookup, self.sources[usize::from(view.source.0)].as_ref()?, view)?;
+        }
+        resolver.add_ready_fields();
+        if let Some(ComputedFieldDraft { name, .. }) = resolver.waiting.first() {
+            let problem = "is computed from fields that use each other, which is a cycle; write one without the others";
+            return reject(resolver.errors, name.at, format!("the field {} {problem}", quoted(&name.value)));
+        }
+        Some(SourcePlan { fields: resolver.slots, derived: Some(resolver.derived), ..inherited.clone() })
+    }
+}
+
+/// The distinct names `LOOKUP.RESULT` in keys and fields.
+fn find_uses(lookups: &[LookupDraft], fields: &[ComputedFieldDraft], errors: &mut ErrorCollector) -> Vec<LocatedText> {
+    let keys = lookups.iter().flat_map(|lookup| lookup.join.key.iter().flatten()).map(|(_, formula)| formula);
+    let known = || lookups.iter().map(|lookup| lookup.join.name.value.as_str());
+    let mut uses: Vec<LocatedText> = Vec::new();
+    for used in keys.chain(fields.iter().map(|field| &field.formula)).flat_map(SyntaxTree::names) {
+        match used.value.split_once('.').filter(|_| request_name(&used.value).is_none()) {
+            Some((name, _)) if known().all(|lookup| lookup != name) => {
+                errors.add_unknown(used.at, format!("this source has no lookup {}", quoted(name)), name, known());
+            }
+            Some(_) if uses.iter().all(|other| other.value != used.value) => uses.push(used),
+            _ => {}
+        }
+    }
+    uses
+}
+
+impl LookupResolver<'_, '_> {
+    /// Whether a name is that of a result or a field which comes later.
+    fn is_later(&self, name: &str) -> bool {
+        let mut own = self.uses.iter().chain(self.waiting.iter().map(|field| &field.name));
+        own.any(|it| it.value == name) && !self.fields.contains(name)
+    }
+
+    fn add_ready_fields(&mut self) {
+        while let Some(at) =
+            self.waiting.iter().position(|it| it.formula.names().iter().all(|name| !self.is_later(&name.value)))
+        {
+            let ComputedFieldDraft { name, formula } = self.waiting.remove(at);
+            let mut checked = expression::check(formula, None, self.fields, self.errors);
+            let mut parts = 0;
+            checked.iter().for_each(|checked| checked.visit(&mut |part| parts += part.arguments().len().min(1)));
+            if parts > FIELD_PARTS_MAX {
+                let problem = format!("has more than {FIELD_PARTS_MAX} operations with the fields that it uses");
+                checked = reject(self.errors, name.at, format!("{} {problem}; simplify it", quoted(&name.value)));
+            }
+            self.fields.add_computed(&name.value, checked);
+        }
+    }
+
+    fn add_lookup(&mut self, draft: &LookupDraft, source: &SourcePlan, view: &ViewPlan) -> Option<()> {
+        let LocatedText { at, value: name } = &draft.join.name;
+        let follows_topic = view.table.is_some() && source.files().is_none();
+        let mut lookup = LookupPlan {
+            name: name.clone(),
+            view: view.name.clone(),
+            key: self.key(&draft.join, view)?,
+            request: BTreeMap::new(),
+            wait: draft.wait.unwrap_or(if follows_topic { TOPIC_WAIT } else { Span(0) }),
+        };
+        let mut uses = self.uses.clone();
+        uses.retain(|used| used.value.split_once('.').is_some_and(|(prefix, _)| prefix == name));
+        if uses.is_empty() {
+            let example = view.results().next().unwrap_or_default();
+            let advice = format!("add one such as `{example}: {name}.{example}`, or remove the lookup");
+            return reject(self.errors, *at, format!("no field uses lookup {}; {advice}", quoted(name)));
+        }
+        let added: Vec<_> = uses.iter().map(|used| self.add_input(used, &mut lookup, source, view)).collect();
+        added.into_iter().collect::<Option<()>>()?;
+        self.derived.lookups.push(lookup);
+        if self.round(self.derived.lookups.len() - 1) > LOOKUP_ROUNDS_MAX {
+            let problem = format!("needs more than {LOOKUP_ROUNDS_MAX} rounds of lookups for its key, the limit");
+            let advice = "put the key into an earlier table, or use a second derived source";
+            return reject(self.errors, *at, format!("lookup {} {problem}; {advice}", quoted(name)));
+        }
+        Some(())
+    }
+
+    fn round(&self, lookup: usize) -> usize {
+        let earlier = self.derived.needs(lookup).into_iter().map(|input| self.derived.inputs[input].lookup);
+        1 + earlier.map(|lookup| self.round(lookup)).max().unwrap_or(0)
+    }
+
+    fn key(&mut self, join: &JoinDraft, view: &ViewPlan) -> Option<Vec<JoinKey>> {
+        let owner = format!("lookup {}", quoted(&join.name.value));
+        let written = join.key.as_deref().unwrap_or_default();
+        joined::check_key_names(&format!("{owner}, `key`"), written, view, self.errors)?;
+        let parts = view.keys.iter().map(|(name, _)| {
+            if let Some((_, formula)) = written.iter().find(|(part, _)| part.value == *name) {
+                return self.written_key(&owner, formula);
+            }
+            let field = LocatedText { at: join.view.at, value: name.clone() };
+            let problem = format!("a join key of {}; add `key: {{ {name}: FIELD }}`", quoted(&view.name));
+            self.require_field(&owner, &field, &problem)?;
+            self.fields.key(&field, self.errors)
+        });
+        Vec::from_iter(parts).into_iter().collect()
+    }
+
+    fn written_key(&mut self, owner: &str, formula: &SyntaxTree) -> Option<JoinKey> {
+        let names = formula.names();
+        names.iter().try_for_each(|name| self.require_earlier(owner, name))?;
+        if let (SyntaxKind::Name(_), [name]) = (&formula.shape, &names[..]) {
+            return self.fields.key(name, self.errors);
+        }
+        let checked = expression::check(formula, None, self.fields, self.errors)?;
+        joined::check_key_type(owner, formula, checked, self.errors).map(JoinKey::Computed)
+    }
+
+    fn require_earlier(&mut self, owner: &str, name: &LocatedText) -> Option<()> {
+        if !self.is_later(&name.value) {
+            return Some(());
+        }
+        let advice = "a lookup can use only those above it, so that there is no cycle; change their order";
+        reject(self.errors, name.at, format!("{owner}: {} is not known yet; {advice}", quoted(&name.value)))
+    }
+
+    /// `purpose` says what the field is needed as, and what to do.
+    fn require_field(&mut self, owner: &str, name: &LocatedText, purpose: &str) -> Option<()> {
+        self.require_earlier(owner, name)?;
+        if self.fields.contains(&name.value) {
+            return Some(());
+        }
+        reject(self.errors, name.at, format!("{owner}: the source has no field {}, {purpose}", quoted(&name.value)))
+    }
+
+    fn add_input(
+        &mut self,
+        used: &LocatedText,
+        lookup: &mut LookupPlan,
+        source: &SourcePlan,
+        view: &ViewPlan,
+    ) -> Option<()> {
+        let (_, name) = used.value.split_once('.')?;
+        let result = view.result_index(name);
+        if result.is_none() && view.sequence_fields(name).is_empty() {
+            let message = format!("there is no result {} in {}", quoted(name), quoted(&view.name));
+            self.errors.add_unknown(used.at, message, name, view.results());
+            return None;
+        }
+        let Some((result, ResultType::Scalar(of))) = result.map(|result| (result, view.result_type(result))) else {
+            let of =
+                result.map_or_else(|| "a list of records".to_owned(), |result| view.result_type(result).to_string());
+            let advice = "a lookup gives single values, so compute one in its view, or read this in a joined view";
+            return reject(self.errors, used.at, format!("{} is {of}; {advice}", quoted(&used.value)));
+        };
+        let request = self.request_values(used, lookup, view, result)?;
+        let id = canonical::lookup_id(lookup, &result_meaning(source, view, result), &request, self.fields);
+        lookup.request.extend(request);
+        // Column ids have the path of a field, and so change with the lookup.
+        let field = |name: &str, part: &str, kind| FieldPlan {
+            from: RecordPart::Lookups,
+            ..FieldPlan::plain(name, &[&format!("{:016x}", id.0), part], Some(kind))
+        };
+        let value = field(&used.value, "value", field_kind(of, is_wide(source, view, result)));
+        let mark = field(&format!("{}.mark", used.value), "mark", FieldKind::Text);
+        let lookup = self.derived.lookups.len();
+        self.derived.inputs.push(LookupInput { id, lookup, result: name.to_owned(), slot: self.slots.len() });
+        self.slots.extend([value.clone(), mark.clone()]);
+        self.fields.add_lookup(value, mark);
+        Some(())
+    }
+
+    fn request_values(
+        &mut self,
+        used: &LocatedText,
+        lookup: &LookupPlan,
+        view: &ViewPlan,
+        result: usize,
+    ) -> Option<BTreeMap<String, Expression>> {
+        let owner = format!("lookup {}", quoted(&lookup.name));
+        let mut values = BTreeMap::new();
+        for input in view.formula_inputs(result) {
+            let FormulaInput::Request(sent) = input else { continue };
+            let name = LocatedText { at: used.at, value: view.request[sent].name.clone() };
+            let ResultType::Scalar(of) = view.request[sent].kind.into() else {
+                let problem = "is a list, which no event has; look up a result that does not use it";
+                return reject(
+                    self.errors,
+                    used.at,
+                    format!("{owner}: request value {} {problem}", quoted(&name.value)),
+                );
+            };
+            self.require_field(&owner, &name, &format!("a request value of {}; add it", quoted(&view.name)))?;
+            let value = self.fields.resolve(&name, Some(of.class()), self.errors)?;
+            values.insert(name.value, value);
+        }
+        Some(values)
+    }
+}
+
+fn field_kind(of: ValueType, is_wide: bool) -> FieldKind {
+    match of {
+        ValueType::Bool => FieldKind::Bool,
+        ValueType::Int => FieldKind::Number(NumericDomain::Int),
+        ValueType::Decimal(scale) if is_wide => FieldKind::WideDecimal(scale),
+        ValueType::Decimal(scale) => FieldKind::Number(NumericDomain::Decimal(scale)),
+        ValueType::Float => FieldKind::Float,
+        ValueType::Text => FieldKind::Text,
+        ValueType::Timestamp => FieldKind::Timestamp,
+    }
+}
+
+/// Whether a result is computed from a `decimal(38, s)`.
+fn is_wide(source: &SourcePlan, view: &ViewPlan, result: usize) -> bool {
+    if let Some(TableValue::Scalar(value)) = view.table.as_ref().map(|row| &row.fields[result].value) {
+        return wide::is_wide(value, &|slot| source.fields[slot].is_wide());
+    }
+    let mut measures = view.features_behind(result).map(|it| view.ladders[it.ladder].columns[it.column].measure);
+    measures.any(|measure| matches!(view.measures[measure].items(), MeasureType::WideDecimals(_)))
+}

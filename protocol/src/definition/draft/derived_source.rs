@@ -1,0 +1,166 @@
+//! Parses a derived source: its parent, its lookups and its fields.
+
+use std::ops::RangeInclusive;
+
+use super::joined::{self, JoinDraft};
+use super::{SourceDraft, joined_expression};
+use crate::definition::shape::{SectionKeys, YamlSection, check_name, duration, reject, with_metadata};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
+use crate::expression::SyntaxTree;
+use crate::format_level::FormatLevel;
+use crate::limits::{FIELDS_MAX, LOOKUP_WAIT_MAX, LOOKUPS_MAX};
+use crate::plan::{LatePolicy, LatenessClock, ReadingVersion, UndatedPolicy};
+use crate::time::Span;
+use crate::yaml::{YamlNode, YamlValue};
+
+const INHERITED: &str =
+    "belongs to the parent, which `from` names; a source with lookups has only `from`, `every`, `with` and `fields`";
+
+pub(super) const DERIVED_SOURCE: SectionKeys = SectionKeys {
+    known: with_metadata!["from", "every", "with", "fields"],
+    unsupported: &[
+        ("kafka", INHERITED),
+        ("format", INHERITED),
+        ("reading", INHERITED),
+        ("explode", INHERITED),
+        ("event_timestamp", INHERITED),
+        ("event_id", INHERITED),
+        ("allowed_lateness", INHERITED),
+        ("max_skew", INHERITED),
+        ("slack", INHERITED),
+        ("where", "is not a key of a source; move it to its feature views"),
+    ],
+};
+pub(super) const LOOKUP: SectionKeys = SectionKeys { known: &["view", "key", "wait"], unsupported: &[] };
+pub(super) const FIELD: SectionKeys = SectionKeys {
+    known: &["expr"],
+    unsupported: &[
+        ("path", "reads the record; declare this field in the parent"),
+        ("type", "follows from the expression; remove it, or convert the value, for example with decimal(..., 2)"),
+    ],
+};
+
+const EVERY: Span = Span::seconds(1);
+/// Each segment is a billed write, and reads with a token wait for the next one.
+const EVERY_RANGE: RangeInclusive<Span> = Span::millis(100)..=Span::seconds(60);
+
+/// A part with an error is `None`.
+#[derive(Debug)]
+pub(in crate::definition) struct DerivedSourceDraft {
+    pub(in crate::definition) parent: Option<LocatedText>,
+    pub(in crate::definition) every: Span,
+    pub(in crate::definition) lookups: Option<Vec<LookupDraft>>,
+    pub(in crate::definition) fields: Option<Vec<ComputedFieldDraft>>,
+}
+
+#[derive(Debug)]
+pub(in crate::definition) struct LookupDraft {
+    pub(in crate::definition) join: JoinDraft,
+    /// `None` for the default of its view.
+    pub(in crate::definition) wait: Option<Span>,
+}
+
+#[derive(Debug)]
+pub(in crate::definition) struct ComputedFieldDraft {
+    pub(in crate::definition) name: LocatedText,
+    pub(in crate::definition) formula: SyntaxTree,
+}
+
+pub(super) fn read(
+    name: LocatedText,
+    node: &YamlNode,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<SourceDraft> {
+    let at = name.at;
+    errors.require_level(FormatLevel::FOUR, at, "a derived source");
+    let section = YamlSection::with_keys(node, at, format!("source {}", quoted(&name.value)), &DERIVED_SOURCE, errors)?;
+    let every = section.get("every").and_then(|node| span_within(node, &section.label("every"), EVERY_RANGE, errors));
+    let derived = DerivedSourceDraft {
+        parent: section
+            .require("from", "from: payments", errors)
+            .and_then(|it| it.word(&section.label("from"), errors)),
+        every: every.unwrap_or(EVERY),
+        lookups: lookups(&section, text, errors),
+        fields: fields(&section, text, errors),
+    };
+    let unset = LocatedValue { at, value: Span(0) };
+    Some(SourceDraft {
+        name,
+        topic: None,
+        format: None,
+        fields: None,
+        reading: LocatedValue { at, value: ReadingVersion::default() },
+        event_timestamp: None,
+        event_id: None,
+        explode: None,
+        allowed_lateness: unset,
+        max_skew: unset,
+        slack: unset,
+        dedup_window: None,
+        lateness_clock: LocatedValue { at, value: LatenessClock::default() },
+        late_policy: LatePolicy::default(),
+        undated: UndatedPolicy::default_of(ReadingVersion::default()),
+        table: None,
+        derived: Some(derived),
+    })
+}
+
+fn lookups(source: &YamlSection<'_>, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Vec<LookupDraft>> {
+    let node = source.require("with", "with: { merchant: merchants }", errors)?;
+    let what = source.label("with");
+    let entries = YamlSection::open(node, node.at, &what, errors)?.entries;
+    if entries.is_empty() {
+        return reject(errors, node.at, format!("{what} is empty; add a lookup, or move the fields to the parent"));
+    }
+    if let Some((extra, _)) = entries.get(LOOKUPS_MAX) {
+        let advice = "move some to another derived source";
+        return reject(errors, extra.at, format!("{what}: the limit is {LOOKUPS_MAX} lookups; {advice}"));
+    }
+    let lookups = entries.iter().map(|(name, node)| {
+        let what = format!("lookup {}, `wait`", quoted(&name.value));
+        let wait = node.member("wait").and_then(|node| span_within(node, &what, Span(0)..=LOOKUP_WAIT_MAX, errors));
+        Some(LookupDraft { join: joined::join("lookup", &LOOKUP, name, node, text, errors)?, wait })
+    });
+    Vec::from_iter(lookups).into_iter().collect()
+}
+
+fn fields(
+    source: &YamlSection<'_>,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<Vec<ComputedFieldDraft>> {
+    let node = source.require("fields", "fields: { category: merchant.category }", errors)?;
+    let entries = YamlSection::open(node, node.at, source.label("fields"), errors)?.entries;
+    if let Some((extra, _)) = entries.get(FIELDS_MAX) {
+        return reject(errors, extra.at, format!("a source can have at most {FIELDS_MAX} fields"));
+    }
+    let fields = entries.iter().map(|(name, node)| {
+        check_name(name, "a field", errors);
+        let owner = format!("field {}", quoted(&name.value));
+        let node = match node.value {
+            YamlValue::Map(_) => YamlSection::with_keys(node, name.at, &owner, &FIELD, errors)?.require(
+                "expr",
+                "expr: merchant.category",
+                errors,
+            )?,
+            _ => node,
+        };
+        Some(ComputedFieldDraft { name: name.clone(), formula: joined_expression(node, &owner, text, errors)? })
+    });
+    Vec::from_iter(fields).into_iter().collect()
+}
+
+fn span_within(
+    node: &YamlNode,
+    what: &str,
+    allowed: RangeInclusive<Span>,
+    errors: &mut ErrorCollector,
+) -> Option<Span> {
+    let span = duration(&node.word(what, errors)?, what, errors)?;
+    if allowed.contains(&span) {
+        return Some(span);
+    }
+    reject(errors, node.at, format!("{what}: {span} is out of range; write {} to {}", allowed.start(), allowed.end()))
+}

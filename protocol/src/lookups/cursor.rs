@@ -1,0 +1,65 @@
+//! What a segment of a derived log has beyond one of a table log (PROTOCOLS L R1).
+
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+
+use serde::{Deserialize, Serialize};
+
+use super::LookupId;
+use crate::ids::{ControlIndex, Offset};
+use crate::time::Timestamp;
+
+/// All that the loader of a partition needs to continue at the end of a segment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DerivedCursor {
+    /// The definitions whose lookups the segment has.
+    pub index: ControlIndex,
+    /// The maximum event time of the parent, which decides lateness (trace L2).
+    pub max: Timestamp,
+    pub counts: LoaderCounts,
+    /// For each value, the offset after the last record in which it needs a repair.
+    pub marked_until: BTreeMap<LookupId, Offset>,
+    /// The offset after the last record with an unfilled value.
+    pub unfilled_until: Offset,
+}
+
+impl Default for DerivedCursor {
+    fn default() -> Self {
+        Self {
+            index: ControlIndex(0),
+            max: Timestamp::MIN,
+            counts: LoaderCounts::default(),
+            marked_until: BTreeMap::new(),
+            unfilled_until: 0,
+        }
+    }
+}
+
+/// Since the derived log began. Invariant: records of the parent = copied + refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoaderCounts {
+    pub copied: u64,
+    pub refused: u64,
+    /// These three count lookups by their mark. Inherited ones count as unfilled.
+    pub later: u64,
+    pub rounded: u64,
+    pub unfilled: u64,
+}
+
+impl AddAssign for LoaderCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.copied += other.copied;
+        self.refused += other.refused;
+        self.later += other.later;
+        self.rounded += other.rounded;
+        self.unfilled += other.unfilled;
+    }
+}
+
+/// Where and how a record was appended to the parent's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordPlace {
+    pub offset: Offset,
+    pub log_timestamp: Timestamp,
+    pub admit: bool,
+}

@@ -1,0 +1,135 @@
+//! The objects of a fill, whose values take the place of those in the records (PROTOCOLS L R12).
+//!
+//! ```text
+//! index   the blocks that count after one fill, also those of earlier fills
+//! block   zstd of, for each record: its offset, the length of its lookups, and these
+//! ```
+//!
+//! A block is named by its hash, and an index is created if absent. So all readers of a fill get the same values.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::codec::{CodecError, StoredRecord};
+use crate::ids::{Offset, PartitionId};
+use crate::import::ImportId;
+use crate::plan::SourcePlan;
+use crate::varint::{ByteReader, CorruptState, put};
+
+/// About half a megabyte of usual lookups. A repair writes whole blocks again.
+const BLOCK_OFFSETS: Offset = 1 << 14;
+
+/// Records whose numbers never change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RecordSequence {
+    Partition(u32),
+    /// The stored rows of one import. Their numbers among those of all imports change when an interval is replaced.
+    Import(ImportId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BlockPlace {
+    pub sequence: RecordSequence,
+    pub number: u64,
+}
+
+impl BlockPlace {
+    /// The block of a record of `source`, and its offset in that.
+    #[must_use]
+    pub fn of(source: &SourcePlan, partition: PartitionId, offset: Offset) -> (Self, Offset) {
+        let import = source.past.import.as_ref().filter(|_| partition.is_import());
+        let (sequence, offset) = match import.and_then(|import| import.interval_of_row(offset)) {
+            Some(interval) => (RecordSequence::Import(interval.id), interval.stored_row(offset)),
+            None => (RecordSequence::Partition(partition.number()), offset),
+        };
+        (Self { sequence, number: offset / BLOCK_OFFSETS }, offset % BLOCK_OFFSETS)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct BlockId(pub u64);
+
+impl BlockId {
+    #[must_use]
+    pub fn of(encoded: &[u8]) -> Self {
+        Self(xxh3_64(encoded))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FillIndex {
+    pub blocks: BTreeMap<BlockPlace, BlockId>,
+    /// By the number of a partition, the offset before which no value needs a repair.
+    pub ends: BTreeMap<u32, Offset>,
+    /// The exception from that: some values are from a derived view that had a flag itself.
+    pub has_inherited: bool,
+    /// The lookups that this fill has computed.
+    pub computed: u64,
+    /// The events whose values it has changed, although they had no mark and are not among its imported rows.
+    pub corrected: u64,
+    pub warnings: Vec<String>,
+}
+
+impl StoredRecord for FillIndex {
+    const KIND: u16 = 72;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "index of a fill";
+    const IS_LARGE: bool = true;
+}
+
+/// Encoded [`RecordLookups`](super::RecordLookups), by the offset in the block.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LookupBlock(pub BTreeMap<Offset, Vec<u8>>);
+
+impl LookupBlock {
+    const NAME: &'static str = "block of a fill";
+
+    /// # Errors
+    /// Memory for the compression runs out.
+    pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
+        let mut plain = Vec::new();
+        for (offset, lookups) in &self.0 {
+            put(&mut plain, (*offset).into());
+            put(&mut plain, lookups.len() as u128);
+            plain.extend_from_slice(lookups);
+        }
+        zstd::bulk::compress(&plain, 1).map_err(|_| CodecError::Body(Self::NAME))
+    }
+
+    /// # Errors
+    /// The bytes are not those of the block `id`.
+    pub fn decode(id: BlockId, bytes: &[u8]) -> Result<Self, CodecError> {
+        if BlockId::of(bytes) != id {
+            return Err(CodecError::Damaged(Self::NAME));
+        }
+        zstd::decode_all(bytes).ok().and_then(|plain| Self::take(&plain).ok()).ok_or(CodecError::Body(Self::NAME))
+    }
+
+    fn take(plain: &[u8]) -> Result<Self, CorruptState> {
+        let mut input = ByteReader(plain);
+        let mut records = Vec::new();
+        while !input.0.is_empty() {
+            let offset = input.small()?;
+            let length = input.small()?;
+            records.push((offset, input.take(length)?.to_vec()));
+        }
+        Ok(Self(records.into_iter().collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn block_decodes_only_under_its_own_name() {
+        let block = LookupBlock([(0, vec![1, 2]), (9_000, Vec::new())].into());
+        let mut bytes = block.encode().unwrap();
+        let id = BlockId::of(&bytes);
+        assert_eq!(LookupBlock::decode(id, &bytes), Ok(block));
+        bytes[7] ^= 1;
+        assert_eq!(LookupBlock::decode(id, &bytes), Err(CodecError::Damaged(LookupBlock::NAME)));
+    }
+}

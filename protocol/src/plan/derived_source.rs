@@ -1,0 +1,343 @@
+//! Derived sources, whose events are those of a parent, each with what was looked up for it (PROTOCOLS L).
+//!
+//! Such a source has the settings and the fields of its parent, and then two fields for each looked-up result: its
+//! value and its mark. Its partitions have the numbers and the offsets of the parent's.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{FeaturePlan, FieldSlot, FormulaInput, JoinKey, LadderPlan, Plan, SourcePlan, ViewPlan};
+use crate::expression::Expression;
+use crate::ids::{ControlIndex, PartitionId, SourceId, ViewId};
+use crate::lookups::LookupId;
+use crate::mutations::{Mutation, enabled};
+use crate::position::{ActivationPoint, LogCursor, OffsetVector};
+use crate::time::{Span, Timestamp};
+
+/// What makes a source a derived one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DerivedPlan {
+    pub parent: SourceId,
+    pub parent_name: String,
+    /// The number of its fields that are those of the parent.
+    pub inherited: usize,
+    /// The pause between two segments of a partition.
+    pub every: Span,
+    /// Each after those that it needs.
+    pub lookups: Vec<LookupPlan>,
+    /// Those of all lookups, in their order.
+    pub inputs: Vec<LookupInput>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LookupPlan {
+    pub name: String,
+    /// The name of a feature view or a table. The plan may lack it while the source is pending.
+    pub view: String,
+    /// In the order of the view's join keys.
+    pub key: Vec<JoinKey>,
+    /// The request values that its results need, by name.
+    pub request: BTreeMap<String, Expression>,
+    pub wait: Span,
+}
+
+/// A result of a lookup that a field or a key uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LookupInput {
+    pub id: LookupId,
+    /// Index into [`DerivedPlan::lookups`].
+    pub lookup: usize,
+    pub result: String,
+    /// That of its value. The next one has the name of its mark, if that is flagged.
+    pub slot: FieldSlot,
+}
+
+/// What a derived source carries over from earlier control entries.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DerivedPast {
+    /// By the number of a partition, where its log begins. Earlier records are only in the history of the parent.
+    pub start: BTreeMap<u32, LogCursor>,
+    /// The entry that began its last fill.
+    pub fill: Option<ControlIndex>,
+    /// For a training set: whether it takes the lookups of the cluster, instead of computing them.
+    pub is_recorded: bool,
+    /// For a training set, the [`ViewPlan::doubt_counter`]s that its records have raised.
+    pub doubts: BTreeSet<ViewId>,
+}
+
+impl DerivedPast {
+    #[must_use]
+    pub fn start_of(&self, partition: PartitionId) -> LogCursor {
+        self.start.get(&partition.number()).copied().unwrap_or(LogCursor::start(0))
+    }
+}
+
+impl JoinKey {
+    /// The fields that it is made of.
+    #[must_use]
+    pub fn slots(&self) -> Vec<FieldSlot> {
+        match self {
+            Self::Field(slot) => vec![*slot],
+            Self::Computed(key) => key.inputs().into_iter().map(|(slot, _)| slot).collect(),
+        }
+    }
+}
+
+impl LookupPlan {
+    /// The fields that its key and its request values are made of.
+    #[must_use]
+    pub fn slots(&self) -> BTreeSet<FieldSlot> {
+        let request = self.request.values().flat_map(Expression::inputs).map(|(slot, _)| slot);
+        self.key.iter().flat_map(JoinKey::slots).chain(request).collect()
+    }
+}
+
+impl DerivedPlan {
+    /// The index of the input that has its value or its mark in a slot.
+    #[must_use]
+    pub fn input_at(&self, slot: FieldSlot) -> Option<usize> {
+        Some(slot.checked_sub(self.inherited)? / 2).filter(|input| *input < self.inputs.len())
+    }
+
+    /// The indexes of the inputs that must be known before a lookup is read.
+    #[must_use]
+    pub fn needs(&self, lookup: usize) -> Vec<usize> {
+        self.lookups[lookup].slots().into_iter().filter_map(|slot| self.input_at(slot)).collect()
+    }
+
+    #[must_use]
+    pub fn has_input(&self, id: LookupId) -> bool {
+        self.inputs.iter().any(|input| input.id == id)
+    }
+
+    /// The inputs that the rows of a measure depend on. Those of measure 0 decide the entity of an event.
+    #[must_use]
+    pub fn inputs_of_measure(&self, view: &ViewPlan, measure: usize) -> Vec<&LookupInput> {
+        let marks = view.measures[measure].marks.and_then(|marks| view.measures[marks].filter.as_ref());
+        let slots = marks.into_iter().flat_map(Expression::inputs);
+        slots.filter_map(|(slot, _)| Some(&self.inputs[self.input_at(slot)?])).collect()
+    }
+
+    /// The inputs that any feature of a view depends on, perhaps with repeats.
+    pub fn inputs_of_view<'p>(&'p self, view: &'p ViewPlan) -> impl Iterator<Item = &'p LookupInput> {
+        (0..view.measures.len()).flat_map(|measure| self.inputs_of_measure(view, measure))
+    }
+}
+
+impl SourcePlan {
+    /// The name under which its imports are stored.
+    #[must_use]
+    pub fn import_name(&self) -> &str {
+        self.derived.as_ref().map_or(&self.name, |derived| &derived.parent_name)
+    }
+
+    /// The number of its fields that are read from a record itself.
+    #[must_use]
+    pub fn record_fields(&self) -> usize {
+        self.derived.as_ref().map_or(self.fields.len(), |derived| derived.inherited)
+    }
+
+    /// Whether a training set passes it the records that it reads for the parent. They count only there.
+    #[must_use]
+    pub fn repeats_parent(&self) -> bool {
+        self.derived.is_some() && !self.past.derived.is_recorded
+    }
+
+    /// Checks that a command may give events to this source.
+    ///
+    /// # Errors
+    /// It is derived. The message names the parent.
+    pub fn require_own_events(&self) -> Result<(), String> {
+        let Some(DerivedPlan { parent_name: parent, .. }) = &self.derived else { return Ok(()) };
+        Err(format!("`{}` is derived from `{parent}`, and gets all its events from there; use `{parent}`", self.name))
+    }
+}
+
+impl ViewPlan {
+    #[must_use]
+    pub fn uses_lookups(&self) -> bool {
+        self.measures.iter().any(|measure| measure.marks.is_some())
+    }
+
+    /// If lookups decide the entity of an event: the id under which positions count the events that a ladder may have
+    /// in the wrong entity, or in none. The ladder that a repair builds has another id.
+    #[must_use]
+    pub fn doubt_counter(&self, ladder: &LadderPlan) -> Option<ViewId> {
+        self.measures.first()?.marks?;
+        Some(ViewId(xxh3_64(format!("doubts {} {}", self.name, ladder.columns.first()?.since.0).as_bytes())))
+    }
+
+    /// A result, and all that it is computed from.
+    #[must_use]
+    pub fn formula_inputs(&self, result: usize) -> Vec<FormulaInput> {
+        let mut found = vec![result];
+        let mut next = 0;
+        while let Some(input) = found.get(next) {
+            let derived = input.checked_sub(self.features.len()).and_then(|at| self.derived.get(at));
+            let mut used: Vec<usize> = derived.iter().flat_map(|it| it.formula.inputs()).map(|(at, _)| at).collect();
+            used.retain(|input| !found.contains(input));
+            found.extend(used);
+            next += 1;
+        }
+        let resolve = |at| if self.table.is_some() { FormulaInput::Result(at) } else { self.formula_input(at) };
+        found.into_iter().map(resolve).collect()
+    }
+
+    /// The features that a result is computed from; none for a table.
+    pub fn features_behind(&self, result: usize) -> impl Iterator<Item = &FeaturePlan> {
+        self.formula_inputs(result).into_iter().filter_map(|input| match input {
+            FormulaInput::Result(result) => self.features.get(result),
+            FormulaInput::Request(_) => None,
+        })
+    }
+}
+
+impl Plan {
+    /// `None` unless the source is a derived one.
+    #[must_use]
+    pub fn derived(&self, source: SourceId) -> Option<&DerivedPlan> {
+        self.source(source)?.derived.as_ref()
+    }
+
+    /// The source whose records these are: its parent, or else itself.
+    #[must_use]
+    pub fn root_source(&self, source: SourceId) -> SourceId {
+        self.derived(source).map_or(source, |derived| derived.parent)
+    }
+
+    /// Like [`Self::root_source`].
+    #[must_use]
+    pub fn root_partition(&self, partition: PartitionId) -> PartitionId {
+        partition.in_source(self.root_source(partition.source()))
+    }
+
+    /// The derived sources that the definitions declare, each after those whose views it looks up.
+    #[must_use]
+    pub fn derived_sources(&self) -> Vec<SourceId> {
+        let mut left: Vec<SourceId> = self.source_ids().filter(|source| self.declares_derived(*source)).collect();
+        let mut ordered = Vec::new();
+        while let Some(next) = left.iter().position(|it| self.looked_up(*it).all(|view| !left.contains(&view.source))) {
+            ordered.push(left.remove(next));
+        }
+        ordered
+    }
+
+    /// The plans of [`Self::derived_sources`].
+    pub fn declared_derived(&self) -> impl Iterator<Item = (&SourcePlan, &DerivedPlan)> {
+        self.derived_sources().into_iter().filter_map(|source| self.source(source).zip(self.derived(source)))
+    }
+
+    fn source_ids(&self) -> impl Iterator<Item = SourceId> + use<> {
+        (0..self.sources.len() as u16).map(SourceId)
+    }
+
+    fn declares_derived(&self, source: SourceId) -> bool {
+        self.source(source).is_some_and(|it| it.derived.is_some() && !it.past.is_pending)
+    }
+
+    /// Of these definitions and those of a running backfill, the ones that declare a derived source.
+    pub fn declaring(&self, source: SourceId) -> impl Iterator<Item = &Self> {
+        let both = [self].into_iter().chain(self.backfill().map(|backfill| &backfill.target));
+        both.filter(move |plan| plan.declares_derived(source))
+    }
+
+    /// The derived sources that have a loader: those in force, and those that a running backfill adds.
+    pub fn loaded_derived(&self) -> impl Iterator<Item = SourceId> {
+        self.source_ids().filter(|source| self.declaring(*source).next().is_some())
+    }
+
+    /// The view of each lookup of a source.
+    pub fn looked_up(&self, source: SourceId) -> impl Iterator<Item = &ViewPlan> {
+        self.derived(source).into_iter().flat_map(|it| &it.lookups).filter_map(|lookup| self.view(&lookup.view))
+    }
+
+    /// The view of an input, and the index of its result.
+    #[must_use]
+    pub fn result_of_input(&self, derived: &DerivedPlan, input: &LookupInput) -> Option<(&ViewPlan, usize)> {
+        let view = self.view(&derived.lookups[input.lookup].view)?;
+        Some((view, view.result_index(&input.result)?))
+    }
+
+    /// Whether a source has an event history even if that is off, because loaders or fills need it.
+    #[must_use]
+    pub fn needs_history(&self, source: SourceId) -> bool {
+        let feeds = |derived| {
+            self.root_source(derived) == source
+                || self.declaring(derived).any(|plan| plan.looked_up(derived).any(|view| view.source == source))
+        };
+        self.has_segments(source) || self.loaded_derived().any(feeds)
+    }
+
+    /// Raises the offsets of a derived source to those that its parent has (PROTOCOLS L R9).
+    pub fn follow_parent(&self, source: SourceId, offsets: &mut OffsetVector) {
+        let Some(derived) = self.derived(source).filter(|_| !enabled(Mutation::L11OwnOffsets)) else { return };
+        let of_parent = offsets.0.iter().filter(|(partition, _)| partition.source() == derived.parent);
+        let own = OffsetVector(of_parent.map(|(partition, next)| (partition.in_source(source), *next)).collect());
+        offsets.raise(&own);
+    }
+
+    /// A token that lacks a derived source, such as that of a push, stands for the same offsets as in its parent.
+    #[must_use]
+    pub fn token_of<'t>(&self, source: SourceId, token: &'t OffsetVector) -> Cow<'t, OffsetVector> {
+        let mut token = Cow::Borrowed(token);
+        if self.derived(source).is_some() && token.0.keys().all(|it| it.source() != source || it.is_import()) {
+            self.follow_parent(source, token.to_mut());
+        }
+        token
+    }
+
+    /// The ends that the logs have when all loaders have caught up with `ends`.
+    #[must_use]
+    pub fn with_derived_ends(&self, mut ends: OffsetVector) -> OffsetVector {
+        self.loaded_derived().for_each(|source| self.follow_parent(source, &mut ends));
+        ends
+    }
+
+    /// `at`, with each derived partition and its parent at the greater of their offsets (PROTOCOLS L R4).
+    #[must_use]
+    pub fn aligned(&self, at: &ActivationPoint) -> ActivationPoint {
+        let mut at = at.clone();
+        if !enabled(Mutation::L5OwnActivation) {
+            self.loaded_derived().for_each(|source| at.raise_source(self.root_source(source), source));
+            self.loaded_derived().for_each(|source| at.raise_source(source, self.root_source(source)));
+        }
+        at
+    }
+
+    /// Gives each derived source the imports of its parent, and what that lacks.
+    pub fn inherit_pasts(&mut self) {
+        for source in self.derived_sources() {
+            let parent = self.sources[usize::from(self.root_source(source).0)].past.clone();
+            let past = &mut self.sources[usize::from(source.0)].past;
+            past.import = parent.import;
+            past.clock_floor = parent.clock_floor;
+            past.newest_deleted = parent.newest_deleted;
+            past.backlog_ends = parent.backlog_ends;
+        }
+    }
+
+    /// Lookups of an input are partial before this time, because a source has never had some of its events.
+    #[must_use]
+    pub fn input_whole_from(&self, derived: &DerivedPlan, input: &LookupInput) -> Timestamp {
+        let of_key =
+            derived.needs(input.lookup).into_iter().map(|at| self.input_whole_from(derived, &derived.inputs[at]));
+        let own = self.result_of_input(derived, input).into_iter().flat_map(|(view, result)| {
+            let missing = self.source_of(view).newest_missing(Timestamp::MIN);
+            view.features_behind(result)
+                .map(move |it| it.whole_after(missing.max(self.partial_lookups_until(view, it))))
+        });
+        own.chain(of_key).fold(Timestamp::MIN, Timestamp::max)
+    }
+
+    /// No event of a feature after this time has a lookup that is partial in that way.
+    pub(super) fn partial_lookups_until(&self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
+        let Some(derived) = self.derived(view.source).filter(|_| self.declares_derived(view.source)) else {
+            return Timestamp::MIN;
+        };
+        let inputs = derived.inputs_of_measure(view, view.ladders[feature.ladder].columns[feature.column].measure);
+        inputs.into_iter().map(|input| self.input_whole_from(derived, input)).fold(Timestamp::MIN, Timestamp::max)
+    }
+}

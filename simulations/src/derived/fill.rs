@@ -1,0 +1,161 @@
+//! Computes the lookups of past events with the evaluator and the training engine of the product.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
+use featuregrid_actors::lookups::{EventLookups, LookupEvaluator};
+use featuregrid_actors::shard::ViewReading;
+use featuregrid_actors::training::{
+    TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries, VisibilityCutoff,
+};
+use featuregrid_protocol::definition::compile;
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
+use featuregrid_protocol::lookups::RecordLookups;
+use featuregrid_protocol::plan::{BackfillPlan, Plan};
+use featuregrid_protocol::position::PartitionPosition;
+
+use super::loading::select;
+use super::producer::payload;
+use super::reference::WAIT;
+use super::world::{DerivedWorld, partitions, source_id};
+
+/// Encoded lookups by the place of their record, also those of earlier fills.
+pub(super) type FilledRecords = BTreeMap<(PartitionId, Offset), Vec<u8>>;
+
+impl DerivedWorld {
+    /// Runs the fills whose records are there, and returns whether all have ended.
+    pub(super) fn complete_fills(&mut self, backfill: &BackfillPlan) -> bool {
+        for source in backfill.target.derived_sources().into_iter().filter(|it| backfill.fills.contains_key(it)) {
+            if self.fills.contains_key(&(source, backfill.index)) {
+                continue;
+            }
+            if !self.may_fill(backfill, source) {
+                return false;
+            }
+            self.load_orders();
+            let filled = self.fill(backfill, source).unwrap_or_else(|error| unreachable!("{error}"));
+            self.note(&format!("{source:?} has {} filled records", filled.len()));
+            self.mark("fills");
+            self.fills.insert((source, backfill.index), filled);
+        }
+        true
+    }
+
+    fn may_fill(&self, BackfillPlan { target, at, .. }: &BackfillPlan, source: SourceId) -> bool {
+        let began = self.control.activated;
+        let ends = self.ends();
+        let has_caught_up = |partition| {
+            let mut unread = self.records(target.root_partition(partition), ends.get(partition)..Offset::MAX);
+            unread.next().is_none_or(|record| record.log_timestamp > began)
+        };
+        self.now - began >= WAIT
+            && partitions(source).all(|partition| ends.get(partition) >= at.offsets.get(partition))
+            && target.looked_up(source).flat_map(|view| partitions(view.source)).all(has_caught_up)
+    }
+
+    /// The lookups that replace those of a record under `plan`.
+    pub(super) fn filled(&self, plan: &Plan, partition: PartitionId, offset: Offset) -> Option<&[u8]> {
+        self.last_fill(plan, partition.source())?.get(&(partition, offset)).map(Vec::as_slice)
+    }
+
+    fn last_fill(&self, plan: &Plan, source: SourceId) -> Option<&FilledRecords> {
+        Some(&self.fills[&(source, plan.source(source)?.past.derived.fill?)])
+    }
+
+    fn fill(&self, backfill: &BackfillPlan, source: SourceId) -> Result<FilledRecords, TrainingHistoryError> {
+        let target = &backfill.target;
+        // As in the server, this plan has no earlier versions, and so its sources have other ids.
+        let plan = compile(&backfill.request.definitions, "derived.yaml", None, ControlIndex(0));
+        let plan = Arc::new(plan.unwrap_or_else(|errors| unreachable!("{errors}")));
+        let own = source_id(&plan, &target.sources[usize::from(source.0)].name);
+        let Some(evaluator) = LookupEvaluator::of_past(&plan, own) else { unreachable!("the source is derived") };
+        let mut filled = self.last_fill(&self.plan(), source).cloned().unwrap_or_default();
+        let mut places = Vec::new();
+        let mut events = Vec::new();
+        for partition in partitions(source) {
+            let start = PartitionPosition::start(0);
+            let mut decoder = RecordDecoder::without_views(Arc::clone(&plan), partition.in_source(own), start);
+            for record in self.history_records(target, partition, 0..backfill.at.offsets.get(partition)) {
+                decoder.set_filled_lookups(filled.get(&(partition, record.offset)).map(Vec::as_slice));
+                let record = RawRecord { payload: Some(&self.target_payload(partition, record.offset)), ..record };
+                let mut event = None;
+                decoder.record_and_inspect(&record, |parsed| event = Some(evaluator.begin(parsed)));
+                let Some(mut event) = event else { continue };
+                event.recall(decoder.take_lookups().of_row(0), &backfill.fills[&source]);
+                if !event.is_complete() {
+                    places.push((partition, record.offset));
+                    events.push(event);
+                }
+            }
+        }
+        while !events.iter().all(EventLookups::is_complete) {
+            self.answer_from_past(target, &evaluator, &mut events)?;
+        }
+        let lookups = events.into_iter().map(|event| RecordLookups(vec![event.into_values()]).encode());
+        filled.extend(places.into_iter().zip(lookups));
+        Ok(filled)
+    }
+
+    /// A payment in the format of the fill's plan, which does not have the earlier formats.
+    fn target_payload(&self, partition: PartitionId, offset: Offset) -> Vec<u8> {
+        let record = &self.reference.records[partition.number() as usize][offset as usize];
+        payload(&record.payment, self.control.target.has("csv"))
+    }
+
+    /// Makes one round of reads.
+    fn answer_from_past(
+        &self,
+        target: &Plan,
+        evaluator: &LookupEvaluator,
+        events: &mut [EventLookups],
+    ) -> Result<(), TrainingHistoryError> {
+        let mut queries = TrainingQueries::new(Arc::clone(evaluator.readable()), TrainingMode::AsHappened);
+        let mut reads = Vec::new();
+        let mut sources = BTreeSet::new();
+        for (at, event) in events.iter_mut().enumerate() {
+            for lookup in evaluator.lookups() {
+                if let Some((read, selection)) =
+                    evaluator.next_read(event, lookup, WAIT).zip(evaluator.selection(lookup))
+                {
+                    let Some(time) = read.time else { unreachable!("a fill has no present") };
+                    queries.push(selection.view, &read.key, time, &VisibilityCutoff::At(time));
+                    sources.insert(evaluator.readable().views[selection.view].source);
+                    reads.push((at, lookup, selection));
+                }
+            }
+        }
+        let mut history = TrainingHistory::in_memory(&queries, usize::MAX);
+        sources.into_iter().try_for_each(|source| self.read_looked_up(target, source, &mut history))?;
+        let accept = |query: usize, whole: ViewReading| {
+            let (event, lookup, selection) = reads[query];
+            evaluator.accept(&mut events[event], lookup, whole.edge, select(whole, selection).readings);
+        };
+        history.evaluate(queries, accept).map(drop)
+    }
+
+    /// `own` is the id of a source in the plan of `history`.
+    fn read_looked_up(
+        &self,
+        target: &Plan,
+        own: SourceId,
+        history: &mut TrainingHistory,
+    ) -> Result<(), TrainingHistoryError> {
+        let source = source_id(target, &history.plan().sources[usize::from(own.0)].name);
+        if target.is_table(source) {
+            let mut rows = self.records(PartitionId::of_table(source), 0..Offset::MAX);
+            return rows.try_for_each(|row| history.record(PartitionId::of_table(own), &row, None).map(drop));
+        }
+        for partition in partitions(source) {
+            history.register_partition(partition.in_source(own))?;
+            for record in self.history_records(target, partition, 0..Offset::MAX) {
+                if let Some(decoder) = history.decoder_mut(partition.in_source(own)) {
+                    decoder.set_filled_lookups(self.filled(target, partition, record.offset));
+                }
+                let record = RawRecord { payload: Some(&self.target_payload(partition, record.offset)), ..record };
+                history.record(partition.in_source(own), &record, None)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -46,7 +46,8 @@ groups:
           summary: "{{ $value | humanizePercentage }} of events take more than a second to become visible"
           runbook_url: RUNBOOK.md#featuregrideventsareslow
       - alert: FeaturegridReadersAreBehind
-        expr: max by (source) (featuregrid_staleness_seconds) > 10
+        # A derived source is behind by its `every` and `wait`, and has its own alert.
+        expr: max by (source) (featuregrid_staleness_seconds) > 10 unless on (source) featuregrid_derived_lag_seconds
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -180,6 +181,20 @@ groups:
         annotations:
           summary: "Table {{ $labels.table }} is more than 10 minutes behind its source"
           runbook_url: RUNBOOK.md#featuregridtablelags
+      - alert: FeaturegridDerivedSourceLags
+        expr: max by (source) (featuregrid_derived_lag_seconds) > 150
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Derived source {{ $labels.source }} is more than 150 s behind its parent"
+          runbook_url: RUNBOOK.md#featuregridderivedsourcelags
+      - alert: FeaturegridDerivedSourceNeedsRepair
+        expr: max by (source) (featuregrid_derived_needs_repair) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Derived source {{ $labels.source }} has had approximate lookups for an hour"
+          runbook_url: RUNBOOK.md#featuregridderivedsourceneedsrepair
       - alert: FeaturegridAccessFileIsInvalid
         expr: featuregrid_access_file_valid == 0
         for: 2m

@@ -359,6 +359,38 @@ tests:
               summary: "Table a is more than 10 minutes behind its source"
               runbook_url: RUNBOOK.md#featuregridtablelags
 
+  - name: FeaturegridDerivedSourceLags
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_derived_lag_seconds{source="stuck",pod="a"}', values: '0+60x20' }
+      - { series: 'featuregrid_derived_lag_seconds{source="stuck",pod="b"}', values: '0+60x20' }
+      - { series: 'featuregrid_derived_lag_seconds{source="minutely",pod="a"}', values: '62x20' }
+      - { series: 'featuregrid_staleness_seconds{source="minutely",pod="a"}', values: '62x20' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: FeaturegridDerivedSourceLags
+        exp_alerts:
+          - exp_labels: { severity: warning, source: stuck }
+            exp_annotations:
+              summary: "Derived source stuck is more than 150 s behind its parent"
+              runbook_url: RUNBOOK.md#featuregridderivedsourcelags
+      - { eval_time: 10m, alertname: FeaturegridReadersAreBehind, exp_alerts: [] }
+
+  - name: FeaturegridDerivedSourceNeedsRepair
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_derived_needs_repair{source="stuck",pod="a"}', values: '1x90' }
+      - { series: 'featuregrid_derived_needs_repair{source="stuck",pod="b"}', values: '1x90' }
+      - { series: 'featuregrid_derived_needs_repair{source="repaired",pod="a"}', values: '1x30 0x10 1x50' }
+    alert_rule_test:
+      - eval_time: 70m
+        alertname: FeaturegridDerivedSourceNeedsRepair
+        exp_alerts:
+          - exp_labels: { severity: warning, source: stuck }
+            exp_annotations:
+              summary: "Derived source stuck has had approximate lookups for an hour"
+              runbook_url: RUNBOOK.md#featuregridderivedsourceneedsrepair
+
   - name: FeaturegridAccessFileIsInvalid
     interval: 1m
     input_series:

@@ -162,6 +162,11 @@ backfill:
   # Range: 1 to 1000000000. Default: not set. Flag: --backfill-rate.
   rate: ~
 
+  # The first pause between two repairs of a derived source, which replace its approximate lookups. It doubles up to 6h while new
+  # ones appear. With off, their flags stay until `apply --refill`.
+  # Range: 1s to 6h, or off. Default: 1m. Flag: --backfill-repair.
+  repair: 1m
+
 serve:
   # Address of the gRPC API, which the command line uses, too.
   # Range: HOST:PORT; port 0 takes a free one. Default: 127.0.0.1:7450. Flag: --listen.

@@ -64,8 +64,14 @@ pub enum ControlChange {
     /// Replaces the definitions by ones that differ only in metadata. No state depends on that, so the entry is in
     /// force as soon as it exists: it has no decision, pauses nothing, and the plan keeps its index.
     Amendment { definitions: String },
-    /// Like [`Self::Backfill`], with a refill or a repair of derived sources.
-    Fill { definitions: String, start_offsets: OffsetVector, request: Box<BackfillRequest>, fill: Box<FillRequest> },
+    /// Like [`Self::Backfill`] or [`Self::Import`], with options for the fills of derived sources.
+    Fill {
+        definitions: String,
+        start_offsets: OffsetVector,
+        request: Box<BackfillRequest>,
+        fill: Box<FillRequest>,
+        import: Option<Box<ImportChange>>,
+    },
 }
 
 impl ControlChange {
@@ -87,6 +93,16 @@ impl ControlChange {
         mut request: BackfillRequest,
     ) -> Self {
         match request.import.take() {
+            import if !request.fill.is_empty() => {
+                let fill = Box::new(std::mem::take(&mut request.fill));
+                return Self::Fill {
+                    definitions,
+                    start_offsets,
+                    request: Box::new(request),
+                    fill,
+                    import: import.map(Box::new),
+                };
+            }
             Some(import) if level >= FormatLevel::FOUR => {
                 return Self::Import { definitions, request: Box::new(request), import: Box::new(import) };
             }
@@ -94,11 +110,7 @@ impl ControlChange {
                 let source = request.sources.entry(import.source).or_insert(SourceBackfill::at(Timestamp::MIN));
                 source.import = Some(import.at_level_three());
             }
-            None if request.fill.is_empty() => {}
-            None => {
-                let fill = Box::new(std::mem::take(&mut request.fill));
-                return Self::Fill { definitions, start_offsets, request: Box::new(request), fill };
-            }
+            None => {}
         }
         Self::Backfill { definitions, start_offsets, request: Box::new(request) }
     }
@@ -112,8 +124,13 @@ impl ControlChange {
                 let mut sources = request.sources.iter();
                 (request, sources.find_map(|(id, source)| Some(ImportChange::replacing_all(*id, source.import?))))
             }
-            Self::Fill { request, fill, .. } => {
-                return Some(BackfillRequest { fill: FillRequest::clone(fill), ..BackfillRequest::clone(request) });
+            Self::Fill { request, fill, import, .. } => {
+                let import = import.as_deref().cloned();
+                return Some(BackfillRequest {
+                    import,
+                    fill: FillRequest::clone(fill),
+                    ..BackfillRequest::clone(request)
+                });
             }
             _ => return None,
         };

@@ -55,7 +55,7 @@ pub use operator::{
     AccumulatorSet, AnomalyBaseline, ExactLimits, Operator, OperatorArgument, PercentileLevel, SECONDS, SigmaThreshold,
     VarianceKind,
 };
-pub use past::{EarlierTimeRules, IdAnchor, IdRules, SourcePast};
+pub use past::{EarlierFormat, EarlierTimeRules, IdAnchor, IdRules, SourcePast};
 pub use requested::{QualifiedName, UnknownName};
 pub use row_share::RowShare;
 pub use scope::ObjectScope;

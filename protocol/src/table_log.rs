@@ -300,7 +300,7 @@ mod tests {
             ledger: TableLedger { stale_rows: 4, ..TableLedger::default() },
         };
         let head = SegmentHead { first: 10, end: 13, load_time: Timestamp(8), cursor };
-        TableSegment { head, records: vec![row, TableRecord::default()] }
+        TableSegment { head, records: vec![row, TableRecord::default()], places: Vec::new() }
     }
 
     #[test]

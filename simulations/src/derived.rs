@@ -50,7 +50,7 @@ const SETTLING_STEPS_MAX: usize = 60;
 /// The seed alone determines the run.
 pub fn run(seed: u64, trace: Option<&mut String>) -> RunReport {
     let mut world = DerivedWorld::new(seed);
-    let verdict = (0..PHASES).try_for_each(|_| world.run_phase()).and_then(|()| world.check_activity());
+    let verdict = world.run();
     if let Some(trace) = trace {
         trace.push_str(&world.trace);
     }
@@ -60,6 +60,12 @@ pub fn run(seed: u64, trace: Option<&mut String>) -> RunReport {
 }
 
 impl DerivedWorld {
+    fn run(&mut self) -> CheckResult {
+        (0..PHASES).try_for_each(|_| self.run_phase())?;
+        self.add_lookup_behind_log()?;
+        self.check_activity()
+    }
+
     fn run_phase(&mut self) -> CheckResult {
         self.has_faults = true;
         for _ in 0..PHASE_STEPS {
@@ -69,6 +75,24 @@ impl DerivedWorld {
         }
         self.has_faults = false;
         self.require_derived_source()?;
+        self.settle()
+    }
+
+    /// Trace L12 shows only in a quiet cluster, because the repair of any other mark would hide it.
+    fn add_lookup_behind_log(&mut self) -> CheckResult {
+        if self.control.served.has("owner") {
+            self.toggle("owner")?;
+        }
+        self.produce(Span::seconds(2));
+        self.now = self.now + reference::WAIT;
+        self.follow_logs(self.owner);
+        self.load_derived_sources()?;
+        self.restart(self.owner)?;
+        self.toggle("owner")?;
+        self.settle()
+    }
+
+    fn settle(&mut self) -> CheckResult {
         for _ in 0..SETTLING_STEPS_MAX {
             self.now = self.now + Span::seconds(3);
             self.work()?;

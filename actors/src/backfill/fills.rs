@@ -34,6 +34,18 @@ pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -
     target.views.iter().filter(is_outdated).map(|view| view.name.clone()).collect()
 }
 
+/// Whether a served view with lookups has events at `now` that it would lack if it were rebuilt. A feature that is partial
+/// already would show that by no flag.
+#[must_use]
+pub fn loses_events(served: &Plan, target: &Plan, view: &ViewPlan, now: Timestamp) -> bool {
+    let missing = target.newest_missing(view.source, target.index);
+    view.uses_lookups()
+        && view.features.iter().any(|feature| {
+            let since = view.ladders[feature.ladder].columns[feature.column].since;
+            missing > served.newest_missing(view.source, since) && feature.whole_after(missing) > now
+        })
+}
+
 /// Whether the lookup of an event that views already have can see an import. `clock` returns the T of a source.
 pub fn changes_lookups(
     served: &Plan,

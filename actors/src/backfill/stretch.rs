@@ -7,7 +7,7 @@ use featuregrid_protocol::frame::{DecodedChunk, Frame};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::limits::BACKFILL_TURN_OFFSETS_MAX;
 use featuregrid_protocol::plan::BackfillPlan;
-use featuregrid_protocol::position::{LogCursor, PartitionCounters, RangePositions};
+use featuregrid_protocol::position::{LogCursor, RangePositions};
 use featuregrid_protocol::row::RowBatch;
 
 use crate::decode::RecordDecoder;
@@ -111,12 +111,12 @@ impl BackfillDecoder {
     /// The records since the last frame. Even without any, it lets ranges join that are at their live offset.
     pub fn frame(&mut self) -> Frame {
         self.rejected_rows += self.records.take_rejected_rows();
+        let deltas = self.records.take_past_doubts();
         let cut = self.records.cut();
         let to = self.next_offset();
         let max_after = self.records.position().max;
         let (from, max_before, rows) =
             cut.map_or((to, max_after, RowBatch::default()), |chunk| (chunk.from, chunk.max_before, chunk.rows));
-        let deltas = PartitionCounters::default();
         let chunk = DecodedChunk {
             index: self.index,
             from,

@@ -12,6 +12,7 @@ mod schemas;
 mod table;
 mod triggers;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_protocol::format_level::FormatLevel;
@@ -177,6 +178,8 @@ pub struct RecordDecoder {
     partition: PartitionId,
     plan: Arc<Plan>,
     extractor: FieldExtractor,
+    /// The offsets whose format `extractor` has.
+    format_offsets: Range<Offset>,
     projectors: Vec<ViewProjector>,
     position: PartitionPosition,
     open: OpenChunk,
@@ -235,6 +238,7 @@ impl RecordDecoder {
         let faults = FieldFaults::default();
         Self {
             lookups: LookupSlots::new(&plan, partition),
+            format_offsets: 0..0,
             partition,
             plan,
             extractor,
@@ -306,6 +310,7 @@ impl RecordDecoder {
         record: &RawRecord<'_>,
         inspect: impl FnMut(&ParsedRecord<'_>),
     ) -> Option<RecordOutcome> {
+        self.select_format(record.offset);
         let max_before = self.position.max;
         let outcome = self.process(record.offset, |this| this.classify(record, inspect))?;
         if let Some(epoch) = record.leader_epoch

@@ -174,7 +174,7 @@ impl PartitionDecoder {
     fn pass_ends(&mut self, next: Offset) {
         while self.next_end <= next {
             let at = self.next_end;
-            self.interpreter.advance_to(at);
+            self.interpreter.advance_towards(at, self.history.plan_at(self.partition, at));
             self.boundaries.pop_if(|boundary| *boundary == at);
             match self.next_switch.take_if(|(switch, _)| *switch == at) {
                 Some((_, index)) => {

@@ -91,8 +91,8 @@ impl HistorySegment {
     }
 
     /// Skips to `next`: no records remain before it.
-    pub fn advance_to(&mut self, next: Offset) {
-        self.interpreter.advance_to(next);
+    pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
+        self.interpreter.advance_towards(next, later);
     }
 
     /// The first unprocessed offset.

@@ -50,7 +50,8 @@ struct LookedUpView {
     results: Vec<LookedUpResult>,
     /// Whether it is an undated table from a topic.
     follows_arrival: bool,
-    uses_lookups: bool,
+    /// Whether a repair may remove `inexact_input` from its results.
+    is_repaired: bool,
 }
 
 struct LookedUpResult {
@@ -59,6 +60,8 @@ struct LookedUpResult {
     without_events: Value,
     /// See [`Plan::input_whole_from`].
     whole_from: Timestamp,
+    /// Whether it began without the past, so that a fill may see more events.
+    lacks_history: bool,
     /// The times for which a running backfill changes it.
     outdated: Option<Range<Timestamp>>,
 }
@@ -75,11 +78,14 @@ pub struct LookupRead {
 impl LookupEvaluator {
     /// For the lookups that `definitions` give a source, in the state of `served`. `None` unless it is derived.
     pub(super) fn live(definitions: Arc<Plan>, source: SourceId, served: Arc<Plan>) -> Option<Self> {
+        Self::new(definitions, source, served, true)
+    }
+
+    fn new(definitions: Arc<Plan>, source: SourceId, readable: Arc<Plan>, is_live: bool) -> Option<Self> {
         let derived = definitions.derived(source)?.clone();
         let slots = derived.lookups.iter().flat_map(|lookup| lookup.slots()).filter(|slot| *slot < derived.inherited);
         let slots = Vec::from_iter(BTreeSet::from_iter(slots));
-        let mut evaluator =
-            Self { definitions, source, derived, readable: served, is_live: true, lookups: Vec::new(), slots };
+        let mut evaluator = Self { definitions, source, derived, readable, is_live, lookups: Vec::new(), slots };
         evaluator.lookups = (0..evaluator.derived.lookups.len()).map(|lookup| evaluator.compile(lookup)).collect();
         Some(evaluator)
     }
@@ -92,7 +98,7 @@ impl LookupEvaluator {
         readable.joined_views.clear();
         readable.services.clear();
         readable.sinks.clear();
-        Some(Self { is_live: false, ..Self::live(Arc::clone(plan), source, Arc::new(readable))? })
+        Self::new(Arc::clone(plan), source, Arc::new(readable), false)
     }
 
     fn compile(&self, lookup: usize) -> CompiledLookup {
@@ -108,7 +114,8 @@ impl LookupEvaluator {
                 selection: ResultSelection { view: index, results: selected.into() },
                 results,
                 follows_arrival: table.is_some_and(|table| table.files.is_none() && table.dated.is_none()),
-                uses_lookups: view.uses_lookups(),
+                is_repaired: view.uses_lookups()
+                    && (self.is_live || self.readable.source_of(view).past.derived.is_recorded),
             })
         });
         CompiledLookup { needs: self.derived.needs(lookup), inputs: start..end, view }
@@ -125,8 +132,10 @@ impl LookupEvaluator {
             false => backfill.fills.get(&self.source)?.outdated.get(&input.id).cloned(),
         });
         let feature = view.features.get(result);
+        let mut starts = view.features_behind(result).map(|it| view.ladders[it.ladder].columns[it.column].since);
         let found = LookedUpResult {
             input: at,
+            lacks_history: self.is_live && starts.any(|since| !self.readable.backfills.switched.contains(&since)),
             without_events: feature.map_or(Value::Null, |it| AnswerSpec::of(view, it).without_events().value),
             whole_from: self.definitions.input_whole_from(&self.derived, input),
             outdated,
@@ -143,6 +152,12 @@ impl LookupEvaluator {
     #[must_use]
     pub fn lookups(&self) -> Range<usize> {
         0..self.lookups.len()
+    }
+
+    /// Whether no key or request value depends on a lookup.
+    #[must_use]
+    pub fn has_one_round(&self) -> bool {
+        self.lookups.iter().all(|lookup| lookup.needs.is_empty())
     }
 
     /// `None` if the lookup has no reads.
@@ -264,7 +279,7 @@ impl LookupEvaluator {
             }
             let own = if result.outdated.as_ref().is_some_and(|times| times.contains(&event.time)) {
                 Some(LookupMark::Unfilled)
-            } else if reading.inexact_input && view.uses_lookups || lacks_events && self.is_live {
+            } else if reading.inexact_input && view.is_repaired || lacks_events && result.lacks_history {
                 Some(LookupMark::Inherited)
             } else {
                 let has_flag = reading.inexact_input || reading.rounded || reading.status == ValueStatus::Overflow;

@@ -72,7 +72,9 @@ impl EventLookups {
                 .map(|all| all.get(&known.id).is_some_and(|it| it.contains(&self.time)));
             *input = InputState {
                 known: LookupValue {
-                    mark: known.mark.max(is_outdated.then_some(LookupMark::Inexact)),
+                    mark: known
+                        .mark
+                        .max((is_outdated && known.mark != Some(LookupMark::Awaited)).then_some(LookupMark::Inexact)),
                     ..known.clone()
                 },
                 is_open: is_recomputed || known.needs_repair(),
@@ -94,6 +96,13 @@ impl EventLookups {
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.steps.iter().all(|step| *step == LookupStep::Done)
+    }
+
+    /// For values that were read from views whose flags no repair removes.
+    pub fn settle_inherited(&mut self) {
+        for input in self.inputs.iter_mut().filter(|input| input.known.mark == Some(LookupMark::Inherited)) {
+            input.known.mark = Some(LookupMark::Inexact);
+        }
     }
 
     /// Whether a recorded value has changed that needed no repair.

@@ -1,6 +1,6 @@
 //! The loader of a derived source on one node, under one version of the definitions.
 //!
-//! Its caller passes it the records that are visible in the parent, answers [`DerivedLoader::due_reads`] until there are
+//! Its caller passes it the records of the parent, answers [`DerivedLoader::due_reads`] until there are
 //! none, and writes the segments. Nothing counts before its segment exists, so the work can be dropped at any time.
 
 use std::collections::BTreeMap;
@@ -167,7 +167,10 @@ impl DerivedLoader {
     }
 
     /// The next segment of a partition, to be created if absent; `None` if it would cover no offset.
-    pub fn take_segment(&mut self, partition: PartitionId, now: Timestamp) -> Option<TableSegment> {
-        self.partitions.get_mut(&partition)?.take_segment(&self.evaluators, now)
+    ///
+    /// It ends at or before `visible`, the offset up to which the node has applied the parent. No activation lies before
+    /// that, so its records were judged by the right plan.
+    pub fn take_segment(&mut self, partition: PartitionId, visible: Offset, now: Timestamp) -> Option<TableSegment> {
+        self.partitions.get_mut(&partition)?.take_segment(&self.evaluators, visible, now)
     }
 }

@@ -44,6 +44,7 @@ pub(super) struct PendingRecord {
     pub(super) events: Vec<Vec<EventLookups>>,
     bytes: usize,
     max_before: Timestamp,
+    max_after: Timestamp,
     refused_before: u64,
 }
 
@@ -127,35 +128,51 @@ impl PartitionLoader {
             events,
             bytes,
             max_before,
+            max_after: self.parent.position().max,
             refused_before: self.refused,
         });
     }
 
-    /// Takes the records up to the first that lacks a lookup. `None` if the derived log would not grow.
-    pub(super) fn take_segment(&mut self, evaluators: &[LookupEvaluator], now: Timestamp) -> Option<TableSegment> {
+    /// Takes the records before `until`, up to the first that lacks a lookup. `None` if the derived log would not grow.
+    pub(super) fn take_segment(
+        &mut self,
+        evaluators: &[LookupEvaluator],
+        until: Offset,
+        now: Timestamp,
+    ) -> Option<TableSegment> {
+        let first = self.end;
         let mut segment = TableSegment::default();
         let mut bytes = 0;
-        while let Some(pending) = self
-            .pending
-            .pop_front_if(|it| bytes < SEGMENT_BYTES && it.events.iter().flatten().all(EventLookups::is_complete))
-        {
+        let is_ready =
+            |it: &PendingRecord| it.place.offset < until && it.events.iter().flatten().all(EventLookups::is_complete);
+        while let Some(pending) = self.pending.pop_front_if(|it| bytes < SEGMENT_BYTES && is_ready(it)) {
             let PendingRecord { place, mut record, events, .. } = pending;
             self.bytes -= pending.bytes;
+            self.advance(LogCursor { next: place.offset + 1, max: pending.max_after }, pending.refused_before);
             record.add_header(RecordLookups::HEADER, self.note(evaluators, place.offset, events).encode());
             bytes += record.bytes();
             segment.records.push(record);
             segment.places.push(place);
         }
         let next = self.pending.front();
-        self.cursor.max = next.map_or(self.parent.position().max, |next| next.max_before);
-        self.cursor.counts.refused = next.map_or(self.refused, |next| next.refused_before);
-        let end = next.map_or(self.parent.position().next, |next| next.place.offset);
-        let first = std::mem::replace(&mut self.end, end);
+        let max = next.map_or(self.parent.position().max, |next| next.max_before);
+        let refused = next.map_or(self.refused, |next| next.refused_before);
+        let next = next.map_or(self.parent.position().next, |next| next.place.offset);
+        if next <= until {
+            self.advance(LogCursor { next, max }, refused);
+        }
+        let end = self.end;
         (first < end).then(|| {
             let cursor =
                 LoaderCursor { position: SourcePosition::Parent(self.cursor.clone()), ..LoaderCursor::default() };
             TableSegment { head: SegmentHead { first, end, load_time: now, cursor }, ..segment }
         })
+    }
+
+    fn advance(&mut self, to: LogCursor, refused: u64) {
+        self.end = to.next;
+        self.cursor.max = to.max;
+        self.cursor.counts.refused = refused;
     }
 
     /// Counts a record and its marks, and returns the values of all evaluators.

@@ -65,7 +65,12 @@ impl RangeState {
         let joins = chunk.to >= end || self.tails.get(&partition).is_some_and(|tail| tail.from <= chunk.to);
         let continues = (chunk.from <= next || enabled(Mutation::G4FrameAfterGap)) && (next < chunk.to || joins);
         let until = if enabled(Mutation::G3PassesLive) { chunk.to } else { chunk.to.min(end) };
-        let position = backfill.position((!joins).then_some(LogCursor { next: chunk.to, max: chunk.max_after }));
+        let mut position = backfill.position((!joins).then_some(LogCursor { next: chunk.to, max: chunk.max_after }));
+        // Frames may overlap, so doubts are noted and not counted.
+        let earlier = positions.get(&partition.backfill()).into_iter().flat_map(|it| it.counters.views.keys());
+        for doubt in earlier.chain(chunk.deltas.views.keys()) {
+            position.counters.views.entry(*doubt).or_default().rows = 1;
+        }
         continues.then_some(BackfillStep { offsets: next..until, joins, position })
     }
 }

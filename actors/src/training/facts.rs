@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{DerivedPast, Plan};
 use featuregrid_protocol::position::{LogCursor, PartitionCounters};
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::Timestamp;
@@ -96,6 +96,12 @@ impl HistoryFacts {
     pub fn add_missing(&mut self, source: SourceId, time: Timestamp) {
         let newest = self.newest_missing.entry(source).or_insert(time);
         *newest = time.max(*newest);
+    }
+
+    /// Whether an event had a recorded lookup that needs a repair.
+    #[must_use]
+    pub fn has_marked_events(&self) -> bool {
+        self.counters.values().any(|counters| counters.views.contains_key(&DerivedPast::MARKED_EVENTS))
     }
 
     /// Notes what the input of another reading of the events has lacked.

@@ -68,7 +68,9 @@ impl DerivedSources {
         let mut loaders: BTreeMap<SourceId, ThreadHandle> = BTreeMap::new();
         loop {
             let plan = plans.latest();
-            loaders.retain(|source, _| plan.declaring(*source).next().is_some());
+            for (removed, _) in loaders.extract_if(.., |source, _| plan.declaring(*source).next().is_none()) {
+                self.logs(removed).iter().for_each(|log| log.expected_end.store(0, Ordering::Relaxed));
+            }
             for source in plan.loaded_derived() {
                 table_logs.set_pause(source, every(&plan, source));
                 for log in self.logs(source) {

@@ -202,8 +202,8 @@ pub struct Node {
     pub(crate) usage: Arc<UsageTracker>,
     /// `None` if the event history is disabled.
     pub history_writer: Option<HistoryWriter>,
-    /// Takes its place then, for tables alone.
-    table_history: Option<HistoryWriter>,
+    /// Takes its place then, for tables and for what derived sources need.
+    pub(crate) table_history: Option<HistoryWriter>,
     _peer_service: Arc<dyn PeerRequests>,
 
     stop: Arc<AtomicBool>,

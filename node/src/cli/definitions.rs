@@ -165,6 +165,19 @@ fn show(plan: &Plan) {
     }
 }
 
+fn lookup_rows(plan: &Plan) -> Vec<Vec<String>> {
+    let mut rows = Vec::new();
+    for (source, derived) in plan.declared_derived() {
+        for (at, lookup) in derived.lookups.iter().enumerate() {
+            let results: Vec<&str> = derived.inputs.iter().filter(|it| it.lookup == at).map(|it| &*it.result).collect();
+            let wait = if lookup.wait.0 == 0 { "-".to_owned() } else { lookup.wait.to_string() };
+            let names = [&source.name, &derived.parent_name, &lookup.name, &lookup.view];
+            rows.push(names.into_iter().cloned().chain([results.join(", "), wait]).collect());
+        }
+    }
+    rows
+}
+
 #[cfg(test)]
 mod tests {
     use featuregrid_protocol::ids::ControlIndex;
@@ -206,16 +219,4 @@ mod tests {
         let memory = memory(&old, &new);
         assert!(matches!(memory[..], [("user_spend", Some(before), Some(after))] if before < after), "{memory:?}");
     }
-}
-
-fn lookup_rows(plan: &Plan) -> Vec<Vec<String>> {
-    let mut rows = Vec::new();
-    for (source, derived) in plan.declared_derived() {
-        for (at, lookup) in derived.lookups.iter().enumerate() {
-            let results: Vec<&str> = derived.inputs.iter().filter(|it| it.lookup == at).map(|it| &*it.result).collect();
-            let names = [&source.name, &derived.parent_name, &lookup.name, &lookup.view];
-            rows.push(names.into_iter().cloned().chain([results.join(", "), lookup.wait.to_string()]).collect());
-        }
-    }
-    rows
 }

@@ -91,6 +91,7 @@ impl<'a> LookupSources<'a> {
 pub(crate) fn is_recorded(plan: &Plan, id: SourceId, served: &Plan) -> bool {
     let source = &plan.sources[usize::from(id.0)];
     let known = served.source_id(&source.name).and_then(|id| served.source(id)).filter(|it| !it.past.is_pending);
+    let known = known.filter(|it| it.event_timestamp == source.event_timestamp && it.explode == source.explode);
     source.derived.as_ref().zip(known.and_then(|known| known.derived.as_ref())).is_some_and(|(wanted, known)| {
         wanted.parent_name == known.parent_name && wanted.inputs.iter().all(|input| known.has_input(input.id))
     })

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_actors::training::{ImportStages, VisibilityCutoff};
-use featuregrid_files::past::{HistoryReader, PastError, open_import};
+use featuregrid_files::past::{HistoryReader, PastError, StoredFills, open_import};
 use featuregrid_object_store::read::list;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -132,7 +132,14 @@ impl ImportPass {
     ) -> Result<bool, PastError> {
         let (store, runtime) = reader.store();
         for (id, index) in &self.entries {
-            let name = plan.sources[usize::from(id.0)].import_name();
+            let own = &plan.sources[usize::from(id.0)];
+            if let Some(fill) =
+                history.plan(*index).and_then(|then| then.source(then.source_id(&own.name)?)?.past.derived.fill)
+                && runtime.block_on(StoredFills::find(&**store, &own.name, fill))?.is_none()
+            {
+                return Ok(false);
+            }
+            let name = own.import_name();
             let then = history.plan(*index).and_then(|then| then.source(then.source_id(name)?));
             match then.map(|source| runtime.block_on(open_import(&**store, source))) {
                 Some(Err(PastError::Damaged(_))) => return Ok(false),

@@ -10,7 +10,7 @@ use featuregrid_files::past::HistoryReader;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
-use featuregrid_protocol::plan::{DerivedPast, FeaturePlan, Plan, SourcePast, ViewPlan};
+use featuregrid_protocol::plan::{DerivedPast, EarlierFormat, FeaturePlan, Plan, SourcePast, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -104,6 +104,7 @@ struct StoredSourcePast {
     first_load_end: Option<Offset>,
     unserved_stages: BTreeSet<ControlIndex>,
     backlog_ends: BTreeMap<u32, Offset>,
+    earlier_formats: Vec<EarlierFormat>,
     derived: DerivedPast,
 }
 
@@ -117,14 +118,16 @@ impl StoredPast {
             past.latest = Some(history.latest().index);
             let loads = TableLoads::read(plan, reader, &replaced_tables(plan, events))?;
             let mut backlog = reader.first_backlog()?;
-            for served in &history.latest().plan.sources {
+            for (served_id, served) in (0..).map(SourceId).zip(&history.latest().plan.sources) {
                 let Some(id) = plan.source_id(&served.name) else { continue };
+                let is_as_served = events.len() == 1 && plan.sources[usize::from(id.0)].format == served.format;
                 let stored = StoredSourcePast {
                     import: served.past.import.clone(),
                     newest_deleted: served.past.newest_deleted,
                     first_load_end: loads.first_load_end(id),
                     unserved_stages: served.past.unserved_stages.clone(),
                     backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
+                    earlier_formats: if is_as_served { history.earlier_formats(served_id) } else { Vec::new() },
                     derived: if events.len() == 1 {
                         recorded_past(plan, id, &history.latest().plan)
                     } else {
@@ -145,8 +148,15 @@ impl StoredPast {
     pub fn apply(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         for (id, stored) in &self.sources {
-            let StoredSourcePast { import, newest_deleted, first_load_end, unserved_stages, backlog_ends, derived } =
-                stored.clone();
+            let StoredSourcePast {
+                import,
+                newest_deleted,
+                first_load_end,
+                unserved_stages,
+                backlog_ends,
+                earlier_formats,
+                derived,
+            } = stored.clone();
             let past = &mut plan.sources[usize::from(id.0)].past;
             *past = SourcePast {
                 import,
@@ -154,6 +164,7 @@ impl StoredPast {
                 first_load_end,
                 unserved_stages,
                 backlog_ends,
+                earlier_formats,
                 derived,
                 ..past.clone()
             };

@@ -107,7 +107,13 @@ fn begin(
     plan.sources.extend(target.sources.iter().skip(served.sources.len()).map(pending));
     for source in target.derived_sources().into_iter().map(|id| usize::from(id.0)) {
         if plan.sources[source].past.is_pending {
-            plan.sources[source] = pending(&target.sources[source]);
+            // Its loader copies by the parent's definition in force.
+            let parent = &plan.sources[usize::from(target.root_source(SourceId(source as u16)).0)];
+            plan.sources[source] = SourcePlan {
+                format: parent.format.clone(),
+                undated: parent.undated,
+                ..pending(&target.sources[source])
+            };
             plan.sources[source].past.derived.fill = None;
         }
     }

@@ -305,7 +305,7 @@ impl ChangeCollector {
     /// Of the objects and results that both plans have.
     fn metadata(&mut self, old: &Plan, new: &Plan) {
         for kind in ObjectKind::ALL {
-            let [before, now] = [old, new].map(|plan| BTreeSet::from_iter(plan.object_names(kind)));
+            let [before, now] = [old, new].map(|plan| BTreeSet::from_iter(plan.declared_names(kind)));
             for name in before.intersection(&now).filter(|name| kind != ObjectKind::Source || !new.has_table(name)) {
                 let [were, are] = [old, new].map(|plan| {
                     let view = plan.readable_index(name).filter(|_| kind == ObjectKind::View);

@@ -40,15 +40,8 @@ pub fn redefined_services<'p>(old: &'p Plan, new: &Plan) -> impl Iterator<Item =
 /// The owners of which `new` keeps no object, as when one team applies its files as if they were all.
 pub fn removed_owners<'p>(old: &'p Plan, new: &'p Plan) -> impl Iterator<Item = &'p str> {
     let mut remaining = new.metadata.owners();
-    // A table or a derived source keeps its place among the sources when it is removed.
-    let is_removed = |name: &str| new.sources.iter().any(|source| source.name == name && source.past.is_pending);
     for kind in ObjectKind::ALL {
-        remaining.extend(
-            new.object_names(kind)
-                .into_iter()
-                .filter(|name| kind != ObjectKind::Source || !is_removed(name))
-                .map(|name| old.metadata.owner(kind, name)),
-        );
+        remaining.extend(new.declared_names(kind).map(|name| old.metadata.owner(kind, name)));
     }
     old.metadata.owners().into_iter().filter(move |owner| !remaining.contains(owner))
 }

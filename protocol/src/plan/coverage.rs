@@ -80,12 +80,7 @@ impl Plan {
         let is_truncated = move |(id, source): &(SourceId, &SourcePlan)| {
             self.features_reaching(*id, source.newest_missing(Timestamp::MIN), now).next().is_some()
         };
-        (0..)
-            .map(SourceId)
-            .zip(&self.sources)
-            .filter(is_truncated)
-            .map(|(_, source)| source)
-            .filter(|source| source.derived.is_none())
+        (0..).map(SourceId).zip(&self.sources).filter(is_truncated).map(|(_, source)| source)
     }
 
     /// The features whose values at `now` depend on the events of a source up to `time`.
@@ -95,7 +90,7 @@ impl Plan {
         time: Timestamp,
         now: Timestamp,
     ) -> impl Iterator<Item = (&ViewPlan, &FeaturePlan)> {
-        let views = self.views.iter().filter(move |view| view.source == source);
+        let views = self.views.iter().filter(move |view| self.root_source(view.source) == source);
         let features = views.flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
         features.filter(move |(_, it)| it.whole_after(time) > now)
     }

@@ -69,6 +69,9 @@ pub struct DerivedPast {
 }
 
 impl DerivedPast {
+    /// The id under which a training set counts the events with a recorded value that needs a repair.
+    pub const MARKED_EVENTS: ViewId = ViewId(0);
+
     #[must_use]
     pub fn start_of(&self, partition: PartitionId) -> LogCursor {
         self.start.get(&partition.number()).copied().unwrap_or(LogCursor::start(0))

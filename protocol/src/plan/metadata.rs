@@ -106,6 +106,12 @@ impl Plan {
         }
     }
 
+    /// [`Self::object_names`] without pending sources, which include removed tables and derived sources.
+    pub(crate) fn declared_names(&self, kind: ObjectKind) -> impl Iterator<Item = &str> {
+        let is_pending = |name: &str| self.sources.iter().any(|source| source.name == name && source.past.is_pending);
+        self.object_names(kind).into_iter().filter(move |name| kind != ObjectKind::Source || !is_pending(name))
+    }
+
     #[must_use]
     pub fn has_table(&self, name: &str) -> bool {
         self.view(name).is_some_and(|view| view.table.is_some())

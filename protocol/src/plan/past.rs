@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{DerivedPast, LatenessClock, Plan, SourcePlan};
+use serde::{Deserialize, Serialize};
+
+use super::{DerivedPast, LatenessClock, Plan, RecordFormat, SourcePlan};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
@@ -27,13 +29,23 @@ pub struct SourcePast {
     pub first_load_end: Option<Offset>,
     /// For a training set, the end of each partition at the first start. Earlier events are known from their own time.
     pub backlog_ends: BTreeMap<u32, Offset>,
+    /// For a training set, the columns or schemas that the records of its history had before, oldest first.
+    pub earlier_formats: Vec<EarlierFormat>,
     pub derived: DerivedPast,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlierFormat {
+    pub format: RecordFormat,
+    /// By the number of a partition, the offset from which the next one was in force.
+    pub ends: BTreeMap<u32, Offset>,
 }
 
 impl Default for SourcePast {
     fn default() -> Self {
         Self {
             earlier_rules: Vec::new(),
+            earlier_formats: Vec::new(),
             import: None,
             clock_floor: Timestamp::MIN,
             newest_deleted: Timestamp::MIN,

@@ -8,7 +8,7 @@ entities:
 sources:
   payments:
     kafka: { topic: payments }
-    format: json
+    format: { csv: { columns: [user, amount, merchant_id, order_id, ts] } }
     fields: { user: user, merchant_id: merchant_id, order_id: order_id, amount: { path: amount, type: int } }
     event_timestamp: ts
     allowed_lateness: 10s

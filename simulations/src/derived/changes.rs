@@ -15,10 +15,9 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{self, OffsetVector};
 use featuregrid_protocol::time::Timestamp;
 
-use super::producer::CSV_FORMAT;
 use super::world::{CheckResult, DerivedWorld, partitions};
 
-/// The optional parts of `derived.yaml`, and `csv` if that is the format of payments.
+/// The optional parts of `derived.yaml`, and `swapped` if two columns of the payments have changed places.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DefinitionParts(BTreeSet<&'static str>);
 
@@ -36,7 +35,7 @@ impl DefinitionParts {
             let (line, parts) = line.split_once(" # ").unwrap_or((line, ""));
             parts.split_whitespace().all(|part| self.has(part)).then(|| line.trim_end())
         });
-        Vec::from_iter(lines).join("\n").replacen("format: json", CSV_FORMAT, self.has("csv").into())
+        Vec::from_iter(lines).join("\n").replacen("[user, amount,", "[amount, user,", self.has("swapped").into())
     }
 }
 
@@ -44,7 +43,7 @@ pub(super) struct SimControlLog {
     pub(super) history: Arc<ActivationHistory>,
     pub(super) served: DefinitionParts,
     /// Those of the last backfill.
-    pub(super) target: DefinitionParts,
+    target: DefinitionParts,
     /// The point in the last decision, and its time.
     at: ActivationPoint,
     pub(super) activated: Timestamp,
@@ -80,7 +79,7 @@ impl DerivedWorld {
                 // The producer changes its format at the offsets of the activation.
                 self.catch_up(self.owner, &self.ends());
                 self.mark("format_changes");
-                parts = parts.toggled("csv");
+                parts = parts.toggled("swapped");
             }
             _ if !parts.has("enriched") => return self.require_derived_source(),
             2 | 3 => parts = parts.toggled("chained"),
@@ -100,7 +99,11 @@ impl DerivedWorld {
             return Ok(());
         }
         self.mark("added_sources");
-        self.propose(self.control.served.toggled("enriched"), BackfillRequest::default())
+        self.toggle("enriched")
+    }
+
+    pub(super) fn toggle(&mut self, part: &'static str) -> CheckResult {
+        self.propose(self.control.served.toggled(part), BackfillRequest::default())
     }
 
     pub(super) fn due_repairs(&self) -> Vec<(SourceId, DueRepair)> {

@@ -1,13 +1,14 @@
 //! Computes the lookups of past events with the evaluator and the training engine of the product.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::lookups::{EventLookups, LookupEvaluator};
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{
-    TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries, VisibilityCutoff,
+    HistoryFacts, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries, VisibilityCutoff,
 };
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
@@ -16,7 +17,6 @@ use featuregrid_protocol::plan::{BackfillPlan, Plan};
 use featuregrid_protocol::position::PartitionPosition;
 
 use super::loading::select;
-use super::producer::payload;
 use super::reference::WAIT;
 use super::world::{DerivedWorld, partitions, source_id};
 
@@ -65,9 +65,7 @@ impl DerivedWorld {
 
     fn fill(&self, backfill: &BackfillPlan, source: SourceId) -> Result<FilledRecords, TrainingHistoryError> {
         let target = &backfill.target;
-        // As in the server, this plan has no earlier versions, and so its sources have other ids.
-        let plan = compile(&backfill.request.definitions, "derived.yaml", None, ControlIndex(0));
-        let plan = Arc::new(plan.unwrap_or_else(|errors| unreachable!("{errors}")));
+        let plan = self.plan_of_past(backfill);
         let own = source_id(&plan, &target.sources[usize::from(source.0)].name);
         let Some(evaluator) = LookupEvaluator::of_past(&plan, own) else { unreachable!("the source is derived") };
         let mut filled = self.last_fill(&self.plan(), source).cloned().unwrap_or_default();
@@ -77,8 +75,7 @@ impl DerivedWorld {
             let start = PartitionPosition::start(0);
             let mut decoder = RecordDecoder::without_views(Arc::clone(&plan), partition.in_source(own), start);
             for record in self.history_records(target, partition, 0..backfill.at.offsets.get(partition)) {
-                decoder.set_filled_lookups(filled.get(&(partition, record.offset)).map(Vec::as_slice));
-                let record = RawRecord { payload: Some(&self.target_payload(partition, record.offset)), ..record };
+                prepare(&mut decoder, &record, filled.get(&(partition, record.offset)).map(Vec::as_slice));
                 let mut event = None;
                 decoder.record_and_inspect(&record, |parsed| event = Some(evaluator.begin(parsed)));
                 let Some(mut event) = event else { continue };
@@ -89,18 +86,28 @@ impl DerivedWorld {
                 }
             }
         }
+        let mut has_marked_events = false;
         while !events.iter().all(EventLookups::is_complete) {
-            self.answer_from_past(target, &evaluator, &mut events)?;
+            has_marked_events |= self.answer_from_past(target, &evaluator, &mut events)?.has_marked_events();
+        }
+        if !has_marked_events {
+            events.iter_mut().for_each(EventLookups::settle_inherited);
         }
         let lookups = events.into_iter().map(|event| RecordLookups(vec![event.into_values()]).encode());
         filled.extend(places.into_iter().zip(lookups));
         Ok(filled)
     }
 
-    /// A payment in the format of the fill's plan, which does not have the earlier formats.
-    fn target_payload(&self, partition: PartitionId, offset: Offset) -> Vec<u8> {
-        let record = &self.reference.records[partition.number() as usize][offset as usize];
-        payload(&record.payment, self.control.target.has("csv"))
+    /// As in the server, it has no earlier versions, and so its sources have other ids.
+    fn plan_of_past(&self, backfill: &BackfillPlan) -> Arc<Plan> {
+        let plan = compile(&backfill.request.definitions, "derived.yaml", None, ControlIndex(0));
+        let mut plan = plan.unwrap_or_else(|errors| unreachable!("{errors}"));
+        for source in &mut plan.sources {
+            source.past.earlier_formats =
+                self.control.history.earlier_formats(source_id(&backfill.target, &source.name));
+            source.past.derived.is_recorded = source.derived.is_some();
+        }
+        Arc::new(plan)
     }
 
     /// Makes one round of reads.
@@ -109,7 +116,7 @@ impl DerivedWorld {
         target: &Plan,
         evaluator: &LookupEvaluator,
         events: &mut [EventLookups],
-    ) -> Result<(), TrainingHistoryError> {
+    ) -> Result<HistoryFacts, TrainingHistoryError> {
         let mut queries = TrainingQueries::new(Arc::clone(evaluator.readable()), TrainingMode::AsHappened);
         let mut reads = Vec::new();
         let mut sources = BTreeSet::new();
@@ -131,7 +138,7 @@ impl DerivedWorld {
             let (event, lookup, selection) = reads[query];
             evaluator.accept(&mut events[event], lookup, whole.edge, select(whole, selection).readings);
         };
-        history.evaluate(queries, accept).map(drop)
+        history.evaluate(queries, accept).map(|(facts, _)| facts)
     }
 
     /// `own` is the id of a source in the plan of `history`.
@@ -150,12 +157,17 @@ impl DerivedWorld {
             history.register_partition(partition.in_source(own))?;
             for record in self.history_records(target, partition, 0..Offset::MAX) {
                 if let Some(decoder) = history.decoder_mut(partition.in_source(own)) {
-                    decoder.set_filled_lookups(self.filled(target, partition, record.offset));
+                    prepare(decoder, &record, self.filled(target, partition, record.offset));
                 }
-                let record = RawRecord { payload: Some(&self.target_payload(partition, record.offset)), ..record };
                 history.record(partition.in_source(own), &record, None)?;
             }
         }
         Ok(())
     }
+}
+
+/// Gives a decoder the format and the filled lookups of its next record.
+fn prepare(decoder: &mut RecordDecoder, record: &RawRecord<'_>, filled: Option<&[u8]>) {
+    let Ok(()) = decoder.load_schemas::<Infallible>(record, |_| unreachable!("none has a schema"));
+    decoder.set_filled_lookups(filled);
 }

@@ -108,7 +108,7 @@ impl DerivedWorld {
     }
 
     fn write(&mut self, partition: PartitionId, loader: &mut DerivedLoader) -> CheckResult {
-        let Some(segment) = loader.take_segment(partition, self.now) else { return Ok(()) };
+        let Some(segment) = loader.take_segment(partition, u64::MAX, self.now) else { return Ok(()) };
         let write = SegmentWrite { partition, segment, start: start_offset(loader.plan(), partition) };
         if self.has_fault("delayed_append", 40) {
             self.delayed_writes.push(write);

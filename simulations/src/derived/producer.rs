@@ -12,7 +12,6 @@ use super::world::{DerivedWorld, LoggedRecord, source_id};
 
 /// The number of users, of merchants and of categories.
 pub(super) const KEYS: u64 = 4;
-pub(super) const CSV_FORMAT: &str = "format: { csv: { columns: [user, merchant_id, order_id, amount, ts] } }";
 
 #[derive(Default)]
 pub(super) struct PaymentProducer {
@@ -21,15 +20,11 @@ pub(super) struct PaymentProducer {
     unloaded_orders: Vec<OrderRow>,
 }
 
-pub(super) fn payload(payment: &SimPayment, is_csv: bool) -> Vec<u8> {
+fn payload(payment: &SimPayment, is_swapped: bool) -> Vec<u8> {
     let SimPayment { time, merchant, order, amount, .. } = payment;
-    let user = payment.user.map(|user| user.to_string());
-    if is_csv {
-        return format!("{},m{merchant},o{order},{amount},{time}", user.unwrap_or_default()).into_bytes();
-    }
-    let user = json!(user);
-    format!(r#"{{"user":{user},"merchant_id":"m{merchant}","order_id":"o{order}","amount":{amount},"ts":"{time}"}}"#)
-        .into_bytes()
+    let user = payment.user.map(|user| user.to_string()).unwrap_or_default();
+    let first = if is_swapped { format!("{amount},{user}") } else { format!("{user},{amount}") };
+    format!("{first},m{merchant},o{order},{time}").into_bytes()
 }
 
 impl DerivedWorld {
@@ -67,7 +62,7 @@ impl DerivedWorld {
     }
 
     fn pay(&mut self, payment: SimPayment) {
-        let payload = Some(payload(&payment, self.control.served.has("csv")));
+        let payload = Some(payload(&payment, self.control.served.has("swapped")));
         let mut record = TableRecord { payload, ..TableRecord::default() };
         if let PaymentOrigin::ReplayOfRejected(offset) = payment.origin {
             record.add_header(RecordHeaders::REJECTED_OFFSET, offset.to_string());

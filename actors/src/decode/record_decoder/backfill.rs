@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::{BackfillPlan, Plan};
-use featuregrid_protocol::position::{LogCursor, PartitionPosition};
+use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPosition};
 use featuregrid_protocol::time::Timestamp;
 
 use super::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
@@ -55,6 +55,15 @@ impl RecordDecoder {
     pub fn skip_to(&mut self, cursor: LogCursor) {
         self.advance_to(cursor.next);
         self.position.max = self.position.max.max(cursor.max);
+    }
+
+    /// The doubt counters that records of the past have raised. It must precede the cut. Live frames have all others.
+    pub(crate) fn take_past_doubts(&mut self) -> PartitionCounters {
+        let mut doubts = PartitionCounters::default();
+        if self.prepared.is_none() {
+            doubts.views = std::mem::take(&mut self.open.deltas.views);
+        }
+        doubts
     }
 
     /// The rows that prepared views have rejected since the last call. It must precede the cut.

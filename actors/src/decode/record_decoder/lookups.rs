@@ -4,7 +4,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::limits::LOOKUP_BYTES_MAX;
 use featuregrid_protocol::lookups::{LookupId, LookupMark, LookupValue, RecordLookups};
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::plan::{LookupInput, Plan};
+use featuregrid_protocol::plan::{DerivedPast, LookupInput, Plan};
 use featuregrid_protocol::position::{LogCursor, PartitionCounters};
 use featuregrid_protocol::time::Timestamp;
 
@@ -20,12 +20,12 @@ pub(super) struct LookupSlots {
     filled: Option<Vec<u8>>,
     /// Those of the current record.
     current: RecordLookups,
-    placed: Vec<PlacedView>,
+    doubt_rules: Vec<DoubtRule>,
 }
 
-/// A view in which lookups decide the entity of an event.
+/// Counts the events in which one of some values needs a repair, such as those that decide the entity in a view.
 #[derive(Debug)]
-struct PlacedView {
+struct DoubtRule {
     by: Vec<LookupId>,
     doubt_counters: Vec<ViewId>,
 }
@@ -34,9 +34,13 @@ impl LookupSlots {
     pub(super) fn new(plan: &Plan, partition: PartitionId) -> Option<Box<Self>> {
         let source = plan.source(partition.source())?;
         let derived = source.derived.as_ref()?;
-        let placed = plan.views.iter().filter(|view| view.source == partition.source()).map(|view| PlacedView {
+        let placed = plan.views.iter().filter(|view| view.source == partition.source()).map(|view| DoubtRule {
             by: derived.inputs_of_measure(view, 0).iter().map(|input| input.id).collect(),
             doubt_counters: view.ladders.iter().filter_map(|ladder| view.doubt_counter(ladder)).collect(),
+        });
+        let any = source.past.derived.is_recorded.then(|| DoubtRule {
+            by: derived.inputs.iter().map(|input| input.id).collect(),
+            doubt_counters: vec![DerivedPast::MARKED_EVENTS],
         });
         Some(Box::new(Self {
             inputs: derived.inputs.clone(),
@@ -47,7 +51,7 @@ impl LookupSlots {
             },
             filled: None,
             current: RecordLookups::default(),
-            placed: placed.collect(),
+            doubt_rules: placed.chain(any).collect(),
         }))
     }
 
@@ -81,7 +85,9 @@ impl LookupSlots {
 
     pub(super) fn count_doubts(&self, row: usize, counters: &mut PartitionCounters) {
         let is_doubtful = |id: &LookupId| self.find(row, *id).is_none_or(LookupValue::needs_repair);
-        for id in self.placed.iter().filter(|view| view.by.iter().any(is_doubtful)).flat_map(|it| &it.doubt_counters) {
+        for id in
+            self.doubt_rules.iter().filter(|rule| rule.by.iter().any(is_doubtful)).flat_map(|it| &it.doubt_counters)
+        {
             counters.views.entry(*id).or_default().rows += 1;
         }
     }
@@ -123,6 +129,15 @@ impl RecordDecoder {
             && !enabled(Mutation::L6StartsWithoutMaximum)
         {
             self.position.max = self.position.max.max(lookups.start.max);
+        }
+    }
+
+    /// Like [`Self::advance_to`], also if a `later` plan adds a removed source again at `next`.
+    pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
+        let start = later.source(self.partition.source()).map(|source| source.past.derived.start_of(self.partition));
+        match start.filter(|start| start.next == next && self.position.next < next) {
+            Some(start) if !enabled(Mutation::L6StartsWithoutMaximum) => self.skip_to(start),
+            _ => self.advance_to(next),
         }
     }
 

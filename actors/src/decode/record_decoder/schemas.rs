@@ -3,9 +3,11 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::plan::{EarlierFormat, SourcePlan};
 use featuregrid_protocol::schema::{ParsedSchema, SchemaId, SchemaSubject};
 
-use super::{RawRecord, RecordDecoder};
+use super::{FieldExtractor, RawRecord, RecordDecoder, source_of};
 use crate::decode::formats::FormatDecoder;
 use crate::schemas::NeededSchema;
 
@@ -18,10 +20,32 @@ impl RecordDecoder {
         record: &RawRecord<'_>,
         mut get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<(), E> {
+        self.select_format(record.offset);
         while let Some(needed) = self.missing_schema(record) {
             self.add_schema(needed.id, get(&needed)?);
         }
         Ok(())
+    }
+
+    /// A training set reads the history under one plan, but each record with the columns or schemas of its time.
+    #[inline]
+    pub(super) fn select_format(&mut self, offset: Offset) {
+        if !self.format_offsets.contains(&offset) {
+            self.change_format(offset);
+        }
+    }
+
+    #[cold]
+    fn change_format(&mut self, offset: Offset) {
+        let earlier = &source_of(&self.plan, self.plan.root_partition(self.partition)).past.earlier_formats;
+        let end = |it: &EarlierFormat| it.ends.get(&self.partition.number()).copied().unwrap_or(0);
+        let (passed, left) = earlier.split_at(earlier.partition_point(|it| end(it) <= offset));
+        self.format_offsets = passed.last().map_or(0, end)..left.first().map_or(Offset::MAX, end);
+        if !earlier.is_empty() {
+            let source = source_of(&self.plan, self.partition);
+            let format = left.first().map_or(&source.format, |it| &it.format).clone();
+            self.extractor = FieldExtractor::new(&SourcePlan { format, ..source.clone() }, self.partition);
+        }
     }
 
     /// A schema of the record's payload or key that is not loaded.

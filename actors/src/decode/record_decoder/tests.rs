@@ -22,7 +22,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
         keys: vec![(name.to_owned(), JoinKey::Field(key))],
         filter,
         measures: vec![
-            Measure { id: ColumnId(1), filter: None, value: None, rank: None, exact_up_to: None },
+            Measure { id: ColumnId(1), filter: None, value: None, rank: None, exact_up_to: None, marks: None },
             Measure {
                 id: ColumnId(2),
                 filter: None,
@@ -32,6 +32,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
                 )),
                 rank: None,
                 exact_up_to: None,
+                marks: None,
             },
         ],
         max_age: None,
@@ -79,6 +80,7 @@ fn plan() -> Arc<Plan> {
             dedup_window: None,
             past: Default::default(),
             table: None,
+            derived: None,
         }],
         views: vec![view("user", 1, None, 0), view("shop", 2, Some(buys), 1)],
         services: vec![],

@@ -51,7 +51,7 @@ impl LoadingNode {
             });
             self.loader.accept(&batch, answers);
         }
-        let Some(segment) = self.loader.take_segment(self.partition, at(now)) else { return Vec::new() };
+        let Some(segment) = self.loader.take_segment(self.partition, u64::MAX, at(now)) else { return Vec::new() };
         for (place, record) in segment.records_from(0) {
             self.node.apply("enriched", &logged(record, place.offset, place.log_timestamp));
         }

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::{EarlierFormat, Plan};
 use featuregrid_protocol::position::OffsetVector;
 
 /// An activated control entry.
@@ -74,6 +74,19 @@ impl ActivationHistory {
     #[must_use]
     pub fn plan_at(&self, partition: PartitionId, offset: Offset) -> &Arc<Plan> {
         &self.at(partition, offset).plan
+    }
+
+    /// The formats that the records of a source had before the one in force, oldest first (trace G10).
+    #[must_use]
+    pub fn earlier_formats(&self, source: SourceId) -> Vec<EarlierFormat> {
+        let changes = self.iter().zip(self.iter().skip(1)).filter_map(|(before, after)| {
+            let format = &before.plan.source(source)?.format;
+            let own = after.at.0.iter().filter(|(partition, _)| partition.source() == source);
+            let ends = own.map(|(partition, end)| (partition.number(), *end));
+            (*format != after.plan.source(source)?.format)
+                .then(|| EarlierFormat { format: format.clone(), ends: ends.collect() })
+        });
+        changes.collect()
     }
 
     /// The first offset after `offset` from which another index is in force, and that index.

@@ -57,7 +57,14 @@ pub(super) fn measures() -> Vec<Measure> {
     let values = [[None, None], numbers, [value(MeasureType::Texts), value(MeasureType::Bools)]].into_iter().flatten();
     values
         .zip(100..)
-        .map(|(value, id)| Measure { id: ColumnId(id), filter: None, value, rank: None, exact_up_to: None })
+        .map(|(value, id)| Measure {
+            id: ColumnId(id),
+            filter: None,
+            value,
+            rank: None,
+            exact_up_to: None,
+            marks: None,
+        })
         .collect()
 }
 
@@ -81,6 +88,7 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         dedup_window: None,
         past: Default::default(),
         table: None,
+        derived: None,
     }
 }
 

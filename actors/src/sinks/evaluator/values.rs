@@ -48,6 +48,14 @@ impl SinkEvaluator {
         self.plan.root_source(source) == self.plan.root_source(self.sink.source)
     }
 
+    /// Whether it reads a view of a source that is derived from its own. The lookups of that wait for the frames that
+    /// pacing would hold.
+    #[must_use]
+    pub fn reads_derived_copy(&self) -> bool {
+        let mut views = self.sink.views.iter().flat_map(|it| self.plan.stored_views(it.view));
+        views.any(|view| self.plan.derived(view.source).is_some_and(|derived| derived.parent == self.sink.source))
+    }
+
     /// When a view of another entity is read. The sink's own views may have moved the record to a later time, which
     /// would show rows of a table that came after the event.
     #[must_use]

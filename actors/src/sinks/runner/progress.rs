@@ -25,6 +25,9 @@ impl SinkRunner {
     /// positions. The nodes of a cluster thus pass through a backlog together. With `behind: pause` that always holds.
     pub(super) fn pace(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
         self.holds_ingest = false;
+        if self.evaluator.reads_derived_copy() {
+            return None;
+        }
         // A cache has the newest values, which are always within reach.
         let pace = context.feed.sources.get(&self.sink().source).filter(|_| !self.sink().is_cache())?;
         let elapsed = if context.is_starting { Span(0) } else { context.elapsed };

@@ -106,6 +106,8 @@ pub struct FilledLookups {
     pub index: FillIndex,
     blocks: Arc<dyn BlockStore>,
     open: BTreeMap<RecordSequence, OpenBlock>,
+    /// Only a new one closes the blocks of the others, because the partitions of a file may take turns.
+    seen: BTreeSet<RecordSequence>,
 }
 
 #[derive(Clone)]
@@ -118,7 +120,7 @@ struct OpenBlock {
 impl FilledLookups {
     #[must_use]
     pub fn new(index: FillIndex, blocks: Arc<dyn BlockStore>) -> Self {
-        Self { index, blocks, open: BTreeMap::new() }
+        Self { index, blocks, open: BTreeMap::new(), seen: BTreeSet::new() }
     }
 
     /// Gives a decoder the lookups of its next record, unless those count that the record has itself.
@@ -151,6 +153,7 @@ impl FilledLookups {
         match self.open.get(&place.sequence).map(|open| open.place == place) {
             Some(true) => {}
             Some(false) => self.open.remove(&place.sequence).map_or(Ok(()), |open| self.close(&open))?,
+            None if !self.seen.insert(place.sequence) => {}
             None if self.open.values().map(|open| open.block.0.len()).sum::<usize>() > OPEN_RECORDS_MAX => {
                 self.flush()?
             }

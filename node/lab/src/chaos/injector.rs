@@ -42,6 +42,8 @@ pub struct FaultInjector {
     pub poll_interval: Duration,
     /// Whether a recovery includes the snapshots of all events.
     pub is_thorough: bool,
+    /// How much longer that takes for derived sources. A shorter call would chase the ends of their parents.
+    pub derived_delay: Duration,
     /// For each kill and freeze, the time until other nodes owned all ranges.
     pub takeovers: Vec<Duration>,
     pub fenced: u32,
@@ -69,6 +71,7 @@ impl FaultInjector {
             patience: Duration::from_secs(60),
             poll_interval: POLL_INTERVAL,
             is_thorough: false,
+            derived_delay: Duration::ZERO,
             takeovers: Vec::new(),
             fenced: 0,
             crashes: Vec::new(),
@@ -312,8 +315,9 @@ impl FaultInjector {
                 return Ok(());
             }
             let mut request = tonic::Request::new(WaitDurableRequest::default());
-            request.set_timeout(CALL_TIMEOUT);
-            let durable = AdminClient::new(self.cluster.channel(node, CALL_TIMEOUT)?).wait_durable(request).await;
+            let timeout = CALL_TIMEOUT + self.derived_delay;
+            request.set_timeout(timeout);
+            let durable = AdminClient::new(self.cluster.channel(node, timeout)?).wait_durable(request).await;
             self.poll().await?;
             match durable {
                 Ok(_) if self.is_whole() => return Ok(()),

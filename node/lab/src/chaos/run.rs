@@ -19,7 +19,7 @@ use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::{DerivedPlan, Plan, SourcePlan};
 use featuregrid_protocol::wire::v1::activity_client::ActivityClient;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::tables_client::TablesClient;
@@ -178,6 +178,7 @@ impl<'s> ChaosRun<'s> {
         injector.fault_duration = FAULT_DURATION_MIN;
         injector.patience = settings.recover;
         injector.is_thorough = true;
+        injector.derived_delay = plan.sources.iter().filter_map(|it| it.derived.as_ref()).map(longest_delay).sum();
         injector.timeline.title = format!("chaos run of {}, seed {}", plan.project, size.seed);
         injector.timeline.notes.push(format!(
             "{} nodes, {} ranges with {} replicas, {} partitions. The log is in {}, and the object store in {}.",
@@ -495,6 +496,12 @@ impl<'s> ChaosRun<'s> {
             timeline,
         }
     }
+}
+
+/// From a record of the parent until reads have it, with a margin for a busy machine.
+fn longest_delay(derived: &DerivedPlan) -> Duration {
+    let pauses = derived.lookups.iter().map(|lookup| lookup.wait).chain([derived.every]);
+    Duration::from_secs(5) + Duration::from_micros(pauses.map(|pause| pause.0.unsigned_abs()).sum())
 }
 
 /// Writes a file for each table of files.

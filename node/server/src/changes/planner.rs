@@ -444,6 +444,17 @@ impl BackfillDraft<'_> {
             return Ok(());
         }
         let clock = |source| self.request.sources.get(&source).map_or(Timestamp::MIN, |source| source.clock);
+        let is_unasked = |name: &&String| !self.change.fill.repair.is_empty() || !self.change.rebuild.contains(*name);
+        let mut unasked = self.request.rebuild.iter().filter(is_unasked).filter_map(|name| self.served.view(name));
+        if let Some(view) = unasked.find(|view| {
+            self.change.import.is_none() && fills::loses_events(self.served, target, view, clock(view.source))
+        }) {
+            return Err(ClassifiedError::refused(format!(
+                "`{}` must be computed again with its lookups, and would lose the events up to {}, which the event history lacks; import them, or add --allow-gap",
+                view.name,
+                target.newest_missing(view.source, target.index)
+            )));
+        }
         let mut lost = lost_coverage(self.served, target, |view| clock(view.source));
         lost.dedup_by_key(|lost| lost.view.id);
         for LostCoverage { view, feature, renamed_from } in lost {

@@ -166,10 +166,11 @@ impl RunningFill<'_> {
             Arc::new(self.backfill.target.clone()),
             Arc::clone(&self.services.objects),
             self.services.runtime.clone(),
-            self.backfill.request.fill.allow_gap,
+            // Where events are gone, a recorded value stays and has a flag.
+            self.backfill.request.fill.allow_gap || self.backfill.is_repair(),
         );
         let fills = reader.fills(self.name);
-        let served = Arc::clone(self.served);
+        let history = self.services.plans.history();
         let backfill = Arc::clone(self.backfill);
         let source = self.source;
         let registry = self.node.registry.clone();
@@ -177,7 +178,7 @@ impl RunningFill<'_> {
         let mut work = std::pin::pin!(background::run(move || {
             let memory = memory::share(8, 4 << 30);
             let job =
-                FillJob { served: &served, backfill: &backfill, source, reader, registry, memory, threads: cores() };
+                FillJob { history: &history, backfill: &backfill, source, reader, registry, memory, threads: cores() };
             let index = job.run(&counted).map_err(PastError::of)?;
             if backfill.is_addition() && index.corrected > 0 {
                 return Err(ClassifiedError::refused(

@@ -13,6 +13,7 @@ use featuregrid_base::tasks::{self, TaskKind, ThreadCancellation};
 use featuregrid_object_store::write::create;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::limits::SEGMENT_BYTES;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::table_log::TableSegment;
 use futures_util::future::join_all;
 
@@ -75,7 +76,7 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
                 obstacle.clear();
                 node.report(&thread.name, TaskKind::DerivedLoader, thread.partitions.first().map(|_| Ok(())));
             }
-            Err(why) if succeeded.elapsed() >= PATIENCE => {
+            Err(why) if succeeded.elapsed() >= PATIENCE + delay_of_chain(thread.loader.plan(), source) => {
                 thread.has_paused = true;
                 let help = "no event is lost meanwhile; see `featuregrid tables`";
                 obstacle.report(format!("the lookups of `{}`: {why}", thread.name), help);
@@ -85,6 +86,15 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
         }
     }
     node.report(&thread.name, TaskKind::DerivedLoader, None);
+}
+
+/// How far the derived sources that a source looks up may be behind their parents when all is well.
+fn delay_of_chain(plan: &Plan, source: SourceId) -> Duration {
+    let delays = plan.looked_up(source).filter_map(|view| {
+        let wait = plan.derived(view.source)?.lookups.iter().map(|lookup| lookup.wait.0.unsigned_abs()).max()?;
+        Some(every(plan, view.source) + Duration::from_micros(wait) + delay_of_chain(plan, view.source))
+    });
+    delays.max().unwrap_or_default()
 }
 
 impl LoaderThread<'_> {
@@ -152,13 +162,13 @@ impl LoaderThread<'_> {
 
     /// Returns whether there was a segment.
     fn write(&mut self) -> Result<bool, String> {
-        // An activation lies at or after the visible offsets, so the records before those were judged by the right plan.
-        let visible = self.parent.await_visible(&self.loader, &self.partitions);
+        let visible = self.parent.visible(&self.loader, &self.partitions);
         let mut has_written = false;
         while self.services.plans.latest().index == self.loader.plan().index {
-            let allowed = visible.iter().filter(|partition| self.node.may_load(&self.name, **partition));
-            let segments: Vec<_> =
-                allowed.filter_map(|it| Some((*it, self.loader.take_segment(*it, clock::wall())?))).collect();
+            let allowed = self.partitions.iter().filter(|partition| self.node.may_load(&self.name, **partition));
+            let segments: Vec<_> = allowed
+                .filter_map(|it| Some((*it, self.loader.take_segment(*it, visible.get(*it), clock::wall())?)))
+                .collect();
             if segments.is_empty() {
                 break;
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::decode::{LogEndSample, RawRecord};
 use featuregrid_actors::lookups::DerivedLoader;
 use featuregrid_base::clock;
 use featuregrid_base::log::{LogError, LogEvent};
@@ -18,7 +18,7 @@ use crate::ingest::retrying_consumer::RetryingConsumer;
 use crate::past::{PastReader, PastRecord};
 use crate::services::NodeServices;
 
-/// The longest time for which a round reads, or waits for the node's own readers.
+/// The longest time for which a round reads.
 const TURN: Duration = Duration::from_millis(500);
 const POLL_WAIT: Duration = Duration::from_millis(10);
 
@@ -32,12 +32,25 @@ pub(super) struct ParentReader<'a> {
     is_assigned: bool,
     /// The partitions that need deleted records, each with the first offset that the log has.
     truncated: BTreeMap<PartitionId, Offset>,
+    /// The partitions that are not read until the node has applied more than this offset.
+    held: BTreeMap<PartitionId, Offset>,
+    /// Since when the parent has had the records that are read next. Those of a backlog thus share one `wait`.
+    backlog: Option<LogEndSample>,
 }
 
 impl<'a> ParentReader<'a> {
     pub(super) fn new(services: &'a NodeServices, source: SourceId, buffer_bytes: usize) -> Self {
         let consumer = RetryingConsumer::new(Arc::clone(&services.log));
-        Self { services, source, buffer_bytes, consumer, is_assigned: false, truncated: BTreeMap::new() }
+        Self {
+            services,
+            source,
+            buffer_bytes,
+            consumer,
+            is_assigned: false,
+            truncated: BTreeMap::new(),
+            held: BTreeMap::new(),
+            backlog: None,
+        }
     }
 
     /// Must follow each start and stop of a partition.
@@ -46,7 +59,7 @@ impl<'a> ParentReader<'a> {
     }
 
     /// How far this node has applied the parent.
-    fn visible(&self, loader: &DerivedLoader, partitions: &[PartitionId]) -> OffsetVector {
+    pub(super) fn visible(&self, loader: &DerivedLoader, partitions: &[PartitionId]) -> OffsetVector {
         let visible = self.services.visible.offsets();
         let of_parent = |parent| visible.get(parent).max(self.services.progress.start_offset(parent));
         OffsetVector(partitions.iter().map(|it| (*it, of_parent(loader.plan().root_partition(*it)))).collect())
@@ -56,21 +69,30 @@ impl<'a> ParentReader<'a> {
         !has_reached(loader, &self.visible(loader, partitions))
     }
 
-    /// The partitions in which the loader has read only visible records. The consumer may be a little ahead of those.
-    pub(super) fn await_visible(&self, loader: &DerivedLoader, partitions: &[PartitionId]) -> Vec<PartitionId> {
-        let began = Instant::now();
-        loop {
-            let mut visible = self.visible(loader, partitions).0;
-            visible.retain(|partition, end| loader.next_offset(*partition) <= Some(*end));
-            if visible.len() == partitions.len() || began.elapsed() >= TURN {
-                return visible.into_keys().collect();
+    /// A partition that the node does not apply must leave the buffer to the others.
+    fn hold_unapplied(&mut self, loader: &mut DerivedLoader, partitions: &[PartitionId]) {
+        let visible = self.visible(loader, partitions);
+        self.is_assigned &= self.held.extract_if(.., |it, offset| visible.get(*it) != *offset).count() == 0;
+        if loader.bytes() < self.buffer_bytes {
+            return;
+        }
+        for (partition, offset) in visible.0 {
+            if self.services.table_logs.of_derived(partition).end() >= offset
+                && loader.next_offset(partition) > Some(offset)
+            {
+                loader.stop(partition);
+                self.held.insert(partition, offset);
+                self.reassign();
             }
-            std::thread::park_timeout(POLL_WAIT);
         }
     }
 
     /// Reads up to the offsets that are visible now, as far as the buffer allows.
     pub(super) fn read(&mut self, loader: &mut DerivedLoader, partitions: &[PartitionId]) -> Result<(), String> {
+        self.hold_unapplied(loader, partitions);
+        if self.backlog.as_ref().is_none_or(|backlog| has_reached(loader, &backlog.ends)) {
+            self.backlog = Some(LogEndSample { ends: self.visible(loader, partitions), at: clock::monotonic() });
+        }
         let mut outcome = Ok(());
         for (partition, earliest) in std::mem::take(&mut self.truncated) {
             outcome = outcome.and(self.read_history(loader, partition, earliest).map_err(|error| error.to_string()));
@@ -79,7 +101,11 @@ impl<'a> ParentReader<'a> {
                 _ => self.reassign(),
             }
         }
-        let in_log: Vec<_> = partitions.iter().copied().filter(|it| !self.truncated.contains_key(it)).collect();
+        let in_log: Vec<_> = partitions
+            .iter()
+            .copied()
+            .filter(|it| !self.truncated.contains_key(it) && !self.held.contains_key(it))
+            .collect();
         outcome.and(self.read_log(loader, &in_log))
     }
 
@@ -98,7 +124,9 @@ impl<'a> ParentReader<'a> {
         {
             let polled = self.consumer.poll(POLL_WAIT, &mut |event| match event {
                 _ if taken.is_err() => {}
-                LogEvent::Record(of, record) => taken = take(self.services, loader, of.in_source(self.source), &record),
+                LogEvent::Record(of, record) => {
+                    taken = take(self.services, self.backlog.as_ref(), loader, of.in_source(self.source), &record)
+                }
                 LogEvent::End(of, end) => loader.skip_to(of.in_source(self.source), LogCursor::start(end)),
             });
             self.is_assigned = polled.is_ok() && taken.is_ok();
@@ -140,7 +168,7 @@ impl<'a> ParentReader<'a> {
             let flow = reader.read_history(parent.source(), file, &mut |record: &PastRecord<'_>| {
                 record
                     .raw()
-                    .map_or(Ok(()), |raw| take(self.services, loader, partition, raw))
+                    .map_or(Ok(()), |raw| take(self.services, self.backlog.as_ref(), loader, partition, raw))
                     .map_err(anyhow::Error::msg)?;
                 Ok(if loader.bytes() < self.buffer_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             })?;
@@ -158,11 +186,14 @@ fn has_reached(loader: &DerivedLoader, goal: &OffsetVector) -> bool {
 
 fn take(
     services: &NodeServices,
+    backlog: Option<&LogEndSample>,
     loader: &mut DerivedLoader,
     partition: PartitionId,
     record: &RawRecord<'_>,
 ) -> Result<(), String> {
-    let arrived = services.progress.arrival(loader.plan().root_partition(partition), record.offset);
+    let sampled = services.progress.arrival(loader.plan().root_partition(partition), record.offset);
+    let arrived =
+        backlog.filter(|it| record.offset < it.ends.get(partition)).map(|it| it.at).into_iter().chain(sampled).min();
     loader.record(partition, record, arrived.unwrap_or_else(clock::monotonic), |needed| {
         services.schemas.get(needed).map_err(|pending| format!("schema {}: {}", needed.id, pending.reason()))
     })

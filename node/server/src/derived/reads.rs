@@ -9,7 +9,7 @@ use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::{ViewAnswer, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
-use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use futures_util::future::join_all;
@@ -82,12 +82,10 @@ impl DerivedSources {
             return Err(format!("a partition of `{}` is halted: {why}", plan.source_of(view).name));
         }
         if view.table.is_none() {
-            let mut ends = sample_after(&self.services, time)
-                .await
-                .ok_or("the ends of the topics are unknown; check the brokers")?;
-            ends.0
-                .retain(|partition, end| partition.source() == view.source && *end > progress.start_offset(*partition));
-            return Ok(ends);
+            let unknown = "the ends of the topics are unknown; check the brokers";
+            let mut ends = sample_after(&self.services, time).await.ok_or(unknown)?;
+            ends.0.retain(|it, end| it.source() == view.source && *end > progress.start_offset(*it));
+            return if ends.0.values().any(|end| *end == Offset::MAX) { Err(unknown.to_owned()) } else { Ok(ends) };
         }
         let has_files = plan.source_of(view).files().is_some();
         // Lookups of a staged table are marked.

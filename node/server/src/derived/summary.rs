@@ -85,7 +85,7 @@ impl DerivedSources {
                 match &status.outcome {
                     Some(Err(LoadError::Refused(why))) if derived.needs_repair => {
                         derived.completes_change = false;
-                        warnings.push(format!("approximate lookups stay until a repair succeeds, or until `featuregrid apply --refill {name}`: {why}"));
+                        warnings.push(format!("approximate lookups stay until a repair succeeds, or until `featuregrid apply DEFINITIONS --refill {name}`: {why}"));
                     }
                     Some(Err(LoadError::Waiting(why))) if reason.is_empty() => {
                         "waiting".clone_into(state);

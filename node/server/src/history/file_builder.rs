@@ -74,9 +74,9 @@ impl HistoryFileBuilder {
         loaded.map_err(|error| EventHistoryError::Schema(format!("{error:#}")))
     }
 
-    /// Skips to `next`; the log has no more records before it.
-    pub fn advance_to(&mut self, next: Offset) {
-        self.passage.advance_to(next);
+    /// Skips to `next`; the log has no more records before it. `later` is the plan in force there.
+    pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
+        self.passage.advance_towards(next, later);
     }
 
     /// The first offset that the file does not cover.

@@ -213,7 +213,7 @@ async fn write(
                 }
             }
             if draft.is_open() {
-                draft.advance_to(until);
+                draft.advance_towards(until, plan);
             }
             draft.finish()?
         };

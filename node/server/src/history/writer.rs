@@ -470,7 +470,7 @@ impl WriterThread<'_> {
                 loaded.is_ok() && draft.record(record, visibility.applied_at(record.offset).unwrap_or(Timestamp::MAX))
             }
             ScanItem::SkipTo(before) => {
-                draft.advance_to(before);
+                draft.advance_towards(before, plans.plan_at(partition, before));
                 true
             }
         })?;

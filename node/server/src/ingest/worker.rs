@@ -359,14 +359,16 @@ impl IngestWorker {
                 let Some(state) = feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
                 let Some(decoder) = state.feed.decoder() else { return };
                 begun.get_or_insert_with(|| (clock::monotonic(), clock::wall()));
-                newest = record.log_timestamp;
+                if decoder.record_decoder().source_plan().derived.is_none() {
+                    newest = record.log_timestamp;
+                }
                 if let Some(traced) = traced {
                     traced.read(partition, record.offset, record.log_timestamp, &record.headers.to_vec());
                 }
                 let outcome = decoder.record_with_schemas(&record, |needed| schemas.get(needed).ok());
                 replayed += u64::from(outcome.is_some() && record.offset < state.rebuild_end);
                 let late = decoder.late_policy();
-                if newest == Timestamp::MAX
+                if record.log_timestamp == Timestamp::MAX
                     && !state.has_warned_of_undated
                     && outcome.is_some_and(RecordOutcome::is_accepted)
                 {

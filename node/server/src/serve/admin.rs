@@ -127,7 +127,8 @@ fn history(facts: &history::HistoryStats) -> v1::HistoryStatus {
 }
 
 async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), Status> {
-    let Some(writer) = &node.history_writer else {
+    let for_lookups = node.table_history.as_ref().filter(|_| !node.plans.latest().derived_sources().is_empty());
+    let Some(writer) = node.history_writer.as_ref().or(for_lookups) else {
         return Err(Status::failed_precondition("the node writes no event history; set --store and --history-every"));
     };
     tokio::time::timeout_at(deadline.into(), writer.complete()).await.map_err(|_| {

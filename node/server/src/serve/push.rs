@@ -131,7 +131,14 @@ async fn push_in_stages(
         views.iter().filter_map(|view| Some(plan.views.get(*view)?.source)).collect();
     for derived in read_sources.into_iter().filter(|it| *it != source && plan.root_source(*it) == source) {
         let rows = node.derived.rows_of(&plan, at.partition.in_source(derived), at.offset, deadline).await;
-        decoded.add_keys(&plan, &rows.ok_or_else(|| read_failure_status(ReadError::Behind))?);
+        let rows = rows.ok_or_else(|| read_failure_status(ReadError::Behind))?;
+        decoded.add_keys(&plan, &rows);
+        let name = &plan.sources[usize::from(derived.0)].name;
+        decoded.warnings.extend(rows.is_empty().then(|| {
+            format!(
+                "no view of `{name}` counts the event; if a looked-up join key is null, `featuregrid dlq ls` has it"
+            )
+        }));
     }
     let (before, after) = read(
         node,

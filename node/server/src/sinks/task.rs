@@ -224,11 +224,17 @@ fn partitions(NodeServices { progress, log, plans, .. }: &NodeServices) -> BTree
     let sample = progress.last_log_end_sample();
     let sampled_at = sample.as_ref().map_or(Timestamp::MIN, |sample| clock::wall() - (clock::monotonic() - sample.at));
     let plan = plans.latest();
+    // A derived log grows only when the node answers lookups, so its replay must not wait for more than it has.
+    let is_standing = |it: PartitionId| plan.derived(it.source()).is_some() && !progress.rebuild.has_ended();
     let describe = |partition| SourcePartition {
         // An event has the same id in a derived source as in its parent.
         topic: log.topic(plan.root_partition(partition)),
         start: progress.start_offset(partition),
-        end: sample.as_ref().map_or(0, |sample| sample.ends.get(partition)),
+        end: match &sample {
+            Some(_) if is_standing(partition) => progress.log_end(partition),
+            Some(sample) => sample.ends.get(partition),
+            None => 0,
+        },
         sampled_at,
         is_halted: progress.halted(partition).is_some(),
     };

@@ -165,6 +165,7 @@ impl IngestProgress {
     /// Like [`Self::record_log_ends`]. A derived source is as stale as it is behind its parent (PROTOCOLS L R9).
     pub fn record_ends_under(&self, plan: &Plan, LogEndSample { at, mut ends }: LogEndSample) {
         ends.0.extend(self.unreachable_ends());
+        ends.0.retain(|it, _| plan.derived(it.source()).is_none() || plan.declaring(it.source()).next().is_some());
         self.record_log_ends(LogEndSample { at, ends: plan.with_derived_ends(ends) });
     }
 

@@ -6,6 +6,7 @@ use featuregrid_actors::ports::ListedObject;
 use featuregrid_object_store::write::try_delete;
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::GARBAGE_AGE;
+use featuregrid_protocol::time::Span;
 use featuregrid_tables::log::TableLog;
 
 use crate::history::HistoryChain;
@@ -17,7 +18,11 @@ pub(crate) async fn delete(services: &NodeServices, log: &TableLog, source: &str
     let snapshots = services.durable();
     let chain = HistoryChain::find(Arc::clone(&services.objects), source, partition).await;
     let (Some(snapshots), Ok(Some(chain)), Ok(segments)) = (snapshots, chain, log.list().await) else { return };
-    for segment in unneeded(&segments, snapshots.get(partition).min(chain.end().next)) {
+    // A sink that is behind reads the log again, as far as `slack` reaches.
+    let plan = services.plans.latest();
+    let slack = plan.sinks.iter().filter(|sink| sink.source == partition.source()).map(|sink| sink.slack).max();
+    let age = GARBAGE_AGE + slack.unwrap_or_default();
+    for segment in unneeded(&segments, snapshots.get(partition).min(chain.end().next), age) {
         if services.plans.latest().backfill().is_none() {
             try_delete(&*services.objects, &segment.key).await;
         }
@@ -25,18 +30,19 @@ pub(crate) async fn delete(services: &NodeServices, log: &TableLog, source: &str
 }
 
 /// The last segment always stays. The age is that of the next one, which a node may still be looking for.
-fn unneeded(segments: &[(Offset, ListedObject)], needed_from: Offset) -> impl Iterator<Item = &ListedObject> {
+fn unneeded(
+    segments: &[(Offset, ListedObject)],
+    needed_from: Offset,
+    age: Span,
+) -> impl Iterator<Item = &ListedObject> {
     let pairs = segments.iter().zip(segments.iter().skip(1));
-    pairs
-        .take_while(move |(_, (end, next))| *end <= needed_from && next.age >= GARBAGE_AGE)
-        .map(|((_, segment), _)| segment)
+    pairs.take_while(move |(_, (end, next))| *end <= needed_from && next.age >= age).map(|((_, segment), _)| segment)
 }
 
 #[cfg(test)]
 mod tests {
     use featuregrid_actors::ports::ObjectKey;
     use featuregrid_protocol::ids::SourceId;
-    use featuregrid_protocol::time::Span;
 
     use super::*;
 
@@ -44,7 +50,10 @@ mod tests {
     fn segment_stays_while_it_is_needed_young_or_the_last() {
         let segment = |first, age| (first, ListedObject { key: ObjectKey::Segment(SourceId(0), first), bytes: 1, age });
         let old = [segment(0, GARBAGE_AGE), segment(5, GARBAGE_AGE), segment(9, GARBAGE_AGE)];
-        assert_eq!([4, 5, 8, 9, 99].map(|needed_from| unneeded(&old, needed_from).count()), [0, 1, 1, 2, 2]);
-        assert_eq!(unneeded(&[segment(0, GARBAGE_AGE), segment(5, Span(1))], 99).count(), 0);
+        assert_eq!(
+            [4, 5, 8, 9, 99].map(|needed_from| unneeded(&old, needed_from, GARBAGE_AGE).count()),
+            [0, 1, 1, 2, 2]
+        );
+        assert_eq!(unneeded(&[segment(0, GARBAGE_AGE), segment(5, Span(1))], 99, GARBAGE_AGE).count(), 0);
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use anyhow::bail;
 use featuregrid_actors::lookups::{EventLookups, LookupEvaluator};
 use featuregrid_actors::training::{
-    KeyBuckets, QueryHandler, QueryScope, ResultBatch, RowBuckets, TrainingHistory, TrainingMode, TrainingQueries,
-    TrainingReplay, VisibilityCutoff,
+    KeyBuckets, KeyFilter, QueryHandler, QueryScope, ResultBatch, RowBuckets, TrainingHistory, TrainingMode,
+    TrainingQueries, TrainingReplay, VisibilityCutoff,
 };
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::LOOKUP_WAIT_MAX;
@@ -18,6 +18,7 @@ use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::pass::BATCH_BYTES_MIN;
 use super::{LookupSources, PreparedLookups};
 use crate::events::{self, EventInput, EventSink, EventTotals, histories, replaced_tables};
 use crate::spill::TemporaryFile;
@@ -34,6 +35,7 @@ pub(super) struct PastAnswers<'a> {
 
 struct DecodedSources {
     rows: RowBuckets,
+    has_all_keys: bool,
     facts: LookedUpFacts,
 }
 
@@ -74,18 +76,22 @@ impl<'a> PastAnswers<'a> {
 
     pub(super) fn complete(&mut self, evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> anyhow::Result<()> {
         let Some(oldest) = events.iter().map(EventLookups::time).min() else { return Ok(()) };
+        let filter = self.decoded.is_none().then(|| only_keys(evaluator, events)).flatten();
         let decoded = match self.decoded.take() {
-            Some(decoded) if decoded.facts.from <= oldest => decoded,
+            Some(decoded) if decoded.has_all_keys && decoded.facts.from <= oldest => decoded,
             // Events in no order would otherwise have each batch decode them again.
-            Some(_) => self.decode(evaluator.readable(), Timestamp::MIN)?,
-            None => self.decode(evaluator.readable(), oldest - MARGIN)?,
+            Some(_) => self.decode(evaluator.readable(), Timestamp::MIN, None)?,
+            None => self.decode(evaluator.readable(), oldest - MARGIN, filter)?,
         };
-        let DecodedSources { rows, facts } = &*self.decoded.insert(decoded);
+        let DecodedSources { rows, facts, .. } = &*self.decoded.insert(decoded);
         let threads = self.sources.options.threads;
         loop {
             self.sources.progress.check()?;
             let (owners, reads) = next_reads(evaluator, events);
             if reads.is_empty() {
+                if !facts.totals.facts.has_marked_events() {
+                    events.iter_mut().for_each(EventLookups::settle_inherited);
+                }
                 return Ok(());
             }
             let events = Mutex::new(&mut *events);
@@ -99,16 +105,26 @@ impl<'a> PastAnswers<'a> {
     }
 
     /// `readable` has the views that are looked up.
-    fn decode(&self, readable: &Arc<Plan>, from: Timestamp) -> anyhow::Result<DecodedSources> {
+    fn decode(
+        &self,
+        readable: &Arc<Plan>,
+        from: Timestamp,
+        filter: Option<KeyFilter>,
+    ) -> anyhow::Result<DecodedSources> {
+        let has_all_keys = filter.is_none();
         let LookupSources { plan, inputs, options, progress } = self.sources;
         let scope = looked_up_scope(readable, from);
         let groups = events::list(plan, inputs, &scope, u64::MAX)?;
         let rows = Arc::new(TemporaryFile::default()).buckets(KeyBuckets::LOCAL, options.memory / 2, 0);
-        let history = TrainingHistory::new(Arc::clone(readable), &scope, None, rows);
+        let history = TrainingHistory::new(Arc::clone(readable), &scope, filter, rows);
         let mut sink = EventSink::new(history, self.sources.prepare(&scope, &groups)?, progress, |_, _| Ok(()));
         events::read(plan, inputs, &groups, options, &mut sink)?;
         let (rows, totals) = sink.finish()?;
-        Ok(DecodedSources { rows, facts: LookedUpFacts::check(plan, inputs, self.source, readable, from, totals)? })
+        Ok(DecodedSources {
+            rows,
+            has_all_keys,
+            facts: LookedUpFacts::check(plan, inputs, self.source, readable, from, totals)?,
+        })
     }
 
     pub(super) fn report(self, prepared: &mut PreparedLookups) {
@@ -172,10 +188,7 @@ impl LookedUpFacts {
         threads: usize,
         take: &TakeAnswers<'_>,
     ) -> anyhow::Result<()> {
-        let mut queries = TrainingQueries::new(Arc::clone(evaluator.readable()), TrainingMode::AsHappened);
-        for read in reads {
-            queries.push(read.view, &read.key, read.time, &VisibilityCutoff::At(read.time));
-        }
+        let mut queries = queries_of(evaluator, reads);
         queries.resolve(std::iter::empty(), &self.totals.facts);
         let handler = ReadHandler { evaluator, reads, expired: &self.expired, take };
         crate::replay(&TrainingReplay::new(&queries, rows, threads), threads, std::iter::repeat(handler)).map(drop)
@@ -194,6 +207,20 @@ impl PastRead {
         let view = evaluator.selection(lookup)?.view;
         Some(Self { lookup, view, key: read.key, time: read.time.unwrap_or(event.time()), sent: read.sent })
     }
+}
+
+fn queries_of(evaluator: &LookupEvaluator, reads: &[PastRead]) -> TrainingQueries {
+    let mut queries = TrainingQueries::new(Arc::clone(evaluator.readable()), TrainingMode::AsHappened);
+    for read in reads {
+        queries.push(read.view, &read.key, read.time, &VisibilityCutoff::At(read.time));
+    }
+    queries
+}
+
+/// The keys that a batch reads, if they are known and it is too small to have a successor. That is usual in a repair.
+fn only_keys(evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> Option<KeyFilter> {
+    let is_small = events.iter().map(EventLookups::bytes).sum::<usize>() < BATCH_BYTES_MIN / 2;
+    (is_small && evaluator.has_one_round()).then(|| queries_of(evaluator, &next_reads(evaluator, events).1).filter())
 }
 
 /// The reads whose keys are known, after the indexes of their events.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_files::input::TableNotation;
 use featuregrid_files::past::HistoryReader;
@@ -12,7 +13,7 @@ use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::lookups::{FillIndex, RecordSequence};
-use featuregrid_protocol::plan::{BackfillPlan, Plan};
+use featuregrid_protocol::plan::BackfillPlan;
 use featuregrid_protocol::time::Timestamp;
 
 use super::pass::LookupPass;
@@ -22,7 +23,8 @@ use crate::progress::TrainingProgress;
 use crate::{StoredPast, TrainingOptions};
 
 pub struct FillJob<'a> {
-    pub served: &'a Plan,
+    /// Ends with the entry that began the backfill.
+    pub history: &'a ActivationHistory,
     pub backfill: &'a BackfillPlan,
     pub source: SourceId,
     /// Takes the target of the backfill for the plan in force.
@@ -40,7 +42,8 @@ impl FillJob<'_> {
     /// # Errors
     /// An object is damaged or gone, the store does not answer, or the disk is full.
     pub fn run(self, progress: &TrainingProgress) -> anyhow::Result<FillIndex> {
-        let Self { served, backfill, source, reader, registry, memory, threads } = self;
+        let Self { history, backfill, source, reader, registry, memory, threads } = self;
+        let served = &history.latest().plan;
         let target = &backfill.target.sources[usize::from(source.0)];
         let request = &backfill.request;
         // This is the remedy for a damaged fill, and so must not need its objects.
@@ -58,7 +61,13 @@ impl FillJob<'_> {
         // In a plan without earlier versions, every column has all events that are read.
         let inputs = &[EventInput::History(reader)];
         let plan = definition::compile(&request.definitions, "the control log", None, ControlIndex(0))?;
-        let plan = &Arc::new(StoredPast::read(&plan, inputs)?.apply(&plan));
+        let mut plan = StoredPast::read(&plan, inputs)?.apply(&plan);
+        for own in &mut plan.sources {
+            let id = served.source_id(&own.name).context("a source is gone")?;
+            own.format.clone_from(&served.sources[usize::from(id.0)].format);
+            own.past.earlier_formats = history.earlier_formats(id);
+        }
+        let plan = &Arc::new(plan);
         let (id, reader) = plan.source_id(&target.name).zip(histories(inputs).next()).context("the source is gone")?;
         let fill = backfill.fills.get(&source).context("the backfill has no fill of the source")?;
         let times = if has_inherited { Some(Timestamp::MIN..Timestamp::MAX) } else { fill.times() };

@@ -20,7 +20,7 @@ use crate::events::{self, FileGroup};
 /// The share of the memory for a batch. Its queries need about as much again, and the rest is for looked-up rows.
 const BATCH_SHARE: usize = 4;
 /// Each batch replays the looked-up rows, so tiny ones would never end.
-const BATCH_BYTES_MIN: usize = 4 << 20;
+pub(super) const BATCH_BYTES_MIN: usize = 4 << 20;
 
 /// Answers the reads of a batch.
 type CompleteBatch<'c> = dyn FnMut(&LookupEvaluator, &mut [EventLookups]) -> anyhow::Result<()> + 'c;

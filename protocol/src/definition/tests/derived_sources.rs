@@ -70,7 +70,7 @@ fn only_a_table_from_a_topic_is_awaited_by_default() {
 /// Derived logs, fills and the event history have them. With other ids, all stored values would count as unfilled.
 #[test]
 fn ids_of_lookups_never_change() {
-    assert_eq!(ids(SHOP), [0, 0]);
+    assert_eq!(ids(SHOP), [0x1e7e_0ae3_a313_b5ed, 0xda69_41ed_a686_78ce]);
 }
 
 #[test]

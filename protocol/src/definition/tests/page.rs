@@ -10,11 +10,13 @@ use super::*;
 const PAGE: &str = include_str!("../../../../docs/reference/definitions.md");
 
 /// A table of the page and, in the schema, the section that it describes.
-const TABLES: [(&str, &str); 10] = [
+const TABLES: [(&str, &str); 12] = [
     ("File", "file"),
     ("Entities", "entity"),
     ("Sources", "source"),
     ("Fields", "field"),
+    ("Derived sources", "derived_source"),
+    ("Lookups", "lookup"),
     ("Feature views", "view"),
     ("Derived features", "derived"),
     ("Features", "feature"),

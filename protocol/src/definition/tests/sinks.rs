@@ -91,7 +91,7 @@ fn only_a_sink_over_lookups_has_the_flag_and_its_model_does_not_get_it() {
     let sink = |keys| plan(&with_lookups(keys)).sinks.remove(0);
     assert!(sink("features: [v], TO").inexact_input.is_none());
     assert!(sink("features: [v, j], TO").inexact_input.is_some());
-    let scored = sink("features: [w], model: { connection: m }, where: not inexact_input, TO");
+    let scored = sink("features: [w], model: { connection: m }, where: '!inexact_input', TO");
     let columns = Vec::from_iter(scored.columns().iter().map(|column| &*column.name));
     assert_eq!(columns, ["user_id", "most", "prediction", "inexact_input", "event_timestamp"]);
     assert_eq!(scored.model.as_ref().unwrap().inputs, [1]);

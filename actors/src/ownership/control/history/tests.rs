@@ -25,6 +25,7 @@ fn plan(index: u64) -> Arc<Plan> {
         dedup_window: None,
         past: Default::default(),
         table: None,
+        derived: None,
     };
     let index = ControlIndex(index);
     Arc::new(Plan {

@@ -53,7 +53,8 @@ impl IngestWorker {
         if frame.chunk.rows.is_empty() {
             return;
         }
-        if is_new {
+        // The delay of a derived source is chosen by its `every`, and has a metric of its own.
+        if is_new && self.plans.latest().plan.derived(frame.partition.source()).is_none() {
             context.freshness.record_visible(&frame.chunk.rows);
         }
         let took = clock::monotonic() - began;

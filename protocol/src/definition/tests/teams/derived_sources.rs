@@ -39,6 +39,7 @@ fn its_owner_may_remove_it_and_keeps_its_name() {
     let removed =
         only("owner: growth").applied_to(served.text()).unwrap().plan_after(&first, FormatLevel::NEWEST).unwrap();
     assert_eq!(removed_owners(&first, &removed).collect::<Vec<_>>(), ["growth"]);
+    assert!(changes(&first, &removed).iter().all(|change| change.kind == ChangeKind::Removed));
     let add = |owner| {
         let target = with_growth(&GROWTH.replace("growth", owner)).plan().unwrap();
         ChangeRights { define: &ObjectScope::of_owner(owner), read: None }

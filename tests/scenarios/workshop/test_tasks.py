@@ -8,6 +8,7 @@ import pytest
 
 from access_rules import Access, logged
 from clusters import Cluster, balanced
+from derived_shop import DAY, DerivedShop
 from file_tables import FileTable, hours, table
 from kafka_topics import Topic, kafka_settings, obstacles, payment, spend
 from mock_registry import MockRegistry
@@ -19,8 +20,9 @@ OF_A_CLUSTER = {"seeds", "heartbeats", "peer_link", "kafka_events"}
 # These end by themselves, or block without a pause. So they can only panic when they begin.
 AT_THEIR_START = {"huge_pages", "schema_audit", "joining", "snapshot_cache"}
 OF_SETTINGS = {"access", "audit", "trace_probe"}
+OF_DERIVED_SOURCES = {"derived_sources", "derived_loader", "repairs"}
 OF_OTHER_TESTS = {"sign_in", "schema_lookup", "edited_file"}
-RESTARTED = OF_ONE_NODE | OF_A_CLUSTER | AT_THEIR_START | OF_SETTINGS | OF_OTHER_TESTS
+RESTARTED = OF_ONE_NODE | OF_A_CLUSTER | AT_THEIR_START | OF_SETTINGS | OF_DERIVED_SOURCES | OF_OTHER_TESTS
 FATAL = {"log_opening", "dead_letters", "lease", "replicas", "gossip", "sinks", "server", "reload"}
 
 
@@ -109,6 +111,18 @@ def test_cluster_forms_and_takes_over_after_its_tasks_have_panicked(servers, kaf
     cluster.taken_over()
     topic.produce([payment("u1", 2)])
     until("the other goes on", lambda: [spend(node, "u1") for node in cluster if node is not ended] == [[7]])
+
+
+def test_lookups_are_made_and_repaired_after_their_tasks_have_panicked(servers, panic):
+    shop = DerivedShop(servers)
+    node = shop.start()
+    panic("derived_loader")
+    shop.send(shop.past(50, 2 * DAY, DAY))
+    assert_restarted({"derived_loader"}, node)
+    panic(*OF_DERIVED_SOURCES - {"derived_loader"})
+    assert_restarted(OF_DERIVED_SOURCES, node)
+    shop.send(shop.past(50, DAY))
+    assert shop.repaired() == shop.expected()
 
 
 def test_access_control_and_traces_go_on(servers, panic):

@@ -6,6 +6,7 @@ deployment    the running program: one node, or three with Kafka and S3
 world         a deployment and its model, and the faults that tell them apart
 checks        the comparisons after each step
 tables/       the same for tables: their files, model and comparisons
+lookups/      the same for a derived source
 actions/      what a user does
 generator     the state machine that turns a seed into steps
 runner        runs steps, and shrinks those that fail

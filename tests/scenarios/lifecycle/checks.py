@@ -129,7 +129,7 @@ def check_explain_reply(world, turn):
         require(found.check.verdict == "equal" or is_excused, "explain --reply: not equal", details)
 
 
-def train(world, known, spine):
+def train(world, known, spine, views=None):
     """Returns the rows and the report of a training set from the store."""
     deployment = world.deployment
     file, rows, output = (deployment.folder / name for name in ("training.yaml", "spine.jsonl", "training.jsonl"))
@@ -137,6 +137,8 @@ def train(world, known, spine):
     rows.write_text("".join(json.dumps(row) + "\n" for row in spine))
     files = [file, "--events", deployment.store, "--spine", rows, "-o", output]
     flags = ["--known", known, "--full-names", "--incomplete", "refuse", "--threads", 1, "--report", "json"]
+    if world.lookups:
+        flags += ["--views", ",".join(views or world.model.definitions.views)]
     done = deployment.offline("training-set", *files, *flags, is_noted=False)
     if done.returncode:
         raise Fault(f"training {known}: fails", said(done))

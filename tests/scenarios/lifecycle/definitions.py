@@ -5,6 +5,7 @@ import json
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from .lookups.definitions import add_derived_source
 from .tables.definitions import ENTITY, KEY
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400
@@ -139,6 +140,7 @@ class Definitions:
     views: dict = field(default_factory=lambda: {"spend": View()})
     sinks: dict = field(default_factory=dict)
     tables: dict = field(default_factory=dict)
+    lookups: dict = field(default_factory=dict)
 
     def columns(self):
         """By the full name of their features, VIEW__FEATURE."""
@@ -162,6 +164,7 @@ class Definitions:
         if self.tables:
             document["entities"][ENTITY] = {"join_keys": [KEY]}
             document["tables"] = {name: table.document(topic) for name, table in self.tables.items()}
+        add_derived_source(document, self, SOURCE)
         sinks = {name: sink.document() for name, sink in self.sinks.items()}
         return json.dumps(document | ({"sinks": sinks} if sinks else {}), sort_keys=True)
 

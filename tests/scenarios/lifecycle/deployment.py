@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import functools
 import itertools
 import json
 import secrets
@@ -17,19 +18,26 @@ from confluent_kafka import Producer
 import servers
 from kafka_topics import Topic
 from python_package import import_package
-from servers import Node, free_address, run
+from servers import PROGRAM, Node, free_address, run
 from shifted_clock import ShiftedClock
 
 from .definitions import DAY, HOUR, SOURCE
 from .tables.definitions import CONNECTION
 
 FIRST_RANGES = 2
+REPAIR = "--backfill-repair"
 # Only ends hangs. It is shorter than elsewhere, because shrinking repeats them.
 PATIENCE_SECONDS = 90
 
 
 def until(what, condition):
     return servers.until(what, condition, PATIENCE_SECONDS)
+
+
+@functools.cache
+def program_has(command, word):
+    """An earlier release lacks some commands and flags."""
+    return word in run(PROGRAM, *command.split(), "--help", check=False).stdout.split()
 
 
 def iso(seconds):
@@ -72,8 +80,8 @@ class Deployment(contextlib.ExitStack):
         self.panics.mkdir()
         self.env = {"FEATUREGRID_CONSOLE__LISTEN": "off", "FEATUREGRID_PANIC_FOLDER": str(self.panics)}
         self.env[f"FEATUREGRID_CONNECTIONS__{CONNECTION.upper()}__URL"] = f"file://{self.exports}"
-        # The flags that actions have added, by name.
-        self.settings = {}
+        # The flags that actions add or change, by name.
+        self.settings = {REPAIR: "off"} if program_has("serve", REPAIR) else {}
         self.file = folder / "node.yaml"
         self.connections = self.enter_context(contextlib.ExitStack())
 

@@ -5,7 +5,7 @@ import tempfile
 from hypothesis import HealthCheck, Phase, configuration, seed, settings
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule, run_state_machine_as_test
 
-from .actions import ACTIONS, TABLE_ACTIONS, OnTime
+from .actions import ACTIONS, LOOKUP_ACTIONS, TABLE_ACTIONS, OnTime, SetLookup
 
 # Hypothesis begins with the simplest sequence, and leaves a random part of the rules out of each of the others. A seed
 # stands for the most varied one among these.
@@ -14,6 +14,8 @@ CANDIDATES = 5
 
 class LifeCycle(RuleBasedStateMachine):
     """Its subclasses have rules for each action. They only collect the steps, which the runner shrinks with far fewer starts."""
+
+    first_steps = (OnTime(count=3),)
 
     def __init__(self, is_possible, sequences):
         super().__init__()
@@ -30,6 +32,12 @@ class MostlyTables(LifeCycle):
     """About three of four steps are actions on tables."""
 
 
+class WithLookups(LifeCycle):
+    """All actions, with a derived source from the second step on, and more changes of it."""
+
+    first_steps = (*LifeCycle.first_steps, SetLookup())
+
+
 def add_rule(machine_class, action, name):
     def take(machine, step):
         if machine.is_possible(step):
@@ -44,6 +52,7 @@ for action in ACTIONS:
     weights = {
         Mixed: action.weight,
         MostlyTables: 2 * action.weight if action in TABLE_ACTIONS else min(action.weight, 1),
+        WithLookups: 3 * action.weight if action in LOOKUP_ACTIONS else action.weight,
     }
     for machine_class, weight in weights.items():
         for number in range(weight):
@@ -64,5 +73,5 @@ def generate(number, length, is_possible, machine=Mixed):
         suppress_health_check=list(HealthCheck),
     )
     run_state_machine_as_test(seed(number)(lambda: machine(is_possible, sequences)), settings=options)
-    candidates = [[OnTime(count=3), *steps][:length] for steps in sequences]
+    candidates = [[*machine.first_steps, *steps][:length] for steps in sequences]
     return max(candidates, key=lambda steps: (len(steps), len(set(map(type, steps)))))

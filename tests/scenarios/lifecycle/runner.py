@@ -1,5 +1,6 @@
 """Runs steps against a deployment, and shrinks those that fail."""
 
+import contextlib
 import dataclasses
 import re
 import time
@@ -9,6 +10,7 @@ from collections import Counter
 from .actions.action import Action
 from .checks import check_definitions, check_reads, view_checks
 from .definitions import MINUTE
+from .lookups.checks import check_derived_source
 from .tables.checks import check_table_reads, table_checks
 from .world import Fault, World
 
@@ -80,10 +82,12 @@ def take(world, step):
     world.model.now += STEP_SECONDS
     world.counts.update(type(part).__name__ for part in step.parts())
     step.run(world)
+    world.await_completion()
 
 
 def checks(world, turn, of_views=True, of_tables=True):
     views = [lambda: check_reads(world), *(view_checks(world, turn) if of_views else [])]
+    views.append(lambda: check_derived_source(world, with_training=of_views))
     return [lambda: check_table_reads(world), *(table_checks(world) if of_tables else []), *views]
 
 
@@ -99,12 +103,13 @@ def check(world, comparisons):
 
 
 def restore(world):
-    """New nodes, which have only the store and the log."""
+    """New nodes, which have only the store and the log. They repair all lookups."""
     deployment = world.deployment
     deployment.transcript.append("## the end: new nodes")
     deployment.stop(kill=True, everywhere=True)
     deployment.replace_data_folders()
-    deployment.start()
+    with world.repairing() if world.lookups else contextlib.nullcontext():
+        deployment.start()
 
 
 def problems(deployment):

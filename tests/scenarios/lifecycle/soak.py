@@ -1,6 +1,5 @@
 """Runs ranges of seeds side by side, and remembers those that have passed, so that a soak can be continued."""
 
-import functools
 import hashlib
 import json
 import os
@@ -8,8 +7,9 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from servers import PROGRAM, ROOT, json_lines, run
+from servers import PROGRAM, ROOT, json_lines
 
+from .deployment import program_has
 from .generator import Mixed, generate
 
 SHRINK_SECONDS = int(os.environ.get("LIFECYCLE_SHRINK_SECONDS", 300))
@@ -19,12 +19,6 @@ IGNORED = tuple(filter(None, os.environ.get("LIFECYCLE_IGNORE", "").split(",")))
 def chosen_seeds(default):
     """LIFECYCLE_SEEDS is FIRST..END, without END."""
     return range(*map(int, os.environ.get("LIFECYCLE_SEEDS", default).split("..")))
-
-
-@functools.cache
-def program_has(command, word):
-    """An earlier release lacks some commands and flags."""
-    return word in run(PROGRAM, *command.split(), "--help", check=False).stdout.split()
 
 
 def is_possible(step, nodes):

@@ -14,18 +14,26 @@ from .actions import (
     CancelTableChange,
     ChangeTable,
     Crash,
+    CrashWithLookups,
+    DetachLookups,
     Evict,
     Import,
+    Late,
     OnTime,
     Overload,
     PushRows,
     Rebuild,
+    Refill,
+    RemoveLookup,
     RemoveProtected,
+    Repair,
+    Replay,
     Rest,
+    SetLookup,
     Split,
     UsageAfterRestart,
 )
-from .generator import Mixed, MostlyTables, generate
+from .generator import Mixed, MostlyTables, WithLookups, generate
 from .soak import Ledger, chosen_seeds, run_seeds
 
 STEPS = 25
@@ -42,6 +50,19 @@ def test_life_cycles_of_one_node(one_node):
 
 def test_life_cycles_of_tables(one_node):
     run_seeds(one_node, range(1000, 1004), length=STEPS, nodes=1, width=4, machine=MostlyTables)
+
+
+def test_life_cycles_of_a_derived_source(one_node):
+    run_seeds(one_node, range(1000, 1004), length=STEPS, nodes=1, width=4, machine=WithLookups)
+
+
+@pytest.mark.parametrize("form", ["one_node", "three_nodes"])
+def test_lookups_outlast_each_change(request, form):
+    marks = [SetLookup(), OnTime(count=4), Late(), Replay(), Repair(during=Split())]
+    fills = [SetLookup(name="row"), Import(), ChangeTable(what="column"), DetachLookups(), Import(mode="append")]
+    others = [CrashWithLookups(during=Refill(), millis=120), RemoveLookup(), RemoveLookup(), OnTime(), SetLookup()]
+    outcome = request.getfixturevalue(form).run([OnTime(count=4), *marks, *fills, *others])
+    assert not outcome.fault, outcome
 
 
 def test_life_cycles_of_three_nodes(three_nodes):
@@ -94,6 +115,7 @@ def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():
     [
         pytest.param("one_node", 1, Mixed, "0..300", 4, id="one"),
         pytest.param("one_node", 1, MostlyTables, "0..300", 4, id="tables"),
+        pytest.param("one_node", 1, WithLookups, "0..300", 4, id="derived"),
         pytest.param("three_nodes", 3, Mixed, "0..10", 2, id="three"),
     ],
 )

@@ -1,11 +1,14 @@
 """A deployment beside its model, and the faults that tell them apart."""
 
+import contextlib
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from .definitions import HOUR
-from .deployment import FIRST_RANGES
+from .deployment import FIRST_RANGES, REPAIR, until
+from .lookups.definitions import DERIVED
+from .lookups.model import Lookups
 from .model import Model
 from .tables.sources import TableSources
 
@@ -43,6 +46,7 @@ class World:
         self.deployment = deployment
         self.model = Model(now=deployment.first_day + HOUR)
         self.tables = TableSources(deployment)
+        self.lookups = Lookups()
         self.counts = Counter()
         self.replies = []
         self.backfill = None
@@ -72,9 +76,12 @@ class World:
         self.file = definitions
         self.deployment.file.write_text(self.text(definitions))
 
-    def activate(self, definitions, **options):
+    def activate(self, definitions, filled=0, is_refill=False, **options):
         self.model.apply(definitions, **options)
         self.tables.apply(definitions.tables)
+        if is_refill:
+            self.lookups.clear()
+        self.lookups.follow(self.model, self.tables, filled)
         self.versions.append(definitions)
 
     def has_started(self):
@@ -130,6 +137,25 @@ class World:
         if end == "switched":
             backfill.commit()
         return end
+
+    def derived_summary(self):
+        """When the derived log has all records of its parent."""
+        self.deployment.call("GetDigest", at_log_end=True)
+        return next(it.derived for it in self.deployment.call("ListTables").tables if it.name == DERIVED)
+
+    def await_completion(self):
+        """The events that have arrived during a change are repaired after it, also while repairs are off."""
+        if self.lookups:
+            until("a repair has completed the change", lambda: not self.derived_summary().completes_change)
+
+    @contextlib.contextmanager
+    def repairing(self):
+        """The nodes that start in the block repair lookups. It ends when none needs that."""
+        self.deployment.settings[REPAIR] = "1s"
+        yield
+        if self.lookups:
+            until("the lookups are repaired", lambda: not self.derived_summary().needs_repair)
+        self.deployment.settings[REPAIR] = "off"
 
     def write_history(self):
         if self.history_ends != (ends := self.model.ends()) or not self.replies:

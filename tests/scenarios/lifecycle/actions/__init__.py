@@ -3,8 +3,22 @@
 from .changes import Apply, ApplyOwnFile, Cancel, Import, Rebuild
 from .damage import Damage
 from .events import Invalid, Late, Midnight, OnTime, PushMany, Repeat, Replay, Rest
+from .lookups import Refill, RemoveLookup, SetLookup
 from .operations import CopyStore, Evict, KeepHistory, LaggingPartition, Restart, Split
-from .overlaps import Crash, CrashWithTable, Detach, DetachTable, LoadDuringBackfill, Overload, Panic, PanicWithTable
+from .overlaps import (
+    Crash,
+    CrashWithLookups,
+    CrashWithTable,
+    Detach,
+    DetachLookups,
+    DetachTable,
+    LoadDuringBackfill,
+    Overload,
+    Panic,
+    PanicWithLookups,
+    PanicWithTable,
+    Repair,
+)
 from .table_changes import AddTable, CancelTableChange, ChangeTable, RemoveTable, RenameTable
 from .table_sources import (
     DeleteFile,
@@ -23,6 +37,7 @@ TABLE_ACTIONS = (
     *(AddTable, ChangeTable, RenameTable, RemoveTable, CancelTableChange),
     *(CrashWithTable, PanicWithTable, DetachTable, LoadDuringBackfill),
 )
+LOOKUP_ACTIONS = (SetLookup, RemoveLookup, Refill, Repair, CrashWithLookups, PanicWithLookups, DetachLookups)
 ACTIONS = (
     *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight, Rest),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),
@@ -30,4 +45,5 @@ ACTIONS = (
     *(Detach, Crash, Panic, Overload),
     *(Amend, ApplyFolder, ApplyOnly, RemoveProtected, UsageAfterRestart),
     *TABLE_ACTIONS,
+    *LOOKUP_ACTIONS,
 )

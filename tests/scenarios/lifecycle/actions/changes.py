@@ -41,8 +41,10 @@ def apply(world, definitions, *flags, file=None, **effects):
 def edit(world, verb, subject, which):
     """Returns the edited definitions. To undo is to return to earlier ones, which adds again what was removed."""
     present = world.model.definitions
-    # Tables have actions of their own, which know when an `apply` is refused.
-    earlier = [it for it in world.versions if it != present and it.tables == present.tables]
+    # Tables and lookups have actions of their own, which know when an `apply` is refused.
+    earlier = [
+        it for it in world.versions if it != present and (it.tables, it.lookups) == (present.tables, present.lookups)
+    ]
     if verb == "undo" and earlier:
         definitions, label = earlier[-1 - which % len(earlier)], "undo"
     else:

@@ -11,6 +11,7 @@ from ..world import require, said
 from .action import Action, choice, has_any
 from .changes import VERBS, edit
 from .events import Midnight, send
+from .lookups import apply_lookups
 
 RANGES_MAX = 8
 KEY_BYTES = 1000
@@ -83,7 +84,7 @@ class Evict(Action):
 
 
 class KeepHistory(Action):
-    """The nodes run for a while with a short `history.keep`."""
+    """The nodes run for a while with a short `history.keep`. The model has no lookups in a trimmed history."""
 
     @classmethod
     def is_useful_after(cls, steps):
@@ -91,6 +92,8 @@ class KeepHistory(Action):
 
     def run(self, world):
         deployment = world.deployment
+        if world.model.definitions.lookups:
+            apply_lookups(world, {})
         before = history_files(deployment)
         deployment.settings["--history-keep"] = "1d"
         world.restart()

@@ -13,6 +13,7 @@ from ..world import require
 from .action import Action, action_among, choice
 from .changes import Apply, Cancel, Import, Rebuild
 from .events import Late, OnTime, PushMany, Replay
+from .lookups import LookupAction, Refill, RemoveLookup, SetLookup
 from .operations import CopyStore, Split
 from .table_changes import AddTable, ChangeTable, RemoveTable, RenameTable
 from .table_sources import PushRows, ReplaceDay, SyncTable, WriteFile
@@ -135,3 +136,38 @@ class LoadDuringBackfill(Detach):
 
     weight = 1
     then: Action = action_among(WriteFile, SyncTable, PushRows)
+
+
+class CrashWithLookups(Crash):
+    """The node is killed during a fill."""
+
+    weight = 1
+    during: Action = action_among(SetLookup, Refill, RemoveLookup)
+
+
+class PanicWithLookups(Panic):
+    """A task of the derived source panics."""
+
+    task: str = choice("derived_loader", "derived_sources", "repairs", "backfills", "history")
+    during: Action = action_among(OnTime, Import, SetLookup, Refill)
+
+
+class DetachLookups(Detach):
+    """An action while a fill or its backfill runs."""
+
+    weight = 1
+    change: Action = action_among(SetLookup, SetLookup, Refill)
+    then: Action = action_among(OnTime, OnTime, Late, PushMany, Replay, Cancel, Split, CopyStore)
+
+
+class Repair(LookupAction):
+    """The nodes repair lookups while an action runs. Otherwise repairs are off, so that the checks meet the flags."""
+
+    during: Action = action_among(OnTime, Replay, Import, Apply, Split, SetLookup, Crash)
+
+    def run(self, world):
+        world.counts["repair that is due"] += bool(world.lookups and world.derived_summary().needs_repair)
+        with world.repairing():
+            world.restart()
+            self.during.run(world)
+        world.restart()

@@ -91,14 +91,16 @@ class Traffic:
         self.client = servers.enter_context(client_of(self.shop.node))
         self.producer = Producer(self.topic.client | {"enable.idempotence": True})
 
+    def next_payment(self):
+        return self.shop.payment(now(), user_id=self.shop.users[len(self.shop.events) % USERS])
+
     def pay(self, seconds, on_delivery=None):
         """Returns the number of payments. `on_delivery` gets the time of producing and the record, for some of them."""
         began, count = time.monotonic(), int(seconds * RATE)
         for number in range(count):
             while time.monotonic() < began + number / RATE:
                 self.producer.poll(0.002)
-            users = self.shop.users
-            event = self.shop.payment(now(), user_id=users[len(self.shop.events) % len(users)])
+            event = self.next_payment()
             is_probe = on_delivery and number % EVENTS_PER_PROBE == 0
             options = {"on_delivery": partial(on_delivery, time.monotonic())} if is_probe else {}
             self.producer.produce(self.topic.name, json.dumps(event), event["user_id"], **options)
@@ -119,9 +121,13 @@ class Traffic:
         until("all payments count", lambda: sum(it["total"] for it in self.client.get("by_category", keys)) == total)
 
     def probes(self, last_view):
+        # Tokens number the partitions of all sources.
+        pushed = self.client.push("payments", self.next_payment())
+        [first] = [partition - partition % 2**20 for partition in pushed.token]
+
         def probe(produced, record):
             def read(view):
-                token = {record.partition(): record.offset() + 1}
+                token = {first + record.partition(): record.offset() + 1}
                 self.client.get(view, {"user_id": record.key().decode()}, at_least=token)
                 return time.monotonic() - produced
 

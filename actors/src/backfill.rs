@@ -6,7 +6,7 @@
 //! entry m   the prepared ladders answer
 //! ```
 //! `seam` compares an import with the topic. `start` finds where a partition is read from, `stretch` what a node reads
-//! next, `progress` how far it is, and `switch` when all can switch.
+//! next, `progress` how far it is, and `switch` when all can switch. `fills` adds what derived sources need.
 
 pub mod fills;
 mod progress;

@@ -13,7 +13,7 @@ use featuregrid_protocol::frame::DecodedChunk;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::lookups::RecordLookups;
-use featuregrid_protocol::plan::{BackfillLog, Measure, MissingPolicy, Plan, ViewBackfill, ViewPlan};
+use featuregrid_protocol::plan::{BackfillLog, DoubtCounters, Measure, MissingPolicy, Plan, ViewBackfill, ViewPlan};
 use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{Row, RowBatch, RowPlace};
@@ -82,8 +82,8 @@ pub struct EntityReplay {
     listed: Range<Timestamp>,
     listing: EventListing,
     reached: BTreeMap<PartitionId, LogCursor>,
-    /// Whether a marked lookup has decided the entity of any event.
-    is_in_doubt: bool,
+    /// No event whose entity a flagged lookup has decided is newer.
+    doubtful_until: Timestamp,
 }
 
 impl EntityReplay {
@@ -113,7 +113,7 @@ impl EntityReplay {
             listed,
             listing: EventListing::default(),
             reached: BTreeMap::new(),
-            is_in_doubt: false,
+            doubtful_until: Timestamp::MIN,
         }
     }
 
@@ -166,8 +166,9 @@ impl EntityReplay {
         let partition = decoder.partition();
         if let Some(chunk) = decoder.cut() {
             let view = &self.plan.views[0];
-            let mut doubts = view.ladders.iter().filter_map(|ladder| view.doubt_counter(ladder));
-            self.is_in_doubt |= doubts.any(|counter| chunk.deltas.views.contains_key(&counter));
+            let counters = view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder));
+            let doubts = counters.flat_map(|it| chunk.deltas.views.range(it.all())).map(|(id, _)| *id);
+            self.doubtful_until = doubts.map(DoubtCounters::newest_event).fold(self.doubtful_until, Timestamp::max);
             let lookups = decoder.take_lookups();
             let own = chunk.rows.iter().filter(|row| row.head.hash == self.hash && row.key == self.query.key);
             for rows in own.collect::<Vec<_>>().chunk_by(|one, next| one.head.place == next.head.place) {
@@ -238,7 +239,11 @@ impl EntityReplay {
         let Some(mut explanation) = self.shard.explain(&self.query) else {
             unreachable!("the one range has every key")
         };
-        explanation.reading.readings.iter_mut().for_each(|reading| reading.inexact_input |= self.is_in_doubt);
+        let view = &self.plan.views[0];
+        let results = self.query.result.map_or(0..view.features.len(), |result| result..result + 1);
+        let mut features = results.flat_map(|result| view.features_behind(result));
+        let is_in_doubt = features.any(|it| explanation.reading.evaluation_time < it.whole_after(self.doubtful_until));
+        explanation.reading.readings.iter_mut().for_each(|reading| reading.inexact_input |= is_in_doubt);
         (explanation, self.listing)
     }
 }

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The `evaluator` decides which reads an `event` needs and what their answers mean, for the `loader` and for fills
-//! alike. A `partition` of the loader turns the records of the parent into segments. `repair` decides when marked values
-//! are computed again.
+//! alike. A `partition` of the loader turns the records of the parent into segments. `repair` decides when marked
+//! values are computed again.
 
 mod evaluator;
 mod event;

@@ -159,7 +159,7 @@ impl Shard {
     /// Adds an empty range at `positions` under the newest plan, replacing any existing one.
     pub fn add_range(&mut self, range: RangeId, mut positions: PartitionPositions) {
         self.remove_range(range);
-        self.layout.plan.backfills.pass_ended(&mut positions);
+        lookup_marks::pass_ended_backfills(&self.layout.plan, &mut positions);
         let marks = GenerationStarts::at(&positions);
         let frontier = self.frontiers.join(positions);
         self.insert_range(RangeState::new(range, Arc::clone(&self.layout), frontier, marks));

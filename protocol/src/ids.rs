@@ -45,6 +45,10 @@ number_id!(
     ViewId(u64), "view-"
 );
 number_id!(
+    /// A hash of all that decides a looked-up value: the definition of its result, its key and its `wait`.
+    LookupId(u64), "lookup-"
+);
+number_id!(
     /// Canonical hash of a measure: equal definitions share a column and keep its history.
     ColumnId(u64), "col-"
 );

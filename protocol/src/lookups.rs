@@ -9,11 +9,8 @@ use serde::{Deserialize, Serialize};
 pub use self::cursor::{DerivedCursor, LoaderCounts, RecordPlace};
 pub use self::fill::{BlockId, BlockPlace, FillIndex, LookupBlock, RecordSequence};
 use crate::codec::{self, CodecError};
+pub use crate::ids::LookupId;
 use crate::value::Value;
-
-/// A hash of all that decides a looked-up value: the definition of its result, its key and its `wait`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LookupId(pub u64);
 
 /// How a value differs from an exact read at the time of its event. Of several, the last one here counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -9,8 +9,8 @@
 //! Numbers are varints. Bytes that may be absent are preceded by their length plus one, or else by 0. From format
 //! level 4 on, the head is of another kind, which also has the `ledger`.
 //!
-//! A derived log has the same segments. Its records have the offsets of their parent, so each is preceded by its offset,
-//! its log timestamp, and whether it is admitted.
+//! A derived log has the same segments. Its records have the offsets of their parent, so each is preceded by its
+//! offset, its log timestamp, and whether it is admitted.
 
 mod ledger;
 

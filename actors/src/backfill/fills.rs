@@ -34,8 +34,8 @@ pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -
     target.views.iter().filter(is_outdated).map(|view| view.name.clone()).collect()
 }
 
-/// Whether a served view with lookups has events at `now` that it would lack if it were rebuilt. A feature that is partial
-/// already would show that by no flag.
+/// Whether a served view with lookups has events at `now` that it would lack if it were rebuilt. A feature that is
+/// partial already would show that by no flag.
 #[must_use]
 pub fn loses_events(served: &Plan, target: &Plan, view: &ViewPlan, now: Timestamp) -> bool {
     let missing = target.newest_missing(view.source, target.index);
@@ -60,6 +60,44 @@ pub fn changes_lookups(
     })
 }
 
+/// What a user should know whose load may have changed the past of a table.
+#[must_use]
+pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
+    plan.source_of(plan.view(table)?).table.as_ref()?.dated.as_ref()?;
+    let readers = plan.derived_sources().into_iter().filter(|id| plan.looked_up(*id).any(|view| view.name == table));
+    let names = Vec::from_iter(readers.map(|id| plan.sources[usize::from(id.0)].name.as_str())).join(",");
+    (!names.is_empty()).then(|| format!(
+"past events keep the rows that they have looked up; after a correction of the past, run `featuregrid apply DEFINITIONS --refill {names}`"
+))
+}
+
+/// A new table without a past that takes the place of one whose rows a derived source has recorded, as after a rename.
+#[must_use]
+pub fn replacing_table<'p>(served: &Plan, target: &'p Plan) -> Option<&'p ViewPlan> {
+    served.derived_sources().into_iter().filter(|id| target.derived_sources().contains(id)).find_map(|id| {
+        served
+            .looked_up(id)
+            .find(|it| it.table.is_some() && target.looked_up(id).all(|other| other.name != it.name))?;
+        target.looked_up(id).find(|view| is_undated(target, view) && served.view(&view.name).is_none())
+    })
+}
+
+/// Whether a view began without its past, or has counted events that the new `event_id` makes duplicates.
+fn differs_from_history(served: &Plan, target: &Plan, view: &ViewPlan) -> bool {
+    let source = target.source_of(view);
+    let has_other_ids = served.source(view.source).is_some_and(|before| before.event_id != source.event_id);
+    let lacks_past = |since| {
+        !served.backfills.switched.contains(&since)
+            && target.newest_missing(view.source, since) > source.newest_missing(Timestamp::MIN)
+    };
+    let mut starts = view.ladders.iter().flat_map(|ladder| &ladder.columns).map(|column| column.since);
+    view.table.is_none() && starts.any(|since| since < target.index && (has_other_ids || lacks_past(since)))
+}
+
+fn is_undated(plan: &Plan, view: &ViewPlan) -> bool {
+    plan.source_of(view).table.as_ref().is_some_and(|table| table.dated.is_none())
+}
+
 /// What a user should know about the lookups that `target` adds.
 #[must_use]
 pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
@@ -67,12 +105,22 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
     for id in target.derived_sources() {
         let name = &target.sources[usize::from(id.0)].name;
         let is_new = !served.derived_sources().contains(&id);
-        let is_undated = |view: &&ViewPlan| target.source_of(view).table.as_ref().is_some_and(|it| it.dated.is_none());
+
         let added = target.looked_up(id).filter(|view| is_new || served.looked_up(id).all(|it| it.id != view.id));
-        lines.extend(added.filter(is_undated).map(|table| format!(
+        lines.extend(added.filter(|view| is_undated(target, view)).map(|table| format!(
             "table `{}` has no `timestamp`, so the events of `{name}` from before its first load get the rows of that load",
             table.name
         )));
+        for view in target.looked_up(id).filter(|view| differs_from_history(served, target, view)) {
+            let view = &view.name;
+            lines.push(format!("`{name}` looks up `{view}`, whose state has other events than its history, so new lookups differ from past ones or need repairs; add --rebuild {view}"));
+        }
+        let [before, wait] =
+            [served, target].map(|plan| plan.derived(id).and_then(|it| it.lookups.iter().map(|it| it.wait).max()));
+        lines.extend(
+            wait.filter(|_| !is_new && before < wait)
+                .map(|wait| format!("a miss delays all views of `{name}` by {wait}, already during the backfill")),
+        );
         lines.extend(is_new.then(|| format!(
             "`{name}`, its parent and all that it looks up have an event history in the object store, even if `history.every` is off"
         )));

@@ -105,7 +105,7 @@ impl RecordDecoder {
         let Some(field) = self.source_plan().slots().nth(fault.slot) else { return String::new() };
         match fault.value {
             DecodedField::Null if field.from == RecordPart::Lookups => format!(
-                "{}: the lookup has found no value, so the join key is null; add the row, or give the field a default with coalesce(...)",
+                "{}: the lookup has found no value, so the join key is null; a default with coalesce(...) also counts this event, and a new row only later ones",
                 field.name
             ),
             DecodedField::Missing => {

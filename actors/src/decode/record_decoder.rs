@@ -530,7 +530,7 @@ impl RecordDecoder {
         }
         let source = source_of(&self.plan, self.partition);
         if let Some(lookups) = &self.lookups {
-            lookups.count_doubts(row.unwrap_or(0), &mut self.open.deltas);
+            lookups.count_doubts(row.unwrap_or(0), ts, &mut self.open.deltas);
         }
         self.faults.rounding.begin_event();
         let id = event_id(source, event.fields, max_before, &mut self.faults);

@@ -54,7 +54,7 @@ pub fn inexact_reason(
     }
     let placing = Vec::from_iter(names(0)).join(" or ");
     if !placing.is_empty() {
-        causes.push(format!("{placing} awaits a repair in an event that may belong to any entity"));
+        causes.push(format!("{placing} has a mark in an event that may belong to any entity"));
     }
     causes.push("an event has an invalid value".to_owned());
     Some(causes.join(", or "))

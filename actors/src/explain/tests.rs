@@ -99,11 +99,11 @@ feature_views:
 /// Why the value of `u1` is inexact after events of these users, if it is.
 fn reason_after(events: &[(&str, Option<LookupMark>)]) -> Option<String> {
     let plan = Arc::new(compile(DERIVED, "test", None, ControlIndex(0)).unwrap());
-    let view = &plan.views[1];
+    let view = &plan.views[0];
     let id = plan.derived(view.source).unwrap().inputs[0].id;
     let time = Timestamp(1_767_268_800_000_000);
     let query = ExplainQuery {
-        view: 1,
+        view: 0,
         result: Some(0),
         key: plan.encode_read_key(view, ["u1"].into_iter()),
         as_of: AsOf::At(time + Span::TICK),
@@ -131,9 +131,10 @@ fn reason_after(events: &[(&str, Option<LookupMark>)]) -> Option<String> {
 
 #[test]
 fn the_reason_of_a_flag_is_a_listed_mark_or_an_event_of_any_entity() {
-    assert_eq!(reason_after(&[("u1", Some(LookupMark::Awaited)), ("u2", Some(LookupMark::Inexact))]), None);
+    assert_eq!(reason_after(&[("u1", Some(LookupMark::Awaited)), ("u2", None)]), None);
+    assert!(reason_after(&[("u1", None), ("u2", Some(LookupMark::Inexact))]).is_some());
     let own = reason_after(&[("u1", Some(LookupMark::Later)), ("u1", None)]).unwrap();
     assert_eq!(own, "before.n has the mark `later` in 1 of the listed events, until a repair");
     let other = reason_after(&[("u1", None), ("u2", Some(LookupMark::Later))]).unwrap();
-    assert!(other.starts_with("before.n awaits a repair in an event that may belong to any entity"), "{other}");
+    assert!(other.starts_with("before.n has a mark in an event that may belong to any entity"), "{other}");
 }

@@ -178,6 +178,7 @@ impl LookupEvaluator {
             fields: self.slots.iter().map(|slot| event.fields[*slot].clone().into_owned()).collect(),
             steps: self.lookups().map(|_| LookupStep::AtEvent).collect(),
             inputs: self.derived.inputs.iter().map(|input| InputState::open(input.id)).collect(),
+            missed: 0,
         }
     }
 
@@ -258,6 +259,7 @@ impl LookupEvaluator {
         if event.steps[lookup] != LookupStep::Done {
             return;
         }
+        event.missed |= u32::from(is_miss) << lookup;
         let of_time = match step {
             LookupStep::Later => Some(LookupMark::Later),
             LookupStep::PresentRow if !is_miss => Some(LookupMark::Awaited),
@@ -299,6 +301,7 @@ impl LookupEvaluator {
     }
 
     pub(super) fn count_marks(&self, event: &EventLookups, counts: &mut LoaderCounts) {
+        counts.missed += u64::from(event.missed.count_ones());
         for lookup in &self.lookups {
             match flagged_mark(event, lookup.inputs.clone()) {
                 Some(LookupMark::Later) => counts.later += 1,

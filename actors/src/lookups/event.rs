@@ -18,6 +18,8 @@ pub struct EventLookups {
     /// By lookup.
     pub(super) steps: SmallVec<[LookupStep; 8]>,
     pub(super) inputs: Box<[InputState]>,
+    /// A bit for each lookup whose last read has found nothing.
+    pub(super) missed: u32,
 }
 
 /// The next read of a lookup.
@@ -96,6 +98,11 @@ impl EventLookups {
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.steps.iter().all(|step| *step == LookupStep::Done)
+    }
+
+    #[must_use]
+    pub fn has_missed(&self, lookup: usize) -> bool {
+        self.missed >> lookup & 1 == 1
     }
 
     /// For values that were read from views whose flags no repair removes.

@@ -168,8 +168,8 @@ impl DerivedLoader {
 
     /// The next segment of a partition, to be created if absent; `None` if it would cover no offset.
     ///
-    /// It ends at or before `visible`, the offset up to which the node has applied the parent. No activation lies before
-    /// that, so its records were judged by the right plan.
+    /// It ends at or before `visible`, the offset up to which the node has applied the parent. No activation lies
+    /// before that, so its records were judged by the right plan.
     pub fn take_segment(&mut self, partition: PartitionId, visible: Offset, now: Timestamp) -> Option<TableSegment> {
         self.partitions.get_mut(&partition)?.take_segment(&self.evaluators, visible, now)
     }

@@ -17,7 +17,7 @@ use crate::ports::MonotonicTime;
 
 /// Each repair reads the past of its views again.
 const PAUSE_MAX: Span = Span::seconds(6 * 3600);
-/// Between two attempts to complete a change, if other repairs are off.
+/// The pause between two attempts to complete a change, if other repairs are off.
 const RETRY_PAUSE: Span = Span::seconds(60);
 
 #[derive(Clone, Debug, PartialEq, Eq)]

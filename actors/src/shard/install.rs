@@ -12,6 +12,7 @@ use featuregrid_protocol::varint::CorruptState;
 use thiserror::Error;
 
 use super::layout::PlanLayout;
+use super::lookup_marks::pass_ended_backfills;
 use super::mark::PageMark;
 use super::range::first_id_after;
 use super::range::{PageEntry, RangeState, find, horizon_of, spread};
@@ -88,7 +89,7 @@ impl Shard {
         let Some(at) = self.find_range(range) else { return };
         let state = &mut self.ranges[at];
         let mut positions = positions.clone();
-        state.layout.plan.backfills.pass_ended(&mut positions);
+        pass_ended_backfills(&state.layout.plan, &mut positions);
         positions.keys().for_each(|partition| state.expire_ids(partition.live(), &positions));
         let frontier = self.frontiers.join(positions);
         self.frontiers.leave(std::mem::replace(&mut state.frontier, frontier));

@@ -3,8 +3,9 @@
 //! A ladder has a column that counts the rows with a marked value. That does not suffice if the value decides the
 //! entity, because the right one then lacks the row. Such events are counted in the positions, which all ranges have.
 
-use featuregrid_protocol::ids::ViewId;
-use featuregrid_protocol::plan::{FeaturePlan, ViewPlan};
+use featuregrid_protocol::plan::{DoubtCounters, FeaturePlan, Plan, ViewPlan};
+use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
+use featuregrid_protocol::time::Timestamp;
 
 use super::Shard;
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout};
@@ -15,7 +16,8 @@ pub(crate) struct FeatureMarks {
     column: usize,
     /// Those that cover the rows of the feature.
     pub(super) windows: Vec<MarkedWindow>,
-    doubt_counter: Option<ViewId>,
+    doubt_counters: Option<DoubtCounters>,
+    feature: FeaturePlan,
 }
 
 #[derive(Debug)]
@@ -42,9 +44,22 @@ impl FeatureMarks {
         Some(Self {
             column: ladder.columns.iter().position(|column| column.measure == marks)?,
             windows: windows.collect(),
-            doubt_counter: view.doubt_counter(ladder),
+            doubt_counters: view.doubt_counters(ladder),
+            feature: feature.clone(),
         })
     }
+}
+
+/// Moves positions past the backfills that have ended. Of their doubts, those about the served ladders stay.
+pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositions) {
+    for (partition, last) in &plan.backfills.ended.0 {
+        let Some(position) = positions.get_mut(partition).filter(|position| position.next <= *last) else { continue };
+        let served = || plan.views.iter().flat_map(|view| view.ladders.iter().filter_map(|it| view.doubt_counters(it)));
+        let mut counters = std::mem::take(&mut position.counters);
+        counters.views.retain(|id, _| served().any(|it| it.all().contains(id)));
+        *position = PartitionPosition { counters, ..PartitionPosition::start(*last) };
+    }
+    plan.backfills.pass_ended(positions);
 }
 
 impl Shard {
@@ -61,12 +76,18 @@ impl Shard {
         layout: &PlanLayout,
         view: &ViewLayout,
         feature: &FeatureLayout,
+        time: Timestamp,
     ) -> bool {
-        feature.marks.as_ref().and_then(|marks| marks.doubt_counter).is_some_and(|counter| {
-            let mut positions = self.frontiers.positions(self.ranges[range].frontier).iter();
-            positions
-                .any(|(partition, it)| partition.source() == view.source && it.counters.views.contains_key(&counter))
-                || layout.plan.source(view.source).is_some_and(|source| source.past.derived.doubts.contains(&counter))
-        })
+        let Some(marks) = &feature.marks else { return false };
+        let Some(counters) = marks.doubt_counters else { return false };
+        let positions = self.frontiers.positions(self.ranges[range].frontier).iter();
+        let own = positions.filter(|(partition, _)| partition.live().source() == view.source);
+        let counted = own.filter_map(|(_, it)| Some(it.counters.views.range(counters.all()).next_back()?.0));
+        let trained =
+            layout.plan.source(view.source).and_then(|it| it.past.derived.doubts.range(counters.all()).next_back());
+        counted
+            .chain(trained)
+            .max()
+            .is_some_and(|id| time < marks.feature.whole_after(DoubtCounters::newest_event(*id)))
     }
 }

@@ -218,7 +218,7 @@ impl Shard {
                 None => feature.null_with_status(absent, time),
                 Some(_) => shard.reading(&layout, plan, feature, time, before),
             };
-            reading.inexact_input |= shard.is_in_doubt(at, &layout, plan, feature);
+            reading.inexact_input |= shard.is_in_doubt(at, &layout, plan, feature, time);
             reading
         };
         for result in results {

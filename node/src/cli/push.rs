@@ -56,6 +56,9 @@ pub(super) struct PushArguments {
     /// Header of the record; may be repeated.
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     headers: Vec<Header>,
+    /// How long to wait for the features, which may take `every` and `wait` for a derived source [default: 5s].
+    #[arg(long, value_name = "TIME", value_parser = super::millis, conflicts_with = "events")]
+    deadline: Option<Duration>,
     #[command(flatten)]
     many: many::ManyEventsArguments,
     /// Address of the node.
@@ -111,6 +114,10 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         headers: arguments.headers,
         delete: arguments.delete,
     };
+    let mut request = tonic::Request::new(request);
+    if let Some(deadline) = arguments.deadline {
+        request.set_timeout(deadline);
+    }
     let reply = client.push(request).await;
     let advised = |status: Status| match status.code() {
         Code::InvalidArgument if looks_like_many => {

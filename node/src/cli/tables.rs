@@ -180,5 +180,6 @@ pub(super) fn derived_notes(derived: &v1::DerivedSummary) -> impl Iterator<Item 
         format!("approximate lookups so far: {later} later, {rounded} rounded, {unfilled} unfilled; {state}")
     });
     let fill = (*filled > 0).then(|| format!("backfill {} has computed {filled} lookups", derived.fill_index));
-    [Some(records), marks, fill].into_iter().flatten()
+    let missed = (derived.missed > 0).then(|| format!("{} lookups have found nothing", derived.missed));
+    [Some(records), missed, marks, fill].into_iter().flatten()
 }

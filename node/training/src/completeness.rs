@@ -13,11 +13,9 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::lookups::is_recorded;
 use crate::spine::Spine;
 
-pub(crate) const NO_HISTORY_ADVICE: &str =
-    "a node writes one only if it runs with --store, and `history.every` is not off";
+pub(crate) const NO_HISTORY_ADVICE: &str = "a node writes one only if it runs with --store, and `history.every` is not off; for lookups it then writes one every 5 minutes";
 
 /// The rows that the history does not cover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -188,4 +186,14 @@ enum Gap {
 
 fn covers(coverage: &SourceCoverage, source: SourceId, token: &OffsetVector) -> bool {
     token.0.iter().all(|(partition, next)| partition.source() != source || *next <= coverage.end(partition.number()))
+}
+
+/// Whether a cluster has recorded all lookups that `plan` gives a source (trace L15).
+pub(crate) fn is_recorded(plan: &Plan, id: SourceId, served: &Plan) -> bool {
+    let source = &plan.sources[usize::from(id.0)];
+    let known = served.source_id(&source.name).and_then(|id| served.source(id)).filter(|it| !it.past.is_pending);
+    let known = known.filter(|it| it.event_timestamp == source.event_timestamp && it.explode == source.explode);
+    source.derived.as_ref().zip(known.and_then(|known| known.derived.as_ref())).is_some_and(|(wanted, known)| {
+        wanted.parent_name == known.parent_name && wanted.inputs.iter().all(|input| known.has_input(input.id))
+    })
 }

@@ -27,7 +27,7 @@ use featuregrid_protocol::plan::Plan;
 
 pub(crate) use self::groups::{FileGroup, list, list_unfilled};
 pub use self::records::{AppendableRecord, read_records};
-pub(crate) use self::sink::{EventFindings, EventSink, EventTotals};
+pub(crate) use self::sink::{EventFindings, EventSink, EventTotals, PreparedLookups};
 use crate::{TrainingOptions, parallel};
 
 #[derive(Debug)]
@@ -122,7 +122,8 @@ pub(crate) fn split<'p>(
 }
 
 fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'a Path)> {
-    let available = plan.source_names();
+    let own = plan.sources.iter().filter(|source| source.derived.is_none());
+    let available = Vec::from_iter(own.map(|source| source.name.as_str())).join(", ");
     if let Some((name, path)) = argument.split_once('=') {
         if let Some(source) = plan.source_id(name) {
             plan.sources[usize::from(source.0)]

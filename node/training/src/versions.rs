@@ -14,8 +14,8 @@ use featuregrid_protocol::plan::{DerivedPast, EarlierFormat, FeaturePlan, Plan, 
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::completeness::is_recorded;
 use crate::events::{EventInput, histories, replaced_tables};
-use crate::lookups::is_recorded;
 use crate::served_imports::ImportPass;
 use crate::spine::Spine;
 use crate::table_loads::TableLoads;

@@ -20,5 +20,4 @@ tables:
     entity: merchant
     kafka: { topic: merchants }
     format: json
-    timestamp: since
-    fields: { merchant_id: merchant_id, category: { path: category, type: text } }
+    fields: { merchant_id: { from: key }, category: { path: category, type: text } }

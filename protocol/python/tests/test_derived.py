@@ -9,14 +9,14 @@ import pytest
 from harness import PATIENCE, serve
 
 import featuregrid as fg
-from featuregrid.testing import FakeClient
+from featuregrid.testing import Fake
 
 DEFINITIONS = Path(__file__).with_name("derived.yaml")
 NOON = datetime(2026, 1, 1, 12, tzinfo=timezone.utc)
 TIMES = [NOON + timedelta(minutes=minutes) for minutes in range(4)]
 # Because of the missing one, pandas has the keys of the merchants as floats.
-PAYMENTS = pd.DataFrame({"user_id": "u1", "merchant_id": [7, 7, 7, None], "amount": [20, 1, 300, 4000], "ts": TIMES})
-MERCHANTS = pd.DataFrame({"merchant_id": 7, "category": ["food", "toys"], "since": [NOON - timedelta(1), TIMES[2]]})
+PAYMENTS = pd.DataFrame({"user_id": "u1", "merchant_id": [7, 7, 8, None], "amount": [20, 1, 300, 4000], "ts": TIMES})
+MERCHANTS = pd.DataFrame({"merchant_id": [7, 8], "category": ["food", "toys"]})
 SPINE = [{"user_id": "u1", "as_of": NOON + timedelta(hours=1)}]
 REFUSAL = "`compared` is derived from `payments`.*use `payments`"
 
@@ -33,8 +33,7 @@ def test_one_frame_suffices_if_only_the_parent_is_looked_up() -> None:
 
 
 def test_looked_up_table_is_a_further_input() -> None:
-    merchants = MERCHANTS.assign(since=MERCHANTS["since"] - timedelta(seconds=1))
-    assert fg.evaluate(DEFINITIONS, {"payments": PAYMENTS, "merchants": merchants}, SPINE)[0]["food"] == 21
+    assert fg.evaluate(DEFINITIONS, {"payments": PAYMENTS, "merchants": MERCHANTS}, SPINE)[0]["food"] == 21
     with pytest.raises(fg.InvalidRequest, match="need the sources merchants, payments"):
         fg.evaluate(DEFINITIONS, PAYMENTS, SPINE, features="meals")
     with pytest.raises(fg.InvalidRequest, match="lacks the source `merchants`"):
@@ -44,7 +43,7 @@ def test_looked_up_table_is_a_further_input() -> None:
 def test_events_for_a_derived_source_are_refused(grid: fg.Client) -> None:
     with pytest.raises(fg.InvalidRequest, match=REFUSAL):
         fg.evaluate(DEFINITIONS, {"compared": PAYMENTS}, SPINE)
-    for client in (grid, FakeClient(DEFINITIONS)):
+    for client in (grid, Fake(DEFINITIONS)):
         with pytest.raises(fg.InvalidRequest, match=REFUSAL):
             client.push("compared", {"user_id": "u1"})
         with pytest.raises(fg.InvalidRequest, match=REFUSAL):

@@ -105,6 +105,7 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
         let effect = match old.source(view.source) {
             _ if view.is_backfilled_at(new.index) => ChangeEffect::Backfill(new.newest_missing(view.source, new.index)),
             Some(_) => ChangeEffect::FromActivation,
+            None if new.derived(view.source).is_some() => ChangeEffect::Fill,
             None => ChangeEffect::FromEarliest,
         };
         match old.view(&view.name) {
@@ -202,7 +203,7 @@ impl ChangeCollector {
         let [were, are] = [old, new].map(Plan::derived_sources);
         for id in were.iter().filter(|id| !are.contains(id)) {
             let name = &old.sources[usize::from(id.0)].name;
-            self.add(ChangeKind::Removed, format!("source {name}"), ChangeEffect::Immediate);
+            self.add(ChangeKind::Removed, format!("source {name}"), ChangeEffect::StateDeleted);
         }
         for (id, now) in are.into_iter().filter_map(|id| Some((id, new.derived(id)?))) {
             let source = &new.sources[usize::from(id.0)];

@@ -44,6 +44,8 @@ pub struct LoaderCounts {
     pub later: u64,
     pub rounded: u64,
     pub unfilled: u64,
+    /// Lookups with a key that have found nothing.
+    pub missed: u64,
 }
 
 impl AddAssign for LoaderCounts {
@@ -53,6 +55,7 @@ impl AddAssign for LoaderCounts {
         self.later += other.later;
         self.rounded += other.rounded;
         self.unfilled += other.unfilled;
+        self.missed += other.missed;
     }
 }
 

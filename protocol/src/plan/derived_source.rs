@@ -7,12 +7,10 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
 
-use super::{FeaturePlan, FieldSlot, FormulaInput, JoinKey, LadderPlan, Plan, SourcePlan, ViewPlan};
+use super::{FeaturePlan, FieldSlot, FormulaInput, JoinKey, Plan, SourcePlan, ViewPlan};
 use crate::expression::Expression;
-use crate::ids::{ControlIndex, PartitionId, SourceId, ViewId};
-use crate::lookups::LookupId;
+use crate::ids::{ControlIndex, LookupId, PartitionId, SourceId, ViewId};
 use crate::mutations::{Mutation, enabled};
 use crate::position::{ActivationPoint, LogCursor, OffsetVector};
 use crate::time::{Span, Timestamp};
@@ -64,7 +62,7 @@ pub struct DerivedPast {
     pub fill: Option<ControlIndex>,
     /// For a training set: whether it takes the lookups of the cluster, instead of computing them.
     pub is_recorded: bool,
-    /// For a training set, the [`ViewPlan::doubt_counter`]s that its records have raised.
+    /// For a training set, the [`ViewPlan::doubt_counters`] that its records have raised.
     pub doubts: BTreeSet<ViewId>,
 }
 
@@ -163,14 +161,6 @@ impl ViewPlan {
     #[must_use]
     pub fn uses_lookups(&self) -> bool {
         self.measures.iter().any(|measure| measure.marks.is_some())
-    }
-
-    /// If lookups decide the entity of an event: the id under which positions count the events that a ladder may have
-    /// in the wrong entity, or in none. The ladder that a repair builds has another id.
-    #[must_use]
-    pub fn doubt_counter(&self, ladder: &LadderPlan) -> Option<ViewId> {
-        self.measures.first()?.marks?;
-        Some(ViewId(xxh3_64(format!("doubts {} {}", self.name, ladder.columns.first()?.since.0).as_bytes())))
     }
 
     /// A result, and all that it is computed from.

@@ -5,9 +5,8 @@ use std::ops::Range;
 
 use super::{DerivedPlan, LookupInput, Plan};
 use crate::backfill::BackfillRequest;
-use crate::ids::SourceId;
+use crate::ids::{LookupId, SourceId};
 use crate::import::{ImportScope, ImportedPast};
-use crate::lookups::LookupId;
 use crate::time::Timestamp;
 
 const ALL_TIME: Range<Timestamp> = Timestamp::MIN..Timestamp::MAX;

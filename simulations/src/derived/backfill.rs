@@ -7,10 +7,10 @@ use featuregrid_actors::decode::RawRecord;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::{BackfillPlan, Plan};
 
-use super::world::{CheckResult, DerivedWorld, NODES, start_offset};
+use super::world::{DerivedCheck, DerivedWorld, NODES, start_offset};
 
 impl DerivedWorld {
-    pub(super) fn continue_backfill(&mut self) -> CheckResult {
+    pub(super) fn continue_backfill(&mut self) -> DerivedCheck {
         let served = self.plan();
         let Some(backfill) = served.backfill() else { return Ok(()) };
         if !self.complete_fills(backfill) {

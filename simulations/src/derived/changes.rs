@@ -15,7 +15,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{self, OffsetVector};
 use featuregrid_protocol::time::Timestamp;
 
-use super::world::{CheckResult, DerivedWorld, partitions};
+use super::world::{DerivedCheck, DerivedWorld, partitions};
 
 /// The optional parts of `derived.yaml`, and `swapped` if two columns of the payments have changed places.
 #[derive(Clone, Debug, Default)]
@@ -68,7 +68,7 @@ fn plan_after(previous: Option<&Plan>, change: ControlChange, at: &ActivationPoi
 
 impl DerivedWorld {
     /// A change replaces a repair, but not another change.
-    pub(super) fn change_definitions(&mut self) -> CheckResult {
+    pub(super) fn change_definitions(&mut self) -> DerivedCheck {
         if self.plan().requested_backfill().is_some() {
             return Ok(());
         }
@@ -94,7 +94,7 @@ impl DerivedWorld {
         self.propose(parts, request)
     }
 
-    pub(super) fn require_derived_source(&mut self) -> CheckResult {
+    pub(super) fn require_derived_source(&mut self) -> DerivedCheck {
         if self.plan().loaded_derived().next().is_some() {
             return Ok(());
         }
@@ -102,7 +102,7 @@ impl DerivedWorld {
         self.toggle("enriched")
     }
 
-    pub(super) fn toggle(&mut self, part: &'static str) -> CheckResult {
+    pub(super) fn toggle(&mut self, part: &'static str) -> DerivedCheck {
         self.propose(self.control.served.toggled(part), BackfillRequest::default())
     }
 
@@ -115,7 +115,7 @@ impl DerivedWorld {
     }
 
     /// Each source has its own pauses, so the second one of a chain may be repaired first.
-    pub(super) fn begin_repair(&mut self) -> CheckResult {
+    pub(super) fn begin_repair(&mut self) -> DerivedCheck {
         let plan = self.plan();
         if plan.backfill().is_some() || self.is_slow(850) {
             return Ok(());
@@ -128,7 +128,7 @@ impl DerivedWorld {
         self.propose(self.control.served.clone(), request)
     }
 
-    fn propose(&mut self, parts: DefinitionParts, mut request: BackfillRequest) -> CheckResult {
+    fn propose(&mut self, parts: DefinitionParts, mut request: BackfillRequest) -> DerivedCheck {
         let served = self.plan();
         let clock = |source| SourceBackfill::at(position::t_max(self.nodes[self.owner].positions(), source));
         request.sources = (0..served.sources.len() as u16).map(SourceId).map(|it| (it, clock(it))).collect();
@@ -158,22 +158,22 @@ impl DerivedWorld {
         }
     }
 
-    pub(super) fn switch(&mut self) -> CheckResult {
+    pub(super) fn switch(&mut self) -> DerivedCheck {
         self.mark("switches");
         self.control.served = self.control.target.clone();
         self.end_backfill(BackfillEnd::Switched)
     }
 
-    pub(super) fn cancel_backfill(&mut self) -> CheckResult {
+    pub(super) fn cancel_backfill(&mut self) -> DerivedCheck {
         self.end_backfill(BackfillEnd::Cancelled)
     }
 
-    fn end_backfill(&mut self, end: BackfillEnd) -> CheckResult {
+    fn end_backfill(&mut self, end: BackfillEnd) -> DerivedCheck {
         self.note(&format!("{end:?}"));
         self.activate(ControlChange::EndBackfill { definitions: self.control.served.text(), end })
     }
 
-    fn activate(&mut self, change: ControlChange) -> CheckResult {
+    fn activate(&mut self, change: ControlChange) -> DerivedCheck {
         let SimControlLog { history, at, activated, .. } = &mut self.control;
         at.raise(&ActivationPoint::furthest(self.nodes.iter().flat_map(|node| node.positions())));
         *activated = self.now;

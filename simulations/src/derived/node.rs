@@ -13,7 +13,7 @@ use featuregrid_protocol::position::{self, OffsetVector, PartitionPosition, Part
 use featuregrid_protocol::range::RangeId;
 
 use super::loading::RunningLoader;
-use super::world::{CheckResult, DerivedWorld, NODES, partitions, source_id};
+use super::world::{DerivedCheck, DerivedWorld, NODES, partitions, source_id};
 
 pub(super) struct DerivedNode {
     pub(super) shard: Shard,
@@ -79,7 +79,7 @@ impl DerivedWorld {
     }
 
     /// The node loses its loaders, and continues from a snapshot of another one, which may be far behind.
-    pub(super) fn restart(&mut self, node: usize) -> CheckResult {
+    pub(super) fn restart(&mut self, node: usize) -> DerivedCheck {
         let DerivedNode { shard: other, range, .. } = &mut self.nodes[(node + 1) % NODES];
         let range = *range;
         let snapshot = other.snapshot(range);

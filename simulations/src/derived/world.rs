@@ -26,7 +26,7 @@ use crate::report::{InvariantViolation, RunReport};
 const START: Timestamp = Timestamp(1_767_268_800_000_000);
 pub(super) const NODES: usize = 2;
 
-pub(super) type CheckResult = Result<(), InvariantViolation>;
+pub(super) type DerivedCheck = Result<(), InvariantViolation>;
 
 pub(super) struct DerivedWorld {
     /// Always a whole millisecond.

@@ -10,13 +10,14 @@ use std::sync::{Arc, LazyLock};
 
 use featuregrid_actors::health::{HourProfiles, ReferenceProfiles};
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
-use featuregrid_protocol::codec::{StoredRecord, decode};
+use featuregrid_protocol::codec::{StoredRecord, decode, encode_body};
 use featuregrid_protocol::control::{ControlDecision, ControlEntry, PartitionStart};
 use featuregrid_protocol::history::{HistoryBookmark, HistoryCoverage};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::import::ImportIndex;
 use featuregrid_protocol::lease::{Lease, NodeName};
 use featuregrid_protocol::log_ends::LogEnds;
+use featuregrid_protocol::lookups::{BlockId, DerivedCursor, FillIndex, LookupBlock, RecordLookups};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
@@ -24,10 +25,10 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::{KnownSchema, SubjectSchema};
 use featuregrid_protocol::snapshot::{RangeHead, SnapshotPage, read_part, unseal_pages};
 use featuregrid_protocol::store_copy::CopyRecord;
-use featuregrid_protocol::table_log::{TableRecord, TableSegment};
+use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, TableRecord, TableSegment};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::topics::KnownTopic;
-use featuregrid_protocol::varint::ByteReader;
+use featuregrid_protocol::varint::{ByteReader, put};
 use featuregrid_protocol::{definition, key};
 use libfuzzer_sys::fuzz_target;
 
@@ -44,7 +45,7 @@ static PLANS: LazyLock<Vec<Arc<Plan>>> = LazyLock::new(|| {
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
-    match which % 9 {
+    match which % 10 {
         0 => drop(read_part(bytes)),
         1 => drop(read_part(&part_with_head(bytes))),
         2 => page(bytes),
@@ -53,6 +54,7 @@ fuzz_target!(|bytes: &[u8]| {
         5 => payloads::decode(&payloads::PROTOBUF, bytes),
         6 => payloads::decode(&payloads::CSV, bytes),
         7 => schemas::compile(bytes),
+        9 => lookups(bytes),
         _ => records(bytes),
     }
 });
@@ -102,6 +104,21 @@ fn installed(plan: &Arc<Plan>, snapshot: RangeSnapshot) -> Option<RangeSnapshot>
     shard.snapshot(RangeId::WHOLE)
 }
 
+/// Decodes `plain` as the lookups of a record, as a block of a fill, and as the records of a derived segment.
+fn lookups(plain: &[u8]) {
+    const SEGMENT_HEAD_KIND: u16 = 24;
+    drop(RecordLookups::decode(plain));
+    let Ok(packed) = zstd::bulk::compress(plain, 1) else { return };
+    drop(LookupBlock::decode(BlockId::of(&packed), &packed));
+    let mut head = SegmentHead::default();
+    head.cursor.position = SourcePosition::Parent(DerivedCursor::default());
+    let Ok(head) = encode_body(&(head, crc32c::crc32c(&packed)), "head") else { return };
+    let head = with_header(SEGMENT_HEAD_KIND, 1, &head);
+    let mut length = Vec::new();
+    put(&mut length, head.len() as u128 + 1);
+    drop(TableSegment::decode(&[length, head, packed].concat()));
+}
+
 /// Decodes `body` as each kind of small record, with a valid header.
 fn records(body: &[u8]) {
     record::<Manifest>(body);
@@ -118,6 +135,7 @@ fn records(body: &[u8]) {
     record::<KnownSchema>(body);
     record::<SubjectSchema>(body);
     record::<ImportIndex>(body);
+    record::<FillIndex>(body);
     record::<HourProfiles>(body);
     record::<ReferenceProfiles>(body);
     drop(TableSegment::decode(body));
@@ -125,7 +143,11 @@ fn records(body: &[u8]) {
 }
 
 fn record<T: StoredRecord>(body: &[u8]) {
+    drop(decode::<T>(&with_header(T::KIND, T::VERSION, body)));
+}
+
+fn with_header(kind: u16, version: u16, body: &[u8]) -> Vec<u8> {
     let numbers = [(body.len() as u32).to_le_bytes(), crc32c::crc32c(body).to_le_bytes()].concat();
-    let kind = [T::KIND.to_le_bytes(), T::VERSION.to_le_bytes()].concat();
-    drop(decode::<T>(&[&b"FGR1"[..], &kind, &numbers, body].concat()));
+    let kind = [kind.to_le_bytes(), version.to_le_bytes()].concat();
+    [&b"FGR1"[..], &kind, &numbers, body].concat()
 }

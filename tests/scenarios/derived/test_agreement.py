@@ -1,5 +1,6 @@
 """Three nodes with Kafka and S3 have the values of DuckDB's as-of joins, also through kills and outages."""
 
+import itertools
 import json
 import threading
 from collections import Counter
@@ -7,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pyarrow.parquet as pq
-
 from clusters import balanced
 from derived_shop import (
     DAY,
+    DERIVED,
     FLAG,
     LOOKED_UP,
     NO_REPAIR,
@@ -53,12 +54,25 @@ def test_imported_past_and_live_payments_equal_as_of_joins(servers, kafka, s3):
     assert shop.trained([shop.store], shop.spine(earlier := shop.now - 7 * DAY)) == shop.expected(earlier)
 
 
-def kill_at(shop, nodes, victim, point, cause):
+def arm(nodes, point, workers):
+    """One of the nodes that `workers` names, set to die at the point. A restart may leave a node other ranges."""
+    for victim in itertools.cycle(list(nodes)):
+        if victim.name not in workers():
+            continue
+        victim.env["FEATUREGRID_CRASH_AT"] = f"{point}:1"
+        nodes.restart(victim)
+        balanced(nodes)
+        del victim.env["FEATUREGRID_CRASH_AT"]
+        if victim.name in workers():
+            return victim
+        nodes.restart(victim)
+        balanced(nodes)
+
+
+def kill_at(shop, nodes, workers, point, cause):
     """The others take over, and finish the work before the victim returns."""
     await_repair(shop.node)
-    victim.env["FEATUREGRID_CRASH_AT"] = f"{point}:1"
-    nodes.restart(victim)
-    balanced(nodes)
+    victim = arm(nodes, point, workers)
     shop.node = next(node for node in nodes if node is not victim)
     cause()
     until(f"the node is killed at {point}", lambda: not victim.is_alive())
@@ -66,7 +80,6 @@ def kill_at(shop, nodes, victim, point, cause):
     nodes.taken_over()
     until("no backfill runs", lambda: (shop.node.status().get("backfill") or {}).get("state") != "running")
     assert shop.repaired() == shop.expected()
-    del victim.env["FEATUREGRID_CRASH_AT"]
     victim.start()
     nodes.complete()
     balanced(nodes)
@@ -74,19 +87,19 @@ def kill_at(shop, nodes, victim, point, cause):
 
 @sizes("count", 20_000, soak=100_000)
 def test_each_payment_counts_once_through_kills_a_split_and_eviction(servers, kafka, s3, count):
-    shop = DerivedShop(servers, users=count // 20)
+    # Event ids would hide a second copy, and are not evicted.
+    definitions = merged(PARENT.replace("    event_id: id\n", ""), LOOKED_UP, DERIVED)
+    shop = DerivedShop(servers, definitions, users=count // 20)
     nodes = shop.start_cluster(kafka, s3, "--memory-budget", f"{count // 20}KiB", "--snapshot-interval", "2s")
     shop.send(shop.past(count // 5, 10 * DAY))
     for point in ("before_derived_segment", "after_derived_segment"):
-        loader = until("a loader runs", lambda: [it for it in nodes if it.name in listing(shop.node)["loader"]])[0]
-        kill_at(shop, nodes, loader, point, lambda: shop.send(shop.present(count // 10)))
+        kill_at(shop, nodes, lambda: listing(shop.node)["loader"], point, lambda: shop.send(shop.present(count // 10)))
 
     def begin_import():
         file = servers.write_lines("export.jsonl", shop.past(count // 2, 20 * DAY, 10 * DAY))
         shop.node.command("import", "payments", file, "--until", text_of(shop.now - 10 * DAY), "--complete", "--detach")
 
-    owner = shop.node.json("ranges")[0]["owner"]
-    kill_at(shop, nodes, next(it for it in nodes if it.name == owner), "in_fill", begin_import)
+    kill_at(shop, nodes, lambda: shop.node.json("ranges")[0]["owner"], "in_fill", begin_import)
     until("entities are evicted", lambda: all(node.status()["passivated_keys"] for node in nodes))
     shop.send(shop.present(count // 10))
     shop.node.command("ranges", "split", "--to", 16, *WAIT)

@@ -4,7 +4,6 @@ import json
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
-
 from derived_shop import (
     DAY,
     LOOKED_UP,

@@ -2,9 +2,8 @@
 
 import json
 
-import pytest
-
 import mock_http
+import pytest
 from derived_shop import (
     CATEGORIES,
     DAY,

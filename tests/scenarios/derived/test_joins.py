@@ -3,7 +3,6 @@
 import json
 
 from confluent_kafka import Producer
-
 from derived_shop import (
     MINUTE,
     NO_REPAIR,

@@ -3,7 +3,6 @@
 import json
 
 import pytest
-
 from derived_shop import (
     DAY,
     LOOKED_UP,

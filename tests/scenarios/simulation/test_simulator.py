@@ -47,6 +47,14 @@ def test_no_node_continues_in_a_log_that_was_cut():
     assert result["violations"] == 0 and result["marks"]["halts"] > 0 and result["marks"]["mismatches"] > 0
 
 
+def test_derived_values_are_right_or_flagged_until_their_repair():
+    marks = """added_sources format_changes refills repairs zombie_appends replays_of_late replays_of_rejected
+    segments_behind_activations segments_beyond_activations reads_with_token approximate_values
+    awaited inherited later rounded unfilled"""
+    result = result_of("sim", "run", "derived", "--seeds", "0..14")
+    assert result["violations"] == 0 and result["marks"].keys() >= set(marks.split())
+
+
 def test_equal_seeds_give_equal_traces():
     once, twice = (result_of("sim", "run", "all", "--seeds", "0..3")["trace_hash"] for _ in range(2))
     assert once == twice
@@ -60,7 +68,8 @@ def test_every_mutation_is_found():
     sinks = [f"s{trace}_[a-z_]+" for trace in (1, 2, 4, 6, 7, 9, 10, 11, 12, 16, 18, 19)]
     faults = [f"{trace}_[a-z_]+" for trace in ["a7", "a8", "a9", "a10", "c10", "c11", "c12"]]
     splits = [f"h{trace}_[a-z_]+" for trace in range(1, 6)]
-    for name in [*replicas.split(), *sinks, *faults, *splits]:
+    lookups = [f"l{trace}_[a-z_]+" for trace in (1, 2, 3, *range(5, 14))]
+    for name in [*replicas.split(), *sinks, *faults, *splits, *lookups]:
         assert re.search(f"^{name} +detected", output, re.MULTILINE), name
 
 

@@ -4,7 +4,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::limits::LOOKUP_BYTES_MAX;
 use featuregrid_protocol::lookups::{LookupId, LookupMark, LookupValue, RecordLookups};
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::plan::{DerivedPast, LookupInput, Plan};
+use featuregrid_protocol::plan::{DerivedPast, DoubtCounters, LookupInput, Plan};
 use featuregrid_protocol::position::{LogCursor, PartitionCounters};
 use featuregrid_protocol::time::Timestamp;
 
@@ -21,13 +21,15 @@ pub(super) struct LookupSlots {
     /// Those of the current record.
     current: RecordLookups,
     doubt_rules: Vec<DoubtRule>,
+    /// See [`DerivedPast::MARKED_EVENTS`].
+    counts_marked: bool,
 }
 
-/// Counts the events in which one of some values needs a repair, such as those that decide the entity in a view.
+/// For a view in which lookups decide the entity of an event.
 #[derive(Debug)]
 struct DoubtRule {
     by: Vec<LookupId>,
-    doubt_counters: Vec<ViewId>,
+    doubt_counters: Vec<DoubtCounters>,
 }
 
 impl LookupSlots {
@@ -36,12 +38,9 @@ impl LookupSlots {
         let derived = source.derived.as_ref()?;
         let placed = plan.views.iter().filter(|view| view.source == partition.source()).map(|view| DoubtRule {
             by: derived.inputs_of_measure(view, 0).iter().map(|input| input.id).collect(),
-            doubt_counters: view.ladders.iter().filter_map(|ladder| view.doubt_counter(ladder)).collect(),
+            doubt_counters: view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)).collect(),
         });
-        let any = source.past.derived.is_recorded.then(|| DoubtRule {
-            by: derived.inputs.iter().map(|input| input.id).collect(),
-            doubt_counters: vec![DerivedPast::MARKED_EVENTS],
-        });
+
         Some(Box::new(Self {
             inputs: derived.inputs.clone(),
             start: if partition.is_import() {
@@ -51,7 +50,8 @@ impl LookupSlots {
             },
             filled: None,
             current: RecordLookups::default(),
-            doubt_rules: placed.chain(any).collect(),
+            doubt_rules: placed.collect(),
+            counts_marked: source.past.derived.is_recorded,
         }))
     }
 
@@ -74,21 +74,31 @@ impl LookupSlots {
         self.current.of_row(row).iter().find(|value| value.id == id)
     }
 
+    fn flagged_mark(&self, row: usize, id: LookupId) -> Option<LookupMark> {
+        self.find(row, id).map_or(Some(LookupMark::Unfilled), |it| it.mark).filter(|mark| mark.is_flagged())
+    }
+
     fn write(&self, row: usize, fields: &mut [DecodedField<'_>]) {
         for &LookupInput { id, slot, .. } in &self.inputs {
             let found = self.find(row, id);
-            let mark = found.map_or(Some(LookupMark::Unfilled), |it| it.mark).filter(|mark| mark.is_flagged());
+            let mark = self.flagged_mark(row, id);
             fields[slot] = found.map_or(DecodedField::Null, |it| DecodedField::of_value(&it.value));
             fields[slot + 1] = mark.map_or(DecodedField::Null, |mark| DecodedField::Text(mark.name().into()));
         }
     }
 
-    pub(super) fn count_doubts(&self, row: usize, counters: &mut PartitionCounters) {
-        let is_doubtful = |id: &LookupId| self.find(row, *id).is_none_or(LookupValue::needs_repair);
-        for id in
-            self.doubt_rules.iter().filter(|rule| rule.by.iter().any(is_doubtful)).flat_map(|it| &it.doubt_counters)
-        {
-            counters.views.entry(*id).or_default().rows += 1;
+    pub(super) fn count_doubts(&self, row: usize, time: Timestamp, counters: &mut PartitionCounters) {
+        let mut count = |id: ViewId| counters.views.entry(id).or_default().rows += 1;
+        for DoubtRule { by, doubt_counters } in &self.doubt_rules {
+            match by.iter().filter_map(|id| self.flagged_mark(row, *id)).max() {
+                Some(mark) if mark.needs_repair() => doubt_counters.iter().for_each(|it| count(it.until_repair())),
+                Some(_) => doubt_counters.iter().for_each(|it| count(it.of_day(time))),
+                None => {}
+            }
+        }
+        let needs_repair = |input: &LookupInput| self.flagged_mark(row, input.id).is_some_and(LookupMark::needs_repair);
+        if self.counts_marked && self.inputs.iter().any(needs_repair) {
+            count(DerivedPast::MARKED_EVENTS);
         }
     }
 }

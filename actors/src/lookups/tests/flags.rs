@@ -43,7 +43,7 @@ fn a_feature_has_the_flag_while_one_of_its_windows_has_the_event() {
 
 #[test]
 fn an_event_that_a_marked_value_excludes_raises_the_flag_too() {
-    assert_eq!(flags("count: true, where: not is_above, window: 1h"), [false, true, true, false]);
+    assert_eq!(flags("count: true, where: is_above == false, window: 1h"), [false, true, true, false]);
 }
 
 #[test]
@@ -53,13 +53,24 @@ fn a_feature_that_does_not_use_the_value_has_no_flag() {
 }
 
 #[test]
-fn a_key_that_needs_a_repair_flags_all_entities() {
+fn a_flagged_key_flags_all_entities() {
     for (mark, wanted) in
-        [(LookupMark::Awaited, [false, false]), (LookupMark::Inexact, [true, false]), (LookupMark::Later, [true, true])]
+        [(LookupMark::Awaited, [false, false]), (LookupMark::Inexact, [true, true]), (LookupMark::Later, [true, true])]
     {
         let mut node = TestNode::new(SHOP);
         pay(&mut node, "12:00:00", [Some(mark), None]);
         let flags = ["food", "toys"].map(|key| node.read("by_category", key, "total", at("12:00:01")).inexact_input);
         assert_eq!(flags, wanted, "{mark:?}");
+    }
+}
+
+#[test]
+fn a_doubt_that_no_repair_ends_leaves_with_its_day() {
+    let view = "  recent: { entity: category, source: enriched, features: { n: { count: true, window: 1h } } }\n";
+    for (mark, wanted) in [(LookupMark::Inexact, [true, false]), (LookupMark::Later, [true, true])] {
+        let mut node = TestNode::new(&format!("{SHOP}{view}"));
+        pay(&mut node, "12:00:00", [Some(mark), None]);
+        let times = [1, 14].map(|hours| at("12:00:00") + Span::seconds(hours * 3600));
+        assert_eq!(times.map(|time| node.read("recent", "toys", "n", time).inexact_input), wanted, "{mark:?}");
     }
 }

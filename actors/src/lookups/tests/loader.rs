@@ -109,7 +109,7 @@ fn each_event_gets_the_values_of_its_time() {
     assert_eq!(shop.read("by_user", "u", "above"), (Value::Int(2), false));
     assert_eq!(
         shop.head().derived().unwrap().counts,
-        LoaderCounts { copied: 4, refused: 1, ..LoaderCounts::default() }
+        LoaderCounts { copied: 4, refused: 1, missed: 1, ..LoaderCounts::default() }
     );
 }
 
@@ -120,7 +120,7 @@ fn after_an_outage_older_events_get_present_values_with_a_mark() {
     assert_eq!(shop.values(BEFORE), [(Value::Null, None), later.clone(), later, (Value::Float(15.0), None)]);
     assert_eq!(shop.read("by_user", "u", "above"), (Value::Int(1), true));
     let cursor = shop.head().derived().unwrap().clone();
-    assert_eq!(cursor.counts, LoaderCounts { copied: 4, refused: 1, later: 2, ..LoaderCounts::default() });
+    assert_eq!(cursor.counts, LoaderCounts { copied: 4, refused: 1, missed: 1, later: 2, ..LoaderCounts::default() });
     assert_eq!(cursor.marked_until, [(input_id(&shop.node.plan, "enriched", BEFORE), 3)].into());
 }
 

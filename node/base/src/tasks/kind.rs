@@ -100,7 +100,7 @@ task_kinds! {
     DerivedSources = "derived_sources", Normal, Restart;
     /// Reads with a token wait for it.
     DerivedLoader = "derived_loader", Normal, Restart;
-    /// Begins the backfills that replace approximate lookups.
+    /// Starts the backfills that replace approximate lookups.
     Repairs = "repairs", Normal, Restart;
     /// Delivers records. The engine would wait for ever for the replies that are lost.
     Sinks = "sinks", Normal, EndNode;

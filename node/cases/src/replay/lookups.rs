@@ -17,7 +17,8 @@ use crate::document::CaseMistake;
 use crate::record::ACCEPTED;
 
 impl CaseReplay<'_> {
-    /// Gives a derived source the records of its parent. One that was accepted so far gets the outcome that it has here.
+    /// Gives a derived source the records of its parent. One that was accepted so far gets the outcome that it has
+    /// here.
     pub(super) fn derive(&mut self, source: SourceId) -> Result<(), CaseMistake> {
         let plan = self.plan;
         let Some(evaluator) = LookupEvaluator::of_past(plan, source) else { return Ok(()) };

@@ -55,7 +55,7 @@ fn describe(value: &dyn std::fmt::Display, status: &str, flags: impl Iterator<It
 
 /// Whether lookups decide the entity of an event.
 pub(super) fn is_placed_by_lookups(view: &ViewPlan) -> bool {
-    view.ladders.iter().any(|ladder| view.doubt_counter(ladder).is_some())
+    view.ladders.iter().any(|ladder| view.doubt_counters(ladder).is_some())
 }
 
 fn source_of_read(plan: &Plan, read: usize) -> Option<SourceId> {

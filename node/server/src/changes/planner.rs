@@ -444,6 +444,11 @@ impl BackfillDraft<'_> {
             return Ok(());
         }
         let clock = |source| self.request.sources.get(&source).map_or(Timestamp::MIN, |source| source.clock);
+        if let Some(ViewPlan { name, .. }) = fills::replacing_table(self.served, target) {
+            return Err(ClassifiedError::refused(format!(
+                "table `{name}` is new and has no `timestamp`, so all past events would lose the rows that they have looked up, and get today's; keep the name of the earlier table, or add --allow-gap"
+            )));
+        }
         let is_unasked = |name: &&String| !self.change.fill.repair.is_empty() || !self.change.rebuild.contains(*name);
         let mut unasked = self.request.rebuild.iter().filter(is_unasked).filter_map(|name| self.served.view(name));
         if let Some(view) = unasked.find(|view| {

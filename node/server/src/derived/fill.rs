@@ -24,7 +24,7 @@ use super::{CHECK_INTERVAL, DerivedSources};
 use crate::machine::cores;
 use crate::services::NodeServices;
 
-/// Between two requests to the store while a fill waits.
+/// The pause between two requests to the store while a fill waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 

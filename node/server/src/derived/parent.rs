@@ -1,4 +1,5 @@
-//! Passes the records of the parent to a loader: from its log, or from its event history where the log has deleted them.
+//! Passes the records of the parent to a loader: from its log, or from its event history where the log has deleted
+//! them.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

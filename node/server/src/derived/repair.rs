@@ -1,4 +1,4 @@
-//! Begins the backfills that replace marked lookups, on the owner of the first range (PROTOCOLS L R11).
+//! Starts the backfills that replace marked lookups, on the owner of the first range (PROTOCOLS L R11).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -29,7 +29,7 @@ impl DerivedSources {
         let heads = self.heads(id);
         let mut counts = LoaderCounts::default();
         heads.values().filter_map(SegmentHead::derived).for_each(|cursor| counts += cursor.counts);
-        let LoaderCounts { copied, refused, later, rounded, unfilled } = counts;
+        let LoaderCounts { copied, refused, later, rounded, unfilled, missed } = counts;
         let visible = self.services.visible.offsets();
         let behind = heads.iter().map(|(partition, head)| {
             let parent = plan.root_partition(*partition);
@@ -54,6 +54,7 @@ impl DerivedSources {
             completes_change: due.is_some_and(|due| due.completes.is_some()),
             fill_index: source.past.derived.fill.unwrap_or_default().0,
             filled: 0,
+            missed,
         };
         v1::TableSummary {
             name: source.name.clone(),
@@ -96,6 +97,9 @@ impl DerivedSources {
                 nodes.extend((!matches!(status.outcome, Some(Err(LoadError::Refused(_))))).then_some(node.as_str()));
             }
             *loader = Vec::from_iter(nodes).join(", ");
+            if derived.needs_repair && !derived.completes_change && self.repair_pause.is_none() {
+                warnings.push(format!("`backfill.repair` is off; run `featuregrid apply DEFINITIONS --refill {name}`"));
+            }
             if derived.fill_index > 0 {
                 let index = StoredFills::index(&*self.services.objects, name, ControlIndex(derived.fill_index));
                 match tokio::time::timeout(REPLY_TIMEOUT, index).await {

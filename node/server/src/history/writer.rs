@@ -74,7 +74,7 @@ pub struct HistoryContext {
     /// Returns the offsets that are visible to reads.
     pub visible_offsets: Box<dyn Fn() -> OffsetVector + Send + Sync>,
     /// Set if the history of events is off. Some sources [need one](featuregrid_protocol::plan::Plan::needs_history).
-    pub has_only_tables: bool,
+    pub is_minimal: bool,
     /// Set by whatever waits for the next round, in which no partition is left to another node.
     pub is_flush_due: Arc<AtomicBool>,
     pub cluster_members: Option<Arc<ClusterMembers>>,
@@ -84,7 +84,7 @@ impl HistoryContext {
     /// The visible offsets of the partitions that have a history.
     fn recorded_offsets(&self) -> OffsetVector {
         let mut offsets = (self.visible_offsets)();
-        if self.has_only_tables {
+        if self.is_minimal {
             let plan = self.plans.latest();
             let sources: BTreeSet<_> = offsets.0.keys().map(|partition| partition.source()).collect();
             let needed: Vec<_> = sources.into_iter().filter(|source| plan.needs_history(*source)).collect();
@@ -346,7 +346,7 @@ impl WriterThread<'_> {
         let written = self.counters.written();
         let plan = plans.latest();
         let mut covered = coverage::measure(&plan, progress, written);
-        if self.context.has_only_tables {
+        if self.context.is_minimal {
             covered.sources.retain(|name, _| plan.source_id(name).is_some_and(|source| plan.needs_history(source)));
             if covered.sources.is_empty() {
                 return;

@@ -389,7 +389,7 @@ fn start_history(settings: Option<HistorySettings>, services: &NodeServices) -> 
         ownership: services.ownership.clone(),
         store: Arc::clone(&services.objects),
         visible_offsets: Box::new(move || visible.offsets()),
-        has_only_tables: settings.is_none(),
+        is_minimal: settings.is_none(),
         is_flush_due: Arc::clone(&services.history_flush),
         cluster_members: services.cluster_members.clone(),
     };

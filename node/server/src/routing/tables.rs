@@ -72,7 +72,8 @@ impl LoaderStatus {
 
 impl ReadRouter {
     /// Raises `at_least` to the first load of each table of the read (PROTOCOLS T R4). Returns the error for a read that
-    /// then does not get there, unless its caller has asked for offsets too. Those of a parent also hold for its derived sources.
+    /// then does not get there, unless its caller has asked for offsets too. Those of a parent also hold for its
+    /// derived sources.
     pub(super) fn require_first_loads(&self, read: &mut RoutedRead) -> Result<Option<ReadError>, ReadError> {
         let plan = self.plan();
         if plan.index != read.index {

@@ -359,7 +359,11 @@ impl Admin for AdminService {
         let node = Arc::clone(&self.node);
         let plan = node.plans.latest();
         let source = filter.source.as_ref().and_then(|name| plan.source(plan.source_id(name)?));
-        source.iter().try_for_each(|source| source.require_own_events()).map_err(Status::failed_precondition)?;
+        let advice = "An event whose looked-up key is null needs a default with coalesce(...), or a dated row and `apply --refill`";
+        source
+            .iter()
+            .try_for_each(|source| source.require_own_events())
+            .map_err(|why| Status::failed_precondition(format!("{why}. {advice}")))?;
         if source.is_some_and(|source| source.table.is_some()) {
             return Err(Status::failed_precondition(
                 "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",

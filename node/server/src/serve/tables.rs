@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use featuregrid_access::AccessRole;
+use featuregrid_actors::backfill::fills;
 use featuregrid_actors::tables::LoadMode;
 use featuregrid_protocol::plan::ObjectKind;
 use featuregrid_protocol::wire::v1;
@@ -55,6 +56,10 @@ impl Tables for TableService {
             (false, true) => sync(LoadMode::Prune).await,
             (false, false) => sync(if compare { LoadMode::Compare } else { LoadMode::Requested }).await,
         };
-        Ok(Response::new(synced?))
+        let mut synced = synced?;
+        if synced.last_load.is_some_and(|load| load.changed + load.deleted > 0) {
+            synced.warnings.extend(fills::advice_after_load(&plan, table).filter(|_| !rights.is_limited()));
+        }
+        Ok(Response::new(synced))
     }
 }

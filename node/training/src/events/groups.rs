@@ -102,7 +102,8 @@ pub(crate) fn list(
     Ok(groups)
 }
 
-/// The stored files of a derived source that may have events of these `times`, or records from the offsets `settled` on.
+/// The stored files of a derived source that may have events of these `times`, or records from the offsets `settled`
+/// on.
 pub(crate) fn list_unfilled(
     plan: &Plan,
     reader: &HistoryReader,

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use featuregrid_actors::decode::{DecodedField, InputReport, RecordDecoder};
 use featuregrid_actors::training::{ClockAdvance, DraftBatch, HistoryFacts, RowBuckets, TrainingHistory};
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
+use featuregrid_files::past::FilledLookups;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::lookups::PreparedLookups;
 use crate::progress::TrainingProgress;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -36,6 +36,24 @@ impl EventTotals {
         for (warning, file) in later.findings.files {
             self.findings.files.entry(warning).or_insert(file);
         }
+    }
+}
+
+/// The lookups for one reading of the events.
+#[derive(Default)]
+pub(crate) struct PreparedLookups {
+    /// Only the derived sources that its queries need.
+    pub(crate) sources: BTreeMap<SourceId, FilledLookups>,
+    /// Has the events that the looked-up sources were found to lack.
+    pub(crate) facts: HistoryFacts,
+    /// Each with the place to which it applies.
+    pub(crate) warnings: BTreeMap<String, String>,
+}
+
+impl PreparedLookups {
+    /// The sources that get the records which are read for their parents.
+    pub(crate) fn repeating(&self, plan: &Plan) -> impl Iterator<Item = SourceId> {
+        self.sources.keys().copied().filter(|source| plan.sources[usize::from(source.0)].repeats_parent())
     }
 }
 

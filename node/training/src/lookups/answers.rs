@@ -1,4 +1,5 @@
-//! Answers the reads of lookups from past events. The looked-up sources are decoded one time for all batches and rounds.
+//! Answers the reads of lookups from past events. The looked-up sources are decoded one time for all batches and
+//! rounds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +27,16 @@ use crate::table_loads::TableLoads;
 
 /// Partitions begin at about the same time, so the rows for the first batch mostly serve all others.
 const MARGIN: Span = Span::seconds(3600);
+/// Among so many events, one should find something in a view.
+const TELLING_EVENTS: usize = 100;
 
 pub(super) struct PastAnswers<'a> {
     sources: LookupSources<'a>,
     source: SourceId,
     decoded: Option<DecodedSources>,
+    events: usize,
+    /// By lookup, the events for which it has found nothing.
+    missed: BTreeMap<usize, usize>,
 }
 
 struct DecodedSources {
@@ -71,7 +77,7 @@ type TakeAnswers<'t> = dyn Fn(&mut dyn Iterator<Item = (usize, PastAnswer)>) + S
 
 impl<'a> PastAnswers<'a> {
     pub(super) fn new(sources: LookupSources<'a>, source: SourceId) -> Self {
-        Self { sources, source, decoded: None }
+        Self { sources, source, decoded: None, events: 0, missed: BTreeMap::new() }
     }
 
     pub(super) fn complete(&mut self, evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> anyhow::Result<()> {
@@ -89,6 +95,10 @@ impl<'a> PastAnswers<'a> {
             self.sources.progress.check()?;
             let (owners, reads) = next_reads(evaluator, events);
             if reads.is_empty() {
+                self.events += events.len();
+                for lookup in evaluator.lookups() {
+                    *self.missed.entry(lookup).or_default() += events.iter().filter(|it| it.has_missed(lookup)).count();
+                }
                 if !facts.totals.facts.has_marked_events() {
                     events.iter_mut().for_each(EventLookups::settle_inherited);
                 }
@@ -125,6 +135,25 @@ impl<'a> PastAnswers<'a> {
             has_all_keys,
             facts: LookedUpFacts::check(plan, inputs, self.source, readable, from, totals)?,
         })
+    }
+
+    /// A wrong file or another spelling of the keys would otherwise only show as empty windows.
+    pub(super) fn warn_of_misses(&self, prepared: &mut PreparedLookups) {
+        let plan = self.sources.plan;
+        let source = &plan.sources[usize::from(self.source.0)];
+        let events = self.events;
+        for (lookup, &missed) in source.derived.iter().flat_map(|it| &it.lookups).zip(self.missed.values()) {
+            // The first event of each entity finds nothing in a view.
+            let is_unusual =
+                if plan.has_table(&lookup.view) { missed * 2 > events } else { missed >= events.max(TELLING_EVENTS) };
+            if is_unusual {
+                let warning = format!(
+                    "lookup `{}` has found nothing for {missed} of {events} events; check the keys and times of `{}`",
+                    lookup.name, lookup.view
+                );
+                prepared.warnings.insert(warning, format!("source `{}`", source.name));
+            }
+        }
     }
 
     pub(super) fn report(self, prepared: &mut PreparedLookups) {

@@ -75,7 +75,11 @@ impl<'a> LookupPass<'a> {
 
     pub(super) fn run(self, groups: &[FileGroup], prepared: &mut PreparedLookups) -> anyhow::Result<()> {
         let mut answers = PastAnswers::new(self.sources, self.id);
+        let is_repair = self.fill.is_some_and(|fill| fill.times().is_none());
         self.run_with(groups, prepared, &mut |evaluator, events| answers.complete(evaluator, events))?;
+        if !is_repair {
+            answers.warn_of_misses(prepared);
+        }
         answers.report(prepared);
         Ok(())
     }

@@ -22,6 +22,7 @@ from .errors import (
     Error,
     InvalidRequest,
     Mistake,
+    PermissionDenied,
     RateLimited,
     Refused,
     Unavailable,
@@ -155,8 +156,8 @@ def follow(nodes: NodePool, index: int, show: ShowProgress, context: CallContext
         raise Error(f"the backfill has failed, and nothing has changed: {status.failure}")
     if status.state != "switched":
         raise Error("the backfill was cancelled, or replaced by other definitions")
-    # A node that cannot list tables has no derived sources.
-    with suppress(UnsupportedNode):
+    # The change is active, also if the node is too old to list tables, or the caller lacks the right.
+    with suppress(UnsupportedNode, PermissionDenied):
         yield from _await_repairs(nodes, index, show, context)
     return int(status.end_index)
 

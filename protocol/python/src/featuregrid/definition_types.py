@@ -17,7 +17,7 @@ class DefinitionsDict(TypedDict, total=False):
     owner: str
     variables: list[str] | dict[str, str | SupportsFloat | bool | None]
     entities: dict[str, EntityDict]
-    sources: dict[str, SourceDict]
+    sources: dict[str, SourceDict | DerivedSourceDict]
     feature_views: dict[str, ViewDict]
     tables: dict[str, TableDict]
     joined_views: dict[str, JoinedViewDict]
@@ -132,6 +132,33 @@ EventIdDict = TypedDict(
     },
     total=False,
 )
+
+
+DerivedSourceDict = TypedDict(
+    "DerivedSourceDict",
+    {
+        "from": 'Required[str]',
+        "every": 'Duration',
+        "with": 'Required[dict[str, str | LookupDict]]',
+        "fields": 'Required[dict[str, str | DerivedFieldDict]]',
+        "description": 'str',
+        "owner": 'str',
+        "tags": 'dict[str, str | SupportsFloat | bool] | list[str]',
+        "protected": 'bool',
+        "deprecated": 'str',
+    },
+    total=False,
+)
+
+
+class LookupDict(TypedDict, total=False):
+    view: Required[str]
+    key: dict[str, str]
+    wait: Duration
+
+
+class DerivedFieldDict(TypedDict, total=False):
+    expr: Required[str]
 
 
 class ViewDict(TypedDict, total=False):

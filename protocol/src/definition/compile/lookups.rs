@@ -45,7 +45,8 @@ struct LookupResolver<'a, 'd> {
 }
 
 impl LookupScope<'_> {
-    /// Returns the source with the name and the past of its parent. `fields` has those of the parent, and gets the rest.
+    /// Returns the source with the name and the past of its parent. `fields` has those of the parent, and gets the
+    /// rest.
     pub(super) fn resolve<'d>(
         &self,
         draft: &'d DerivedSourceDraft,

@@ -36,7 +36,7 @@ pub(super) const LOOKUP: SectionKeys = SectionKeys { known: &["view", "key", "wa
 pub(super) const FIELD: SectionKeys = SectionKeys {
     known: &["expr"],
     unsupported: &[
-        ("path", "reads the record; declare this field in the parent"),
+        ("path", "reads the record; declare this field in the parent, or write NAME: LOOKUP.RESULT"),
         ("type", "follows from the expression; remove it, or convert the value, for example with decimal(..., 2)"),
     ],
 };
@@ -162,5 +162,6 @@ fn span_within(
     if allowed.contains(&span) {
         return Some(span);
     }
-    reject(errors, node.at, format!("{what}: {span} is out of range; write {} to {}", allowed.start(), allowed.end()))
+    let least = if *allowed.start() == Span(0) { "0s".to_owned() } else { allowed.start().to_string() };
+    reject(errors, node.at, format!("{what}: {span} is out of range; write {least} to {}", allowed.end()))
 }

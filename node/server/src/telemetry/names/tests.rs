@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 27] = [
+const LABELS: [&str; 28] = [
     "use",
     "sink",
     "table",
@@ -32,6 +32,7 @@ const LABELS: [&str; 27] = [
     "grant",
     "issuer",
     "task",
+    "mark",
 ];
 
 #[test]

@@ -102,7 +102,7 @@ class LookedUpRows:
     def answer(self, sent: DataFrame) -> DataFrame:
         reads = sent.where("step = 'answer'").withColumn("order", F.lit(_LAST))
         messages = shuffle(self._rows.union(reads), self._runner.steps.buckets, "replay", "answer")
-        return self._runner.persist(self._runner.on_executors("answer", messages))
+        return self._runner.persist_without_plan(self._runner.on_executors("answer", messages))
 
 
 def _union(frames: Iterable[DataFrame]) -> DataFrame:

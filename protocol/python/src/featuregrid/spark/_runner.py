@@ -63,6 +63,15 @@ class StepRunner:
         self.persisted.callback(frame.persist(StorageLevel.DISK_ONLY).unpersist)
         return frame
 
+    def persist_without_plan(self, frame: DataFrame) -> DataFrame:
+        """For a loop. Spark handles a plan as a tree, which would grow exponentially until the driver has no memory."""
+        if java := vars(frame).get("_jdf"):
+            self.persist(frame)
+            # Unlike a checkpoint, an RDD is computed again if an executor is lost.
+            return DataFrame(java.sparkSession().createDataFrame(java.rdd(), java.schema()), self.spark)
+        # Spark Connect has no RDDs, and before PySpark 4 no checkpoints.
+        return frame.localCheckpoint() if hasattr(type(frame), "toArrow") else self.persist(frame)
+
 
 def shuffle(messages: DataFrame, partitions: int, *steps: str) -> DataFrame:
     own = messages.where(F.col("step").isin(*steps))

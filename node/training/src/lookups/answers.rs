@@ -48,6 +48,8 @@ struct DecodedSources {
 /// What the decoding of the looked-up sources has found, apart from their rows.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LookedUpFacts {
+    /// The derived source that looks them up.
+    pub(crate) source: SourceId,
     /// They answer reads from this time on.
     from: Timestamp,
     totals: EventTotals,
@@ -99,9 +101,7 @@ impl<'a> PastAnswers<'a> {
                 for lookup in evaluator.lookups() {
                     *self.missed.entry(lookup).or_default() += events.iter().filter(|it| it.has_missed(lookup)).count();
                 }
-                if !facts.totals.facts.has_marked_events() {
-                    events.iter_mut().for_each(EventLookups::settle_inherited);
-                }
+                facts.settle(events);
                 return Ok(());
             }
             let events = Mutex::new(&mut *events);
@@ -182,7 +182,7 @@ impl LookedUpFacts {
         from: Timestamp,
         totals: EventTotals,
     ) -> anyhow::Result<Self> {
-        let mut facts = Self { from, totals, expired: BTreeMap::new() };
+        let mut facts = Self { source, from, totals, expired: BTreeMap::new() };
         let own = &plan.sources[usize::from(source.0)].name;
         let Some(reader) = histories(inputs).next() else {
             let read = facts.totals.facts.partitions.keys().map(|partition| partition.source());
@@ -221,6 +221,13 @@ impl LookedUpFacts {
         queries.resolve(std::iter::empty(), &self.totals.facts);
         let handler = ReadHandler { evaluator, reads, expired: &self.expired, take };
         crate::replay(&TrainingReplay::new(&queries, rows, threads), threads, std::iter::repeat(handler)).map(drop)
+    }
+
+    /// For events that have their answers. A flag that no marked event has caused needs no repair.
+    pub(crate) fn settle(&self, events: &mut [EventLookups]) {
+        if !self.totals.facts.has_marked_events() {
+            events.iter_mut().for_each(EventLookups::settle_inherited);
+        }
     }
 
     pub(crate) fn report(self, prepared: &mut PreparedLookups) {

@@ -70,9 +70,14 @@ impl StepTask<'_> {
         let mut is_complete = true;
         let mut lookups = events.prepare_with(&scope, std::slice::from_ref(&files), |mut pass, groups, prepared| {
             let mut sender = ReadSender::new(pass.id, number, buckets);
+            let facts = looked_up.iter().find(|facts| facts.source == pass.id);
             pass.first_offset = &first_offset;
             pass.run_with(groups, prepared, &mut |evaluator, events| {
-                events.iter_mut().try_for_each(|event| sender.advance(evaluator, event, &mut answers, outbox))
+                events.iter_mut().try_for_each(|event| sender.advance(evaluator, event, &mut answers, outbox))?;
+                if let Some(facts) = facts {
+                    facts.settle(events);
+                }
+                Ok(())
             })?;
             is_complete &= sender.finish(outbox)?;
             Ok(())

@@ -4,6 +4,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
+
 from derived_shop import (
     DAY,
     LOOKED_UP,

@@ -2,8 +2,9 @@
 
 import json
 
-import mock_http
 import pytest
+
+import mock_http
 from derived_shop import (
     CATEGORIES,
     DAY,

@@ -3,6 +3,7 @@
 import json
 
 from confluent_kafka import Producer
+
 from derived_shop import (
     MINUTE,
     NO_REPAIR,

@@ -2,8 +2,9 @@
 
 import json
 
-import mock_http
 import pytest
+
+import mock_http
 from derived_shop import DAY, FLAG, WHOLE, DerivedShop, read, summary
 from list_shop import merged
 from servers import WAIT, featuregrid, until

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+
 from derived_shop import (
     DAY,
     LOOKED_UP,

@@ -7,6 +7,7 @@ from pathlib import Path
 import jsonschema
 import pyarrow.parquet as pq
 import pytest
+
 from derived_shop import DAY, LOOKED_UP, PARENT, WHOLE, DerivedShop, now, read, text_of
 from list_shop import merged
 from past_payments import refused

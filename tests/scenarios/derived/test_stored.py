@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pyarrow.parquet as pq
 import pytest
+
 from derived_shop import DAY, PARENT, SECOND, VIEWS, WHOLE, DerivedShop, Flagged, await_repair
 from servers import featuregrid, until
 from shifted_clock import ShiftedClock

@@ -111,7 +111,7 @@ class RemoveProtected(TeamAction):
 
     def run(self, world):
         views = (document := document_of(world))["feature_views"]
-        view = views[pick(views, self.which)]
+        view = views[pick(world.model.definitions.views, self.which)]
         view["protected"] = True
         amend(world, document)
         view["features"]["renamed"] = view["features"].pop("events")

@@ -82,7 +82,7 @@ impl RunningFill<'_> {
         *self.node.backfills.fill_state.lock() = Some(format!("the lookups of `{}` ({state})", self.name));
     }
 
-    /// A node that loses the first range meanwhile goes on. It is ahead of its successor, and the first index counts.
+    /// A node that loses the first range continues its fill, because it is ahead. The first stored index counts.
     async fn run(&self) -> Result<(), ClassifiedError> {
         while !self.services.is_coordinator() {
             clock::next_tick(CHECK_INTERVAL).await;

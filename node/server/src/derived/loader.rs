@@ -98,7 +98,7 @@ fn delay_of_chain(plan: &Plan, source: SourceId) -> Duration {
 }
 
 impl LoaderThread<'_> {
-    /// Returns the pause before the next step, or why it cannot go on.
+    /// Returns the pause before the next step, or why it cannot continue.
     fn step(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
         self.follow_cluster()?;

@@ -140,6 +140,13 @@ groups:
         annotations:
           summary: "Records of a topic are unaccounted for: this is a bug in featuregrid"
           runbook_url: RUNBOOK.md#featuregridaccountingbroken
+      - alert: FeaturegridRetractionsAreUnmatched
+        # Not an increase: the values stay wrong, and the counter may have risen before its first scrape.
+        expr: featuregrid_retractions_unmatched_total > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A changed row was missing from an aggregate: this is a bug in featuregrid"
+          runbook_url: RUNBOOK.md#featuregridretractionsareunmatched
       - alert: FeaturegridSinkIsStopped
         expr: featuregrid_sink_stopped == 1
         for: 1m

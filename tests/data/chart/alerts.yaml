@@ -280,6 +280,20 @@ tests:
               summary: "Records of a topic are unaccounted for: this is a bug in featuregrid"
               runbook_url: RUNBOOK.md#featuregridaccountingbroken
 
+  - name: FeaturegridRetractionsAreUnmatched
+    interval: 1m
+    input_series:
+      - { series: 'featuregrid_retractions_unmatched_total{instance="a"}', values: '0x10 1x200' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: FeaturegridRetractionsAreUnmatched }
+      - eval_time: 200m
+        alertname: FeaturegridRetractionsAreUnmatched
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a }
+            exp_annotations:
+              summary: "A changed row was missing from an aggregate: this is a bug in featuregrid"
+              runbook_url: RUNBOOK.md#featuregridretractionsareunmatched
+
   - name: FeaturegridSinkIsStopped
     interval: 1m
     input_series:

@@ -1,0 +1,20 @@
+"""Loaders and replicas of changing rows under faults, in the simulator."""
+
+import pytest
+
+from servers import result_of
+
+MUTATIONS = """u1_trusts_repeat u2_stale_record u3_retracts_future u4_retracts_at_new_time u5_unfolded_tile
+u6_drops_empty_page u8_keeps_columns u9_by_event_time"""
+
+
+@pytest.mark.quick
+def test_no_change_violates_an_invariant(request):
+    result = result_of("sim", "run", "changes", "--seeds", "0..10" if request.config.getoption("quick") else "0..300")
+    assert result["violations"] == 0
+
+
+@pytest.mark.parametrize("mutation", MUTATIONS.split())
+def test_mutation_is_found(mutation):
+    """`sim plants`, in the topic `simulation`, runs them with all other mutations."""
+    assert result_of("sim", "run", "changes", "--seeds", "0..10", "--plant", mutation, check=False)["violations"] > 0

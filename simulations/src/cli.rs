@@ -26,7 +26,7 @@ use crate::report::{InvariantViolation, RunReport};
 use crate::scenarios::{self, Scenario};
 use crate::windows::golden::{self, GoldenError};
 use crate::world::{self, recording::RunRecording};
-use crate::{derived, tables, truncation};
+use crate::{changes, derived, tables, truncation};
 
 /// Run the deterministic cluster simulator.
 #[derive(Debug, Parser)]
@@ -184,6 +184,7 @@ fn run_recorded<'t>(
 ) -> RunReport {
     let run = || match &plan.scenario {
         name if name == tables::SCENARIO.name => tables::run(plan.seed, trace),
+        name if name == changes::SCENARIO.name => changes::run(plan.seed, trace),
         name if name == derived::SCENARIO.name => derived::run(plan.seed, trace),
         name if name == truncation::SCENARIO.name => truncation::run(plan.seed, trace),
         _ => world::run_recorded(plan, trace, recording),
@@ -327,7 +328,7 @@ fn mutation_median(name: &str, options: &SeedArguments) -> Result<bool, CliError
 }
 
 fn all_scenarios() -> impl Iterator<Item = Scenario> {
-    scenarios::all().into_iter().chain([tables::SCENARIO, derived::SCENARIO, truncation::SCENARIO])
+    scenarios::all().into_iter().chain([tables::SCENARIO, changes::SCENARIO, derived::SCENARIO, truncation::SCENARIO])
 }
 
 fn find_scenario(name: &str) -> Result<Scenario, CliError> {

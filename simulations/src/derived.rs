@@ -17,8 +17,8 @@ mod world;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Span;
 
-use self::world::{DerivedCheck, DerivedWorld, NODES};
-use crate::report::RunReport;
+use self::world::{DerivedWorld, NODES};
+use crate::report::{CheckResult, RunReport};
 use crate::scenarios::{RunPlanBuilder, Scenario};
 
 pub const SCENARIO: Scenario = Scenario {
@@ -60,13 +60,13 @@ pub fn run(seed: u64, trace: Option<&mut String>) -> RunReport {
 }
 
 impl DerivedWorld {
-    fn run(&mut self) -> DerivedCheck {
+    fn run(&mut self) -> CheckResult {
         (0..PHASES).try_for_each(|_| self.run_phase())?;
         self.add_lookup_behind_log()?;
         self.check_activity()
     }
 
-    fn run_phase(&mut self) -> DerivedCheck {
+    fn run_phase(&mut self) -> CheckResult {
         self.has_faults = true;
         for _ in 0..PHASE_STEPS {
             self.produce(Span::seconds(2));
@@ -79,7 +79,7 @@ impl DerivedWorld {
     }
 
     /// Trace L12 shows only in a quiet cluster, because the repair of any other mark would hide it.
-    fn add_lookup_behind_log(&mut self) -> DerivedCheck {
+    fn add_lookup_behind_log(&mut self) -> CheckResult {
         if self.control.served.has("owner") {
             self.toggle("owner")?;
         }
@@ -92,7 +92,7 @@ impl DerivedWorld {
         self.settle()
     }
 
-    fn settle(&mut self) -> DerivedCheck {
+    fn settle(&mut self) -> CheckResult {
         for _ in 0..SETTLING_STEPS_MAX {
             self.now = self.now + Span::seconds(3);
             self.work()?;
@@ -103,7 +103,7 @@ impl DerivedWorld {
         Err(self.violation("liveness", "a loader, a backfill or the repairs do not end".to_owned()))
     }
 
-    fn disturb(&mut self) -> DerivedCheck {
+    fn disturb(&mut self) -> CheckResult {
         if self.has_fault("outage", 25) {
             for _ in 0..self.random.between(4, 20) {
                 self.produce(Span::seconds(10));
@@ -126,7 +126,7 @@ impl DerivedWorld {
         if self.random.chance(if has_crashed { 700 } else { 60 }) { self.change_definitions() } else { Ok(()) }
     }
 
-    fn work(&mut self) -> DerivedCheck {
+    fn work(&mut self) -> CheckResult {
         self.load_derived_sources()?;
         self.begin_repair()?;
         self.continue_backfill()?;

@@ -14,6 +14,8 @@ pub struct InvariantViolation {
     pub found: String,
 }
 
+pub(crate) type CheckResult = Result<(), InvariantViolation>;
+
 #[derive(Clone, Debug, Default)]
 pub struct RunReport {
     pub violation: Option<InvariantViolation>,

@@ -7,10 +7,11 @@ use featuregrid_actors::decode::RawRecord;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::{BackfillPlan, Plan};
 
-use super::world::{DerivedCheck, DerivedWorld, NODES, start_offset};
+use super::world::{DerivedWorld, NODES, start_offset};
+use crate::report::CheckResult;
 
 impl DerivedWorld {
-    pub(super) fn continue_backfill(&mut self) -> DerivedCheck {
+    pub(super) fn continue_backfill(&mut self) -> CheckResult {
         let served = self.plan();
         let Some(backfill) = served.backfill() else { return Ok(()) };
         if !self.complete_fills(backfill) {

@@ -1,42 +1,27 @@
 //! Plans and activates control entries: the changes of users, and repairs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::backfill::fills::outdated_views;
 use featuregrid_actors::lookups::DueRepair;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest, SourceBackfill};
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
-use featuregrid_protocol::definition::{compile_backfill, next_plan};
+use featuregrid_protocol::control::{ActivationPoint, ControlChange};
+use featuregrid_protocol::definition::compile_backfill;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce, SourceId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::position::{self, OffsetVector};
 use featuregrid_protocol::time::Timestamp;
 
-use super::world::{DerivedCheck, DerivedWorld, partitions};
+use super::world::{DerivedWorld, partitions};
+use crate::definitions::{DefinitionParts, plan_after};
+use crate::report::CheckResult;
 
-/// The optional parts of `derived.yaml`, and `swapped` if two columns of the payments have changed places.
-#[derive(Clone, Debug, Default)]
-pub(super) struct DefinitionParts(BTreeSet<&'static str>);
-
-impl DefinitionParts {
-    pub(super) fn has(&self, part: &str) -> bool {
-        self.0.contains(part)
-    }
-
-    fn toggled(&self, part: &'static str) -> Self {
-        Self(&self.0 ^ &BTreeSet::from([part]))
-    }
-
-    fn text(&self) -> String {
-        let lines = include_str!("../definitions/derived.yaml").lines().filter_map(|line| {
-            let (line, parts) = line.split_once(" # ").unwrap_or((line, ""));
-            parts.split_whitespace().all(|part| self.has(part)).then(|| line.trim_end())
-        });
-        Vec::from_iter(lines).join("\n").replacen("[user, amount,", "[amount, user,", self.has("swapped").into())
-    }
+/// With the part `swapped`, two columns of the payments have changed places.
+fn text(parts: &DefinitionParts) -> String {
+    let text = parts.select(include_str!("../definitions/derived.yaml"));
+    text.replacen("[user, amount,", "[amount, user,", parts.has("swapped").into())
 }
 
 pub(super) struct SimControlLog {
@@ -53,22 +38,16 @@ impl SimControlLog {
     /// Most clusters get their derived sources later.
     pub(super) fn new(seed: u64) -> Self {
         let served = DefinitionParts(["enriched", "chained"].into_iter().filter(|_| seed % 4 == 3).collect());
-        let genesis = ControlChange::genesis(FormatLevel::NEWEST, 1, OffsetVector::default(), served.text());
+        let genesis = ControlChange::genesis(FormatLevel::NEWEST, 1, OffsetVector::default(), text(&served));
         let at = ActivationPoint::default();
         let history = Arc::new(ActivationHistory::new(plan_after(None, genesis, &at)));
         Self { history, target: served.clone(), served, at, activated: Timestamp::MIN }
     }
 }
 
-fn plan_after(previous: Option<&Plan>, change: ControlChange, at: &ActivationPoint) -> Arc<Plan> {
-    let index = ControlIndex(previous.map_or(0, |plan| plan.index.0 + 1));
-    let entry = ControlEntry { index, change, coordinator: Incarnation::default(), nonce: Nonce(0) };
-    Arc::new(next_plan(previous, &entry, FormatLevel::NEWEST, at).unwrap_or_else(|errors| unreachable!("{errors}")))
-}
-
 impl DerivedWorld {
     /// A change replaces a repair, but not another change.
-    pub(super) fn change_definitions(&mut self) -> DerivedCheck {
+    pub(super) fn change_definitions(&mut self) -> CheckResult {
         if self.plan().requested_backfill().is_some() {
             return Ok(());
         }
@@ -94,7 +73,7 @@ impl DerivedWorld {
         self.propose(parts, request)
     }
 
-    pub(super) fn require_derived_source(&mut self) -> DerivedCheck {
+    pub(super) fn require_derived_source(&mut self) -> CheckResult {
         if self.plan().loaded_derived().next().is_some() {
             return Ok(());
         }
@@ -102,7 +81,7 @@ impl DerivedWorld {
         self.toggle("enriched")
     }
 
-    pub(super) fn toggle(&mut self, part: &'static str) -> DerivedCheck {
+    pub(super) fn toggle(&mut self, part: &'static str) -> CheckResult {
         self.propose(self.control.served.toggled(part), BackfillRequest::default())
     }
 
@@ -115,7 +94,7 @@ impl DerivedWorld {
     }
 
     /// Each source has its own pauses, so the second one of a chain may be repaired first.
-    pub(super) fn begin_repair(&mut self) -> DerivedCheck {
+    pub(super) fn begin_repair(&mut self) -> CheckResult {
         let plan = self.plan();
         if plan.backfill().is_some() || self.is_slow(850) {
             return Ok(());
@@ -128,11 +107,11 @@ impl DerivedWorld {
         self.propose(self.control.served.clone(), request)
     }
 
-    fn propose(&mut self, parts: DefinitionParts, mut request: BackfillRequest) -> DerivedCheck {
+    fn propose(&mut self, parts: DefinitionParts, mut request: BackfillRequest) -> CheckResult {
         let served = self.plan();
         let clock = |source| SourceBackfill::at(position::t_max(self.nodes[self.owner].positions(), source));
         request.sources = (0..served.sources.len() as u16).map(SourceId).map(|it| (it, clock(it))).collect();
-        request.definitions = parts.text();
+        request.definitions = text(&parts);
         let target = loop {
             let target = compile_backfill(&request, "derived.yaml", &served, ControlIndex(served.index.0 + 1));
             let target = target.unwrap_or_else(|errors| unreachable!("{errors}"));
@@ -148,7 +127,7 @@ impl DerivedWorld {
             self.control.target = parts;
             self.activate(ControlChange::backfill(
                 FormatLevel::NEWEST,
-                self.control.served.text(),
+                text(&self.control.served),
                 start_offsets,
                 request,
             ))
@@ -158,22 +137,22 @@ impl DerivedWorld {
         }
     }
 
-    pub(super) fn switch(&mut self) -> DerivedCheck {
+    pub(super) fn switch(&mut self) -> CheckResult {
         self.mark("switches");
         self.control.served = self.control.target.clone();
         self.end_backfill(BackfillEnd::Switched)
     }
 
-    pub(super) fn cancel_backfill(&mut self) -> DerivedCheck {
+    pub(super) fn cancel_backfill(&mut self) -> CheckResult {
         self.end_backfill(BackfillEnd::Cancelled)
     }
 
-    fn end_backfill(&mut self, end: BackfillEnd) -> DerivedCheck {
+    fn end_backfill(&mut self, end: BackfillEnd) -> CheckResult {
         self.note(&format!("{end:?}"));
-        self.activate(ControlChange::EndBackfill { definitions: self.control.served.text(), end })
+        self.activate(ControlChange::EndBackfill { definitions: text(&self.control.served), end })
     }
 
-    fn activate(&mut self, change: ControlChange) -> DerivedCheck {
+    fn activate(&mut self, change: ControlChange) -> CheckResult {
         let SimControlLog { history, at, activated, .. } = &mut self.control;
         at.raise(&ActivationPoint::furthest(self.nodes.iter().flat_map(|node| node.positions())));
         *activated = self.now;

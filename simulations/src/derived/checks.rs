@@ -9,11 +9,12 @@ use featuregrid_protocol::value::Value;
 use super::loading::SegmentWrite;
 use super::producer::KEYS;
 use super::reference::ReferenceRead;
-use super::world::{DerivedCheck, DerivedWorld, NODES, partitions, start_offset};
+use super::world::{DerivedWorld, NODES, partitions, start_offset};
+use crate::report::CheckResult;
 
 impl DerivedWorld {
     /// A segment continues its log with exactly the events of the parent, and counts all other records.
-    pub(super) fn check_segment(&self, SegmentWrite { partition, segment, start }: &SegmentWrite) -> DerivedCheck {
+    pub(super) fn check_segment(&self, SegmentWrite { partition, segment, start }: &SegmentWrite) -> CheckResult {
         let last = self.head(*partition);
         let SegmentHead { first, end, .. } = segment.head;
         let offsets = first.max(*start)..end;
@@ -32,7 +33,7 @@ impl DerivedWorld {
         Ok(())
     }
 
-    pub(super) fn check_node(&mut self, node: usize) -> DerivedCheck {
+    pub(super) fn check_node(&mut self, node: usize) -> CheckResult {
         let plan = self.plan();
         plan.loaded_derived().flat_map(partitions).try_for_each(|partition| self.check_clock(node, partition))?;
         plan.derived_sources().into_iter().try_for_each(|source| self.check_token(node, source))?;
@@ -41,7 +42,7 @@ impl DerivedWorld {
     }
 
     /// Files of the event history begin with this time, and backfills choose their files by it (trace L6).
-    fn check_clock(&self, node: usize, partition: PartitionId) -> DerivedCheck {
+    fn check_clock(&self, node: usize, partition: PartitionId) -> CheckResult {
         let start = start_offset(&self.plan(), partition);
         let Some(position) = self.nodes[node].positions().get(&partition).filter(|it| it.next >= start) else {
             return Ok(());
@@ -55,7 +56,7 @@ impl DerivedWorld {
     }
 
     /// A read with the token of the last payments waits until the derived source has them.
-    fn check_token(&mut self, node: usize, source: SourceId) -> DerivedCheck {
+    fn check_token(&mut self, node: usize, source: SourceId) -> CheckResult {
         let plan = self.plan();
         let mut token = self.ends();
         token.0.retain(|partition, _| partition.source() == plan.root_source(source));
@@ -73,7 +74,7 @@ impl DerivedWorld {
     }
 
     /// Each value is right, or has a flag that a repair is going to remove.
-    fn check_reads(&mut self, node: usize, key: u64) -> DerivedCheck {
+    fn check_reads(&mut self, node: usize, key: u64) -> CheckResult {
         let plan = self.plan();
         let reached = self.nodes[node].offsets();
         let as_of = self.now + Span::TICK;
@@ -107,7 +108,7 @@ impl DerivedWorld {
     }
 
     /// When no repair is due, all values are right, and the replicas are equal.
-    pub(super) fn check_settled(&mut self) -> DerivedCheck {
+    pub(super) fn check_settled(&mut self) -> CheckResult {
         for node in 0..NODES {
             (0..KEYS).try_for_each(|key| self.check_reads(node, key))?;
         }
@@ -120,7 +121,7 @@ impl DerivedWorld {
     }
 
     /// An idle run would pass all other checks.
-    pub(super) fn check_activity(&self) -> DerivedCheck {
+    pub(super) fn check_activity(&self) -> CheckResult {
         let count = |name| self.report.marks.get(name).copied().unwrap_or(0);
         if count("segments") >= 20
             && count("exact_values") >= 200

@@ -12,8 +12,8 @@ use featuregrid_protocol::lookups::RecordLookups;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::TableSegment;
 
-use super::world::{DerivedCheck, DerivedWorld, LoggedRecord, NODES, partitions, start_offset};
-use crate::report::InvariantViolation;
+use super::world::{DerivedWorld, LoggedRecord, NODES, partitions, start_offset};
+use crate::report::{CheckResult, InvariantViolation};
 
 pub(super) struct RunningLoader {
     loader: DerivedLoader,
@@ -39,7 +39,7 @@ pub(super) fn select(whole: ViewReading, selection: &ResultSelection) -> ViewRea
 }
 
 impl DerivedWorld {
-    pub(super) fn load_derived_sources(&mut self) -> DerivedCheck {
+    pub(super) fn load_derived_sources(&mut self) -> CheckResult {
         if !self.is_slow(500) {
             std::mem::take(&mut self.delayed_writes).into_iter().try_for_each(|write| self.create(write).map(drop))?;
         }
@@ -54,7 +54,7 @@ impl DerivedWorld {
         Ok(())
     }
 
-    fn load(&mut self, node: usize, source: SourceId) -> DerivedCheck {
+    fn load(&mut self, node: usize, source: SourceId) -> CheckResult {
         let new =
             || RunningLoader { loader: DerivedLoader::new(Arc::clone(&self.control.history), source), round: None };
         let RunningLoader { mut loader, round } = self.nodes[node].loaders.remove(&source).unwrap_or_else(new);
@@ -107,7 +107,7 @@ impl DerivedWorld {
         }
     }
 
-    fn write(&mut self, partition: PartitionId, loader: &mut DerivedLoader) -> DerivedCheck {
+    fn write(&mut self, partition: PartitionId, loader: &mut DerivedLoader) -> CheckResult {
         let Some(segment) = loader.take_segment(partition, u64::MAX, self.now) else { return Ok(()) };
         let write = SegmentWrite { partition, segment, start: start_offset(loader.plan(), partition) };
         if self.has_fault("delayed_append", 40) {

@@ -13,7 +13,8 @@ use featuregrid_protocol::position::{self, OffsetVector, PartitionPosition, Part
 use featuregrid_protocol::range::RangeId;
 
 use super::loading::RunningLoader;
-use super::world::{DerivedCheck, DerivedWorld, NODES, partitions, source_id};
+use super::world::{DerivedWorld, NODES, partitions, source_id};
+use crate::report::CheckResult;
 
 pub(super) struct DerivedNode {
     pub(super) shard: Shard,
@@ -79,7 +80,7 @@ impl DerivedWorld {
     }
 
     /// The node loses its loaders, and continues from a snapshot of another one, which may be far behind.
-    pub(super) fn restart(&mut self, node: usize) -> DerivedCheck {
+    pub(super) fn restart(&mut self, node: usize) -> CheckResult {
         let DerivedNode { shard: other, range, .. } = &mut self.nodes[(node + 1) % NODES];
         let range = *range;
         let snapshot = other.snapshot(range);

@@ -26,8 +26,6 @@ use crate::report::{InvariantViolation, RunReport};
 const START: Timestamp = Timestamp(1_767_268_800_000_000);
 pub(super) const NODES: usize = 2;
 
-pub(super) type DerivedCheck = Result<(), InvariantViolation>;
-
 pub(super) struct DerivedWorld {
     /// Always a whole millisecond.
     pub(super) now: Timestamp,

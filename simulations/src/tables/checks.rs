@@ -12,9 +12,10 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::reference::{DELAY, KEEP, TTL};
-use super::replica::RANGES;
 use super::sources::{SimExports, USERS};
-use super::world::{CheckResult, SimTable, TableWorld};
+use super::world::{SimTable, TableWorld};
+use crate::loaders::{LoaderWorld, RANGES};
+use crate::report::CheckResult;
 
 const VIEWS: [SimTable; 3] = [SimTable::Profiles, SimTable::Spend, SimTable::Tastes];
 
@@ -24,10 +25,9 @@ fn value(number: Option<i64>) -> Value {
 
 impl TableWorld {
     fn read(&mut self, replica: usize, view: SimTable, user: &str, as_of: AsOf) -> FeatureReading {
-        self.report.reads += 1;
+        self.run.report.reads += 1;
         let key = self.plan.encode_read_key(&self.plan.views[view as usize], [user].into_iter());
-        let read = self.replicas[replica].shard.read(view as usize, &key, as_of).and_then(|mut it| it.readings.pop());
-        read.unwrap_or_else(|| unreachable!("every range is here"))
+        self.replicas[replica].read(view as usize, &key, as_of).readings.remove(0)
     }
 
     fn reached(&self, replica: usize, view: SimTable) -> Offset {
@@ -38,18 +38,18 @@ impl TableWorld {
     pub(super) fn check_mirror(&mut self, table: SimTable) -> CheckResult {
         self.follow(0, table, self.head(table).end);
         for user in (0..USERS).map(|number| format!("u{number}")) {
-            let mut files = self.exports.0.range(self.now - DELAY - TTL..=self.now - DELAY).rev();
+            let mut files = self.exports.0.range(self.run.now - DELAY - TTL..=self.run.now - DELAY).rev();
             let wanted = match table {
                 SimTable::Tastes => {
                     files.find(|(at, _)| SimExports::users(**at).any(|it| it == user)).map(|(_, it)| it.1)
                 }
-                SimTable::Profiles | SimTable::Spend => self.topic.rows.get(&user).copied(),
+                SimTable::Profiles | SimTable::Spend => self.profiles.0.get(&user).copied(),
             };
-            let found = self.read(0, table, &user, AsOf::Now { clock: self.now }).value;
+            let found = self.read(0, table, &user, AsOf::Now { clock: self.run.now }).value;
             if found != value(wanted) {
-                return Err(
-                    self.violation("table_mirrors_source", format!("{table:?} {user}: {found}, not {wanted:?}"))
-                );
+                return Err(self
+                    .run
+                    .violation("table_mirrors_source", format!("{table:?} {user}: {found}, not {wanted:?}")));
             }
         }
         Ok(())
@@ -57,25 +57,17 @@ impl TableWorld {
 
     /// Lets a replica move on, and checks its answers.
     pub(super) fn exercise(&mut self, replica: usize) -> CheckResult {
-        if self.random.chance(40) {
-            *self.report.marks.entry("deltas").or_default() += self.replicas[replica].take_snapshots();
-        }
-        if self.random.chance(40) {
-            self.mark("restores");
-            self.replicas[replica]
-                .restore()
-                .map_err(|error| self.violation("snapshot_restorable", error.to_string()))?;
-        }
+        self.replicas[replica].snapshot_or_restore(40, &mut self.run)?;
         for view in VIEWS {
             let end = self.head(view).end;
-            let reached = self.random.between(self.reached(replica, view) as i64, end as i64 + 20) as Offset;
+            let reached = self.run.random.between(self.reached(replica, view) as i64, end as i64 + 20) as Offset;
             self.follow(replica, view, reached.min(end));
         }
-        let user = format!("u{}", self.random.below(USERS));
-        let time = self.now - Span(self.random.between(-DELAY.0, 3 * KEEP.0));
+        let user = format!("u{}", self.run.random.below(USERS));
+        let time = self.run.now - Span(self.run.random.between(-DELAY.0, 3 * KEEP.0));
         SimTable::ALL.into_iter().try_for_each(|table| self.check_read(replica, table, &user, time))?;
         self.check_join(replica, &user)?;
-        if self.random.chance(20) { self.check_states() } else { Ok(()) }
+        if self.run.random.chance(20) { self.check_states() } else { Ok(()) }
     }
 
     fn check_read(&mut self, replica: usize, table: SimTable, user: &str, time: Timestamp) -> CheckResult {
@@ -90,21 +82,21 @@ impl TableWorld {
             wanted.is_some() && holds(row.time, from) && log.versions(user, position.next).all(|it| it.time <= row.time)
         });
         if found.status == ValueStatus::OutOfRange && time < from && !is_unchanged {
-            self.mark("out_of_range");
+            self.run.mark("out_of_range");
         } else if found.status == ValueStatus::OutOfRange || found.value != value(wanted) {
-            self.report.differing += 1;
+            self.run.report.differing += 1;
             let found = format!("{table:?} {user} at {time}: {} {:?}, not {wanted:?}", found.value, found.status);
-            return Err(self.violation("reads_equal_oracle", found));
+            return Err(self.run.violation("reads_equal_oracle", found));
         }
         Ok(())
     }
 
     fn check_join(&mut self, replica: usize, user: &str) -> CheckResult {
-        let now = AsOf::Now { clock: self.now };
+        let now = AsOf::Now { clock: self.run.now };
         let readings = [SimTable::Profiles, SimTable::Spend].map(|view| self.read(replica, view, user, now));
         let reading = |read: usize, _| readings.get(read).map(|reading| reading.clone().map(Cow::Owned));
         let tally = EvaluationTally::default();
-        let row = JoinedRow { as_of: self.now, sent: TypedRequestRow::default(), reading: &reading, tally: &tally };
+        let row = JoinedRow { as_of: self.run.now, sent: TypedRequestRow::default(), reading: &reading, tally: &tally };
         let found = JoinedEvaluator::new(&self.plan, &self.plan.joined_views[0]).results(row);
         let paid = self.logs[SimTable::Spend as usize].versions(user, self.reached(replica, SimTable::Spend)).count();
         let reached = self.reached(replica, SimTable::Profiles);
@@ -113,7 +105,7 @@ impl TableWorld {
         if found.iter().map(|result| &result.value).eq(&wanted) {
             return Ok(());
         }
-        Err(self.violation("reads_equal_oracle", format!("checkout {user}: {found:?}, not {wanted:?}")))
+        Err(self.run.violation("reads_equal_oracle", format!("checkout {user}: {found:?}, not {wanted:?}")))
     }
 
     /// At equal offsets, the replicas have equal pages.
@@ -122,9 +114,9 @@ impl TableWorld {
             self.follow(replica, view, self.head(view).end);
         }
         for range in RangeId::split_evenly(RANGES) {
-            let [one, other] = self.replicas.each_mut().map(|it| it.shard.snapshot(range).map(|part| part.pages));
+            let [one, other] = self.replicas.each_mut().map(|it| it.reloaded().snapshot(range).map(|part| part.pages));
             if one != other {
-                return Err(self.violation("state_is_function_of_logs", format!("the pages of {range} differ")));
+                return Err(self.run.violation("state_is_function_of_logs", format!("the pages of {range} differ")));
             }
         }
         Ok(())

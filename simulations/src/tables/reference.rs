@@ -8,6 +8,8 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::table_log::{TableRecord, TableSegment};
 use featuregrid_protocol::time::{Span, Timestamp};
 
+use crate::loaders::header;
+
 /// As in the definitions.
 pub(super) const KEEP: Span = Span::seconds(60);
 pub(super) const DELAY: Span = Span::seconds(10);
@@ -64,10 +66,6 @@ fn parse(record: &TableRecord) -> Option<(String, Option<Timestamp>, Option<i64>
     let user = row["user"].as_str().map(str::to_owned).or(record.key.as_deref().map(text))?;
     let dated = row["ts"].as_str().and_then(|ts| Timestamp::parse(ts).ok()).map(|ts| ts + DELAY);
     Some((user, dated, Some(row["v"].as_i64()?)))
-}
-
-fn header<'r>(record: &'r TableRecord, name: &str) -> Option<&'r [u8]> {
-    record.headers.iter().find(|(own, _)| own == name)?.1.as_deref()
 }
 
 fn text(bytes: &[u8]) -> String {

@@ -65,6 +65,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
         coverage: Vec::new(),
         sinks: Vec::new(),
         joined_views: Vec::new(),
+        row_views: Vec::new(),
         backfills: Default::default(),
         metadata: Default::default(),
     };

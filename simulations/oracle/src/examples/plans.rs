@@ -77,6 +77,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         coverage: Vec::new(),
         sinks: Vec::new(),
         joined_views: Vec::new(),
+        row_views: Vec::new(),
         backfills: Default::default(),
         metadata: Default::default(),
     }

@@ -37,7 +37,8 @@ pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
 pub(crate) use project::LookupArguments;
 pub(crate) use record_decoder::DraftTimes;
-pub use record_decoder::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+pub(crate) use record_decoder::checksum;
+pub use record_decoder::{ChangedRow, DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 pub use rounding::RoundingTally;
 
 #[cfg(test)]

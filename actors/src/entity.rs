@@ -9,7 +9,7 @@
 //! - `append`, `apply_row`, `fold`, `weight`: adding rows, coarsening tiles, preventing overflow.
 //! - `read`, `decayed`, `merge_cache`, `cell_cache`, `inspect`: window evaluation, its caches, and diagnostics.
 //! - `canonical`, `cell`: the canonical encoding.
-//! - `versions`: the page of a table.
+//! - `versions`: the page of a table. `changing_rows`: retractions.
 //! - `remap`, `absorb`: conversion to a new plan, and the union of two pages.
 
 mod absorb;
@@ -17,6 +17,7 @@ mod append;
 mod canonical;
 mod cell;
 mod cell_cache;
+mod changing_rows;
 mod decayed;
 mod fold;
 mod heap;
@@ -35,6 +36,7 @@ mod weight;
 
 pub(crate) use append::append_row;
 pub(crate) use canonical::{decode, encode};
+pub(crate) use changing_rows::UnmatchedRetraction;
 pub(crate) use heap::PageHeap;
 pub use inspect::{LastApplied, LevelFacts, PageFacts};
 pub(crate) use page::{EntityPage, PageMemory, StandalonePage, has_key, initial_words, key_in, tail_words};

@@ -60,12 +60,22 @@ pub struct EventListing {
     pub count: u64,
 }
 
+impl EventListing {
+    fn trim(&mut self) {
+        while self.events.len() > LISTED_EVENTS_MAX {
+            self.events.pop_first();
+        }
+    }
+}
+
 #[derive(Debug)]
 pub struct ListedEvent {
     pub outcome: EventOutcome,
     /// What the operator aggregates.
     pub value: Option<Value>,
     pub lookups: Vec<ListedLookup>,
+    /// Canonical; empty unless the source has `row_key`.
+    pub row_key: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -84,6 +94,8 @@ pub struct EntityReplay {
     reached: BTreeMap<PartitionId, LogCursor>,
     /// No event whose entity a flagged lookup has decided is newer.
     doubtful_until: Timestamp,
+    /// The places of the current rows in the listing, by their row keys.
+    listed_rows: BTreeMap<Vec<u8>, (Timestamp, PartitionId, RowPlace)>,
 }
 
 impl EntityReplay {
@@ -95,6 +107,7 @@ impl EntityReplay {
         let missing = if is_found { MissingPolicy::Empty } else { view.missing };
         let plan = Arc::new(Plan {
             views: vec![ViewPlan { missing, backfilled: None, ..view.clone() }],
+            row_views: Vec::new(),
             joined_views: Vec::new(),
             services: Vec::new(),
             sinks: Vec::new(),
@@ -114,6 +127,7 @@ impl EntityReplay {
             listing: EventListing::default(),
             reached: BTreeMap::new(),
             doubtful_until: Timestamp::MIN,
+            listed_rows: BTreeMap::new(),
         }
     }
 
@@ -142,8 +156,8 @@ impl EntityReplay {
     /// For records of the log, of which `in_force` decides whether they are events.
     #[must_use]
     pub fn decoder_of_log(&self, in_force: &Arc<Plan>, partition: PartitionId, start: LogCursor) -> RecordDecoder {
-        // A derived log has only events.
-        if self.is_derived() {
+        // Its loader has decided that.
+        if self.has_loader() {
             return self.decoder_of_events(in_force, partition, start);
         }
         let mut decoder = RecordDecoder::without_views(Arc::clone(in_force), partition, start.into()).of_log();
@@ -151,14 +165,14 @@ impl EntityReplay {
         decoder
     }
 
-    fn is_derived(&self) -> bool {
-        self.plan.derived(self.plan.views[0].source).is_some()
+    fn has_loader(&self) -> bool {
+        self.plan.has_segments(self.plan.views[0].source)
     }
 
-    /// Whether [`Self::take`] must precede the next record. A decoder has only the lookups of its last one.
+    /// Whether [`Self::take`] must precede the next record. A decoder has only the lookups and the row of its last one.
     #[must_use]
     pub fn must_take(&self, decoder: &RecordDecoder) -> bool {
-        decoder.is_full() || self.is_derived()
+        decoder.is_full() || self.has_loader()
     }
 
     /// Applies what the decoder has decoded since the last call.
@@ -170,15 +184,20 @@ impl EntityReplay {
             let doubts = counters.flat_map(|it| chunk.deltas.views.range(it.all())).map(|(id, _)| *id);
             self.doubtful_until = doubts.map(DoubtCounters::newest_event).fold(self.doubtful_until, Timestamp::max);
             let lookups = decoder.take_lookups();
+            let row_key = decoder.changed_row().map_or(&[][..], |row| &row.key);
+            if let Some(replaced) = self.listed_rows.remove(row_key) {
+                self.listing.events.remove(&replaced);
+                self.listing.count -= 1;
+            }
             let own = chunk.rows.iter().filter(|row| row.head.hash == self.hash && row.key == self.query.key);
             for rows in own.collect::<Vec<_>>().chunk_by(|one, next| one.head.place == next.head.place) {
-                self.take_event(partition, rows, &lookups);
+                self.take_event(partition, rows, &lookups, row_key);
             }
         }
         self.advance(partition, LogCursor { next: decoder.position().next, max: decoder.position().max }, None);
     }
 
-    fn take_event(&mut self, partition: PartitionId, rows: &[Row<'_>], lookups: &RecordLookups) {
+    fn take_event(&mut self, partition: PartitionId, rows: &[Row<'_>], lookups: &RecordLookups, row_key: &[u8]) {
         let head = rows[0].head;
         let of_view = |view| rows.iter().find(|row| row.head.view == view);
         let plan = Arc::clone(&self.plan);
@@ -189,7 +208,7 @@ impl EntityReplay {
             && of_view(OWN_VIEW).is_some_and(|row| !self.imported_ids.admit(partition, view.id, row, rules));
         let applied = of_view(OWN_VIEW).filter(|_| !is_imported_again);
         self.advance(partition, LogCursor { next: head.place.offset() + 1, max: head.ts }, applied);
-        if !self.listed.contains(&head.ts) {
+        if !self.listed.contains(&head.ts) || !row_key.is_empty() && head.place.is_retraction() {
             return;
         }
         let has_bit = |bits: u64| bits >> self.measure & 1 == 1;
@@ -206,9 +225,13 @@ impl EntityReplay {
         let value = of_view(OWN_VIEW).and_then(|row| row_value(view, self.measure, field, row));
         let lookups = ListedLookup::all(plan.source_of(view), lookups.of_row(head.place.row().unwrap_or(0) as usize));
         self.listing.count += 1;
-        self.listing.events.insert((head.ts, partition, head.place), ListedEvent { outcome, value, lookups });
-        if self.listing.events.len() > LISTED_EVENTS_MAX {
-            self.listing.events.pop_first();
+        let place = (head.ts, partition, head.place);
+        self.listing.events.insert(place, ListedEvent { outcome, value, lookups, row_key: row_key.to_vec() });
+        // An older row is listed again if the newer ones are deleted.
+        if row_key.is_empty() {
+            self.listing.trim();
+        } else {
+            self.listed_rows.insert(row_key.to_vec(), place);
         }
     }
 
@@ -235,6 +258,7 @@ impl EntityReplay {
     /// Evaluates the query, after the partitions have passed the records up to `positions` that were not read.
     #[must_use]
     pub fn finish(mut self, positions: &BTreeMap<PartitionId, LogCursor>) -> (EntityExplanation, EventListing) {
+        self.listing.trim();
         positions.iter().for_each(|(partition, to)| self.advance(*partition, *to, None));
         let Some(mut explanation) = self.shard.explain(&self.query) else {
             unreachable!("the one range has every key")

@@ -71,7 +71,7 @@ use smallvec::SmallVec;
 pub use snapshot::RangeSnapshot;
 #[cfg(feature = "host")]
 pub(crate) use table::ascending;
-pub use table::{StoredKey, TableSection};
+pub use table::{RecordQuery, StoredKey, StoredRow, TableSection};
 
 pub use self::apply::AppliedFrame;
 use self::eviction::EvictionState;
@@ -108,6 +108,7 @@ pub struct Shard {
 /// Buffers reused between calls, so that neither updates nor reads allocate.
 #[derive(Debug, Default)]
 struct ScratchBuffers {
+    unmatched_retractions: u64,
     leaving: Vec<u64>,
     /// One per group of the view being read. Only those in [`ScratchBuffers::wanted`] are valid.
     window_results: Vec<WindowResults>,

@@ -5,11 +5,14 @@
 //! `survey` reads them, `verdict` refuses some, and `ties` decides between their rows. `compare`
 //! finds the differences between a source and an undated table, and `dated` those of a dated one. `writer` appends
 //! segments, also for the `staging` of a change. [`SourceCheck`] applies the same rules to the files of a training set.
+//! For a source with `row_key`, the `linker` finds what each record replaces, and [`CurrentRows`] does that for files.
 
 mod check;
 mod compare;
+mod current_rows;
 mod dated;
 mod files;
+mod linker;
 mod ports;
 mod spool;
 mod staging;
@@ -32,6 +35,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use self::check::{CheckedSource, SourceCheck};
+pub use self::current_rows::{CurrentRows, TimedRows};
 pub use self::ports::{FileShape, LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 pub use self::staging::TableStaging;
 pub use self::verdict::UNCLEAR_BACKSLASHES;
@@ -93,6 +97,10 @@ impl TableLoader {
             followed = std::mem::take(&mut cursor.position);
             cursor.expired_until = None;
         }
+        if table.is_row_view() && staging.is_some() && !staging::continues(&cursor.ledger, &plan, staging) {
+            // The log lacks the versions from the time in which the source was not declared.
+            cursor.first_load = None;
+        }
         staging::enter(&mut cursor.ledger, &plan, staging);
         Self { source: table.source, plan, ranges, staging, head, followed, is_running: false, refusal: None }
     }
@@ -140,6 +148,15 @@ impl TableLoader {
         let allowed = table_of(source).max_missing;
         if mode == LoadMode::Accept || self.starts_over() || allowed.allows(missing, rows) {
             return Ok(());
+        }
+        if source.row_key().is_some() {
+            let advice = format!(
+                "wait for its snapshot, or delete them with `featuregrid tables sync {} --accept`",
+                source.name
+            );
+            return Err(LoadError::Refused(
+                format!("{} lacks {missing} of the {rows} rows; {advice}", source.origin()).into(),
+            ));
         }
         Err(LoadError::Refused(format!(
             "{} lacks {missing} of the {rows} rows of the table, and `max_missing` is {allowed}; correct it, raise that share, or delete them with `featuregrid tables sync {} --accept`",

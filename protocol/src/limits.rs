@@ -30,6 +30,8 @@ pub const REPLY_VECTOR_BYTES_MAX: usize = 32 << 20;
 pub const TABLE_FILES_MAX: usize = 10_000;
 /// The versions that a table has of one row, up to the time of its newest load.
 pub const ROW_VERSIONS_MAX: usize = 64;
+/// Key, payload and headers of a record in a source with `row_key`.
+pub const ROW_RECORD_BYTES_MAX: usize = 64 << 10;
 /// The versions of one row that are dated ahead: three weeks of quarter hours. Each read passes over them.
 pub const ROW_VERSIONS_AHEAD_MAX: usize = 2048;
 /// The records at which a segment of a table log ends.

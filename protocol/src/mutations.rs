@@ -261,6 +261,22 @@ mutations! {
     T8CopiesOldRecords => "t8_copies_old_records",
     /// A comparison deletes the rows that retention has removed from the topic.
     T17RetentionDeletes => "t17_retention_deletes",
+    /// A record that repeats its row retracts nothing, like one without `before`.
+    U1TrustsRepeat => "u1_trusts_repeat",
+    /// A loader takes the old record from a replica, although it has written a newer one.
+    U2StaleRecord => "u2_stale_record",
+    /// A row that was in the future at its load is retracted.
+    U3RetractsFuture => "u3_retracts_future",
+    /// A retraction has the time of the new row.
+    U4RetractsAtNewTime => "u4_retracts_at_new_time",
+    /// A change looks for the tile of its row in a page that is not folded.
+    U5UnfoldedTile => "u5_unfolded_tile",
+    /// A page whose last row is retracted counts as empty, so a delta lacks it.
+    U6DropsEmptyPage => "u6_drops_empty_page",
+    /// A view of changing rows keeps its columns when its measures change.
+    U8KeepsColumns => "u8_keeps_columns",
+    /// As happened, a change counts from the event time of its row.
+    U9ByEventTime => "u9_by_event_time",
     /// A fault, not a bug: a shard of a real node accepts no rows for some seconds, which the cluster must tolerate.
     StalledShard => "stalled_shard",
 }

@@ -2,7 +2,7 @@
 //! `measure`, `operator`, `sequence`, `calendar` and `session` windows, `derived` features, `joined` views, a `table`,
 //! `coverage`, size bounds in `entity_size`, a running `backfill`, and what a source carries over from its `past`.
 //! `metadata` has descriptions and owners, `scope` selects objects for rights, and `lineage` finds inputs.
-//! A `derived_source` has lookups, whose past a `fill` computes.
+//! A `derived_source` has lookups, whose past a `fill` computes. The rows of a source with a `row_key` change.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
 //! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
@@ -27,6 +27,7 @@ mod missing;
 mod operator;
 mod past;
 mod requested;
+mod row_key;
 mod row_share;
 mod scope;
 mod sequence;
@@ -59,6 +60,7 @@ pub use operator::{
 };
 pub use past::{EarlierFormat, EarlierTimeRules, IdAnchor, IdRules, SourcePast};
 pub use requested::{QualifiedName, UnknownName};
+pub use row_key::RowKeyPlan;
 pub use row_share::RowShare;
 pub use scope::ObjectScope;
 pub use sequence::{SequenceField, record_fields};
@@ -90,6 +92,9 @@ pub struct Plan {
     pub sources: Vec<SourcePlan>,
     /// In order of name.
     pub views: Vec<ViewPlan>,
+    /// One for each declared source with `row_key`. No read can name them.
+    #[serde(skip)]
+    pub row_views: Vec<ViewPlan>,
     /// In order of name. No state depends on them.
     #[serde(skip)]
     pub joined_views: Vec<JoinedViewPlan>,
@@ -111,7 +116,9 @@ pub struct Plan {
 impl Plan {
     #[must_use]
     pub fn view(&self, name: &str) -> Option<&ViewPlan> {
-        self.view_index(name).map(|index| &self.views[index])
+        self.view_index(name)
+            .map(|index| &self.views[index])
+            .or_else(|| self.row_views.iter().find(|view| view.name == name))
     }
 
     /// The index into [`Plan::views`] of the view of this name.

@@ -13,6 +13,7 @@
 //! offset, its log timestamp, and whether it is admitted.
 
 mod ledger;
+mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 pub use self::ledger::{
     FileFacts, LoadReport, LoadedFile, LoggedVersions, PathHash, StagedLoad, TableLedger, TimeRange,
 };
+pub use self::version::RecordVersion;
 use crate::codec::{self, CodecError, StoredRecord};
 use crate::format_level::FormatLevel;
 use crate::ids::{Offset, TopicId};

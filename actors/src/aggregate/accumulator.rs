@@ -48,6 +48,20 @@ pub(crate) struct BasicStatistics {
 }
 
 impl MeasureAccumulator {
+    /// The counts and sums of its rows apart from some; `None` if it cannot have those.
+    pub(crate) fn without(&self, part: &Self) -> Option<Self> {
+        Some(Self {
+            n: self.n.checked_sub(part.n)?,
+            bad: self.bad.checked_sub(part.bad)?,
+            sum: self.sum.checked_sub(part.sum)?,
+            squares: self.squares.minus(part.squares)?,
+            weights: self.weights.checked_sub(part.weights)?,
+            weighted: self.weighted.checked_sub(part.weighted)?,
+            weighted_squares: self.weighted_squares.checked_sub(part.weighted_squares)?,
+            ..Self::default()
+        })
+    }
+
     pub(crate) fn basic(&self) -> BasicStatistics {
         let Self { n, bad, sum, min, max, .. } = *self;
         BasicStatistics { n, bad, sum, min, max }

@@ -42,4 +42,9 @@ impl SumOfSquares {
         let (low, carry) = self.low.overflowing_add(other.low);
         Self { high: self.high.wrapping_add(other.high).wrapping_add(u64::from(carry)), low }
     }
+
+    pub(crate) fn minus(self, other: Self) -> Option<Self> {
+        let (low, borrow) = self.low.overflowing_sub(other.low);
+        Some(Self { high: self.high.checked_sub(other.high)?.checked_sub(borrow.into())?, low })
+    }
 }

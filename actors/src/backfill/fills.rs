@@ -95,7 +95,7 @@ fn differs_from_history(served: &Plan, target: &Plan, view: &ViewPlan) -> bool {
 }
 
 fn is_undated(plan: &Plan, view: &ViewPlan) -> bool {
-    plan.source_of(view).table.as_ref().is_some_and(|table| table.dated.is_none())
+    !plan.source_of(view).has_own_times()
 }
 
 /// What a user should know about the lookups that `target` adds.
@@ -107,7 +107,10 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
         let is_new = !served.derived_sources().contains(&id);
 
         let added = target.looked_up(id).filter(|view| is_new || served.looked_up(id).all(|it| it.id != view.id));
-        lines.extend(added.filter(|view| is_undated(target, view)).map(|table| format!(
+        let (changing, added): (Vec<_>, Vec<_>) = added.partition(|view| target.has_row_key(view.source));
+        lines.extend(changing.iter().map(|view| format!(
+"the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged, and a new one can see a change that came just after its event", view.name)));
+        lines.extend(added.iter().filter(|view| is_undated(target, view)).map(|table| format!(
             "table `{}` has no `timestamp`, so the events of `{name}` from before its first load get the rows of that load",
             table.name
         )));

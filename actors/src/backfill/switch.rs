@@ -77,7 +77,9 @@ impl BackfillTracker {
         progress.is_complete &= halted.is_none() && node.has_started;
         progress.waiting_for = match (halted, loading) {
             (Some(partition), _) => format!("{}, which is halted", node.served.partition_name(*partition)),
-            (_, Some(table)) if self.has_read => format!("the load of `{}`; see `featuregrid tables`", table.name),
+            (_, Some(table)) if self.has_read => {
+                format!("the load of `{}`; see `featuregrid tables`", backfill.target.source_of(table).name)
+            }
             _ if progress.is_complete && is_durable => "the switch".to_owned(),
             _ if progress.is_complete => "snapshots".to_owned(),
             _ if node.positions.len() < node.replicas.len() => "replicas to be restored".to_owned(),

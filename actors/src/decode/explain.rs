@@ -9,7 +9,7 @@ mod search;
 mod value;
 
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
-use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
+use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX, ROW_RECORD_BYTES_MAX};
 use featuregrid_protocol::plan::{
     FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, RecordPart, TimeUnit,
 };
@@ -60,6 +60,14 @@ impl RecordDecoder {
             RecordOutcome::Dead(DeadReason::Undated) => {
                 "the record has no timestamp; let the producer set one, or write `undated: accept`".to_owned()
             }
+            RecordOutcome::Dead(DeadReason::Future) if source.row_key().is_some() => format!(
+                "event_timestamp: {time} is more than max_skew ({}) after {}, so the row does not count until its next change",
+                source.max_skew, record.log_timestamp
+            ),
+            RecordOutcome::Dead(DeadReason::TooLarge) if source.row_key().is_some() => format!(
+                "the record has {} bytes; the limit with `row_key` is {ROW_RECORD_BYTES_MAX}, so leave out large columns",
+                record.own_bytes()
+            ),
             RecordOutcome::Dead(DeadReason::Future) if source.table.is_some() => {
                 format!(
                     "timestamp: {time} is more than {} after its load, at {}",
@@ -165,8 +173,7 @@ impl RecordDecoder {
 
     /// The rows of an undated table may count from 1970 on.
     fn implausibility(&self) -> Option<&'static str> {
-        epoch::implausibility(self.last_event_time())
-            .filter(|_| self.source_plan().table.is_none() || self.dated_rows().is_some())
+        epoch::implausibility(self.last_event_time()).filter(|_| self.source_plan().has_own_times())
     }
 
     /// `None` unless a feature looks like the current value of a profile.

@@ -11,7 +11,6 @@ use super::encoding;
 use super::explode::{ExplodedRows, JsonExploder};
 use super::field::DecodedField;
 use super::formats::FormatDecoder;
-use super::headers::RecordHeaders;
 use super::json::JsonDecoder;
 use super::record_decoder::{DeadReason, RawRecord};
 
@@ -195,6 +194,5 @@ fn inside<'a>(bytes: Option<&'a [u8]>, decoder: Option<&JsonDecoder>) -> Decoded
 }
 
 fn replayed_timestamp(record: &RawRecord<'_>) -> Option<Timestamp> {
-    let header = record.admit.then(|| record.headers.last(RecordHeaders::FIRST_TIMESTAMP))??;
-    Timestamp::parse(std::str::from_utf8(header).ok()?).ok()
+    record.admit.then(|| record.headers.first_timestamp())?
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::time::Timestamp;
 
 /// A header of a record: its name, and its value if it has one.
 pub type RecordHeader = (String, Option<Vec<u8>>);
@@ -32,8 +33,11 @@ impl<'a> RecordHeaders<'a> {
     /// The offset at which the views rejected a replayed dead letter. Unlike other dead letters, that record is in the
     /// event history, so a training set with corrected definitions would count both.
     pub const REJECTED_OFFSET: &'static str = "featuregrid-rejected-offset";
-    /// In a table log, the canonical key of a row that a comparison deletes.
+    /// In a table log, the canonical key of a row that a comparison deletes. With `row_key`, each record has its
+    /// key in it; an empty one marks a dead letter that changes no row.
     pub const ROW_KEY: &'static str = "featuregrid-key";
+    /// In the log of a source with `row_key`, the encoded version that a record replaces.
+    pub const REPLACES: &'static str = "featuregrid-replaces";
     /// In the log of a dated table, the name of the file of a row.
     pub const FILE: &'static str = "featuregrid-file";
     /// In the log of a dated table, the timestamp of a row that is withdrawn, in microseconds. The record is the earlier
@@ -51,7 +55,7 @@ impl<'a> RecordHeaders<'a> {
 
     /// Whether only the loader of a table may set this header in a table log.
     pub(crate) fn is_of_loader(name: &[u8]) -> bool {
-        [Self::FIRST_TIMESTAMP, Self::ROW_KEY, Self::FILE, Self::WITHDRAWS, Self::STAGE]
+        [Self::FIRST_TIMESTAMP, Self::ROW_KEY, Self::REPLACES, Self::FILE, Self::WITHDRAWS, Self::STAGE]
             .iter()
             .any(|own| own.as_bytes() == name)
     }
@@ -79,6 +83,11 @@ impl<'a> RecordHeaders<'a> {
     #[must_use]
     pub fn rejected_offset(self) -> Option<Offset> {
         self.number(Self::REJECTED_OFFSET)
+    }
+
+    /// The value of [`Self::FIRST_TIMESTAMP`].
+    pub(crate) fn first_timestamp(self) -> Option<Timestamp> {
+        Timestamp::parse(str::from_utf8(self.last(Self::FIRST_TIMESTAMP)?).ok()?).ok()
     }
 
     pub(crate) fn number<T: std::str::FromStr>(self, name: &str) -> Option<T> {

@@ -6,6 +6,7 @@
 
 mod list;
 mod lookup;
+mod row_key;
 mod table;
 
 use std::borrow::Cow;
@@ -21,8 +22,9 @@ use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer
 use featuregrid_protocol::time::Timestamp;
 
 pub(crate) use self::lookup::LookupArguments;
+pub(super) use self::row_key::RowKeyProjector;
 use self::table::CompiledRow;
-pub(super) use self::table::RowChange;
+pub(super) use self::table::{RowChange, UNAVAILABLE};
 use super::fault::{FaultKind, FieldFaults};
 use super::field::DecodedField;
 use super::typed::{RecordCells, RequiredCells};
@@ -128,7 +130,7 @@ impl Condition {
 impl ViewProjector {
     /// Every view of a source.
     pub(super) fn all(plan: &Plan, source: SourceId) -> Vec<Self> {
-        let own = plan.views.iter().enumerate().filter(|(_, view)| view.source == source);
+        let own = plan.views.iter().enumerate().filter(|(_, view)| view.source == source && !view.is_row_view());
         own.map(|(index, view)| Self::new(index as u16, view)).collect()
     }
 

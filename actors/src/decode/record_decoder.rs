@@ -8,6 +8,7 @@ mod draft;
 mod exploded;
 mod last_record;
 mod lookups;
+mod row_key;
 mod schemas;
 mod table;
 mod triggers;
@@ -23,11 +24,15 @@ use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::plan::{FieldSlot, LatePolicy, LatenessClock, Plan, SourcePlan, UndatedPolicy};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, RecordFingerprint, ViewCounters};
 use featuregrid_protocol::row::{EventId, RowBatch, RowPlace};
+use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 pub(crate) use self::draft::DraftTimes;
 use self::last_record::LastRecord;
 use self::lookups::LookupSlots;
+pub use self::row_key::ChangedRow;
+use self::row_key::RowKeyDecoder;
+pub(crate) use self::table::checksum;
 use super::DecodedChunk;
 use super::extract::FieldExtractor;
 use super::fault::{FaultKind, FieldFault, FieldFaults};
@@ -55,6 +60,17 @@ pub struct RawRecord<'a> {
 }
 
 impl RawRecord<'_> {
+    /// A copy without the headers that only the loader of a table may set.
+    pub(crate) fn without_loader_headers(&self) -> TableRecord {
+        let mut headers = Vec::new();
+        self.headers.for_each(|name, value| {
+            if !RecordHeaders::is_of_loader(name) {
+                headers.push((String::from_utf8_lossy(name).into_owned(), value.map(<[u8]>::to_vec)));
+            }
+        });
+        TableRecord { key: self.key.map(<[u8]>::to_vec), payload: self.payload.map(<[u8]>::to_vec), headers }
+    }
+
     #[must_use]
     pub fn fingerprint(&self, level: FormatLevel) -> Option<RecordFingerprint> {
         Some(RecordFingerprint::new(
@@ -200,6 +216,8 @@ pub struct RecordDecoder {
     rejected_at: Option<Offset>,
     /// Set for a derived source.
     lookups: Option<Box<LookupSlots>>,
+    row_key: Option<Box<RowKeyDecoder>>,
+    changed_row: Option<ChangedRow>,
 }
 
 /// The chunk being filled.
@@ -238,6 +256,8 @@ impl RecordDecoder {
         let faults = FieldFaults::default();
         Self {
             lookups: LookupSlots::new(&plan, partition),
+            row_key: RowKeyDecoder::new(&plan, partition),
+            changed_row: None,
             format_offsets: 0..0,
             partition,
             plan,
@@ -291,7 +311,7 @@ impl RecordDecoder {
     /// Like [`Self::new`], but only classifies records and produces no rows. For callers that archive the events.
     #[must_use]
     pub fn without_views(plan: Arc<Plan>, partition: PartitionId, start: PartitionPosition) -> Self {
-        let mut decoder = Self::new(plan, partition, start);
+        let mut decoder = Self::new(plan, partition, start).without_row_view();
         decoder.projectors.clear();
         decoder.open.views.clear();
         decoder
@@ -329,6 +349,9 @@ impl RecordDecoder {
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
         self.rejected_at = None;
         self.process(event.offset, |this| {
+            if this.row_key.is_some() {
+                return this.classify_parsed_change(event);
+            }
             if this.is_table {
                 let mut fields = event.fields.to_vec();
                 this.extractor.rewrite(&mut fields);
@@ -418,7 +441,10 @@ impl RecordDecoder {
 
     fn classify(&mut self, record: &RawRecord<'_>, mut inspect: impl FnMut(&ParsedRecord<'_>)) -> RecordOutcome {
         if self.is_table {
-            return self.classify_version(record, &mut inspect);
+            return match self.row_key {
+                Some(_) => self.classify_change(record, &mut inspect),
+                None => self.classify_version(record, &mut inspect),
+            };
         }
         let Some(payload) = record.payload else { return RecordOutcome::Tombstone };
         if record.log_timestamp == Timestamp::MAX
@@ -632,6 +658,7 @@ impl RecordDecoder {
         self.open = OpenChunk::at(&self.position, self.projectors.len());
         self.imported_until = plan.imported_until(self.partition.source());
         self.lookups = LookupSlots::new(&plan, self.partition);
+        self.row_key = RowKeyDecoder::new(&plan, self.partition);
         self.plan = plan;
         self.prepared = None;
         self.faults.rounding = RoundingTally::default();

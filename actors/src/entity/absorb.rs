@@ -41,7 +41,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.flush_raw_rows(bounds, leaving);
     }
 
-    fn make_wide(&mut self) {
+    pub(super) fn make_wide(&mut self) {
         if self.form() == CellForm::Narrow {
             self.widen();
         }

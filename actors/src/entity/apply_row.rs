@@ -97,7 +97,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Adds `rows` (newest first) to their tiles in one batch per tile, starting with the oldest.
-    fn tile_rows(&mut self, bounds: &LadderBounds, rows: RawRows<'_>, texts: &[RowTexts]) {
+    pub(super) fn tile_rows(&mut self, bounds: &LadderBounds, rows: RawRows<'_>, texts: &[RowTexts]) {
         let mut left = rows;
         let mut done = 0;
         while let Some(oldest) = left.iter().next_back() {

@@ -140,6 +140,13 @@ pub(super) fn take_cell(
     Ok(cell)
 }
 
+/// Whether a snapshot would restore the cell as it is.
+pub(super) fn is_possible(spec: CellSpec, cell: &MeasureAccumulator, buffer: &mut Vec<u8>) -> bool {
+    buffer.clear();
+    put_cell(spec, cell, buffer);
+    take_cell(spec, &mut ByteReader(buffer)).is_ok_and(|restored| restored == *cell)
+}
+
 /// Rejects weights that are impossible for the row count.
 fn take_weights(
     keeps: AccumulatorSet,

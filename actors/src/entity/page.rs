@@ -17,6 +17,7 @@
 //!
 //! Weight and magnitude are of [`super::weight`].
 
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::time::Timestamp;
 
 use super::heap::PageHeap;
@@ -196,7 +197,10 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
     /// Whether the page holds no data that a read could observe.
     pub(crate) fn is_empty(&self) -> bool {
         let has_lifetime_rows = self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
-        self.raw_len() == 0 && self.tiles_end() == self.tiles_at() && !has_lifetime_rows
+        // It must replace its earlier state in the snapshot, until that has expired too (trace U6).
+        let was_emptied =
+            self.shape.has_retractions && self.positions_len() > 0 && !enabled(Mutation::U6DropsEmptyPage);
+        self.raw_len() == 0 && self.tiles_end() == self.tiles_at() && !has_lifetime_rows && !was_emptied
     }
 
     #[inline]

@@ -10,7 +10,8 @@
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::ROW_VERSIONS_MAX;
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::row::{RESTORED_ROW, Row, unpack_values};
+use featuregrid_protocol::row::{RESTORED_ROW, Row, packed_bytes, unpack_values};
+use featuregrid_protocol::table_log::RecordVersion;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
@@ -72,6 +73,9 @@ impl<M: PageMemory> EntityPage<'_, M> {
     pub(super) fn add_version(&mut self, row: &Row<'_>) {
         let time = row.head.ts;
         let offset = row.head.place.offset();
+        if self.shape.table.as_ref().is_some_and(|table| table.is_row_view) {
+            self.set_tiles_end(self.tiles_at());
+        }
         if self.versions().all(|other| other.time != time || other.offset < offset) {
             self.insert_version(time, offset, row.numbers.iter().map(|word| *word as u64));
         }
@@ -154,7 +158,9 @@ impl<M: PageMemory> EntityPage<'_, M> {
             if time <= self.newest() {
                 return Err(CorruptState("the versions of a row are not sorted"));
             }
-            if !words.is_empty() {
+            if table.is_row_view && !words.is_empty() {
+                RecordVersion::decode(&packed_bytes(&words))?;
+            } else if !words.is_empty() {
                 unpack_values(&table.row, RowVersion { time, offset, words: &words }.original().words)?;
             }
             self.write_version(self.tiles_end() - self.tiles_at(), 0, [time.0 as u64, offset], words.into_iter());

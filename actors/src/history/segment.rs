@@ -76,7 +76,7 @@ impl HistorySegment {
             keep(event, applied);
         };
         match self.interpreter.record_and_inspect(record, inspect) {
-            Some(outcome) if outcome.is_accepted() => {
+            Some(outcome) if self.interpreter.is_archived(outcome) => {
                 self.to.applied = applied;
                 self.events += 1;
                 SegmentStep::Archived

@@ -13,7 +13,7 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare, SnapshotScope};
+use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare, RecordQuery, SnapshotScope, StoredRow};
 use crate::shard::{StoredKey, TableSection, ascending};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
@@ -129,6 +129,18 @@ impl ShardHandle {
             keys.extend(rows);
         }
         Ok(Some(keys))
+    }
+
+    /// Like [`Self::stored_keys`], for the records of some rows.
+    pub async fn stored_records(&self, query: RecordQuery) -> Result<Option<Vec<StoredRow>>, ShardStopped> {
+        let mut all = Vec::with_capacity(query.hashes.len());
+        for slice in query.hashes.chunks(RELOAD_BATCH_MAX) {
+            let slice = RecordQuery { hashes: slice.to_vec(), ..query };
+            let message = |permit, reply| ShardMessage::StoredRecords(slice, permit, reply);
+            let Some(rows) = self.call_with_permit(message).await? else { return Ok(None) };
+            all.extend(rows);
+        }
+        Ok(Some(all))
     }
 
     /// Diagnostics for one view of an entity; `None` if the shard lacks the range or view.

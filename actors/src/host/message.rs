@@ -14,8 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::meter::{AnswerCharge, AnswerMeter};
 use crate::shard::{
-    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, InstallError, RestoreSlice,
-    ResultSelection, RowCounts, ScannedRange, SnapshotScope, StoredKey, TableSection,
+    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, InstallError, RecordQuery,
+    RestoreSlice, ResultSelection, RowCounts, ScannedRange, SnapshotScope, StoredKey, StoredRow, TableSection,
 };
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
@@ -124,6 +124,7 @@ pub struct ShardStatus {
     pub index_bytes: usize,
     /// How many times reads have merged the collections of a closed tile.
     pub merged_tiles: u64,
+    pub unmatched_retractions: u64,
     /// How many batches of reads it has worked on.
     pub reads: u64,
     /// The recent hot keys of each range that has any.
@@ -152,6 +153,8 @@ pub enum ShardMessage {
     RowHashes(TableSection, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<KeyHash>>>),
     /// Return the rows that have these hashes; `None` as before.
     StoredKeys(TableSection, Vec<KeyHash>, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredKey>>>),
+    /// Return the records of some rows; `None` if one of their ranges is absent or behind.
+    StoredRecords(RecordQuery, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredRow>>>),
     /// Return diagnostics for one view of an entity; `None` if the range or view is absent.
     Inspect(usize, Arc<[u8]>, OwnedSemaphorePermit, oneshot::Sender<Option<ActorFacts>>),
     /// Explain one view of an entity; `None` if its range is absent or has another plan.

@@ -157,6 +157,11 @@ impl Actor for ShardActor {
                 drop(permit);
                 let _ = reply.send(keys);
             }
+            ShardMessage::StoredRecords(query, permit, reply) => {
+                let rows = state.shard.stored_records(&query)?;
+                drop(permit);
+                let _ = reply.send(rows);
+            }
             ShardMessage::Inspect(view, key, permit, reply) => {
                 let facts = state.inspect(view, &key)?;
                 drop(permit);
@@ -378,6 +383,7 @@ impl ShardState {
             evicted: shard.evicted(),
             evicted_bytes: self.shard.evicted_bytes(),
             reloaded: self.shard.reloaded(),
+            unmatched_retractions: shard.unmatched_retractions(),
             scanned_evicted: self.shard.scanned_evicted(),
             bytes: shard.bytes(),
             index_bytes: shard.index_bytes(),

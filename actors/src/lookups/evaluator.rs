@@ -106,7 +106,7 @@ impl LookupEvaluator {
         let plan = &self.derived.lookups[lookup];
         let view = self.readable.view_index(&plan.view).and_then(|index| {
             let view = &self.readable.views[index];
-            let table = self.readable.source_of(view).table.as_ref();
+            let table = self.readable.source_of(view).table.as_ref().filter(|_| view.table.is_some());
             let (selected, results): (Vec<usize>, _) =
                 (start..end).filter_map(|input| self.find_result(view, input)).unzip();
             (!selected.is_empty()).then(|| LookedUpView {

@@ -115,37 +115,3 @@ impl RepairSchedule {
         self.last = Some(LastRepair { ended, pause, completes: due.completes });
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MARKED: DueRepair = DueRepair { views: BTreeSet::new(), completes: None };
-
-    fn minute(number: i64) -> MonotonicTime {
-        MonotonicTime(Span::seconds(60 * number).0)
-    }
-
-    #[test]
-    fn pause_doubles_up_to_six_hours_and_shrinks_after_a_quiet_time() {
-        let mut schedule = RepairSchedule::new(Some(Span::seconds(60)));
-        let mut begun = Vec::new();
-        for now in (0..1300).chain(3000..3004) {
-            if schedule.allows(minute(now), &MARKED) {
-                schedule.note(minute(now), minute(now), &MARKED);
-                begun.push(now);
-            }
-        }
-        assert_eq!(begun, [0, 1, 3, 7, 15, 31, 63, 127, 255, 511, 871, 1231, 3000, 3001, 3003]);
-    }
-
-    #[test]
-    fn change_is_completed_at_once_even_if_repairs_are_off_but_a_failure_pauses() {
-        let completing = |entry| DueRepair { completes: Some(ControlIndex(entry)), ..MARKED };
-        let mut schedule = RepairSchedule::new(None);
-        assert!(!schedule.allows(minute(0), &MARKED) && schedule.allows(minute(0), &completing(1)));
-        schedule.note(minute(0), minute(0), &completing(1));
-        assert!(!schedule.allows(minute(0), &completing(1)) && schedule.allows(minute(1), &completing(1)));
-        assert!(schedule.allows(minute(0), &completing(5)));
-    }
-}

@@ -59,6 +59,12 @@ impl Shard {
         AppliedFrame { rows }
     }
 
+    /// The retractions that have found no row. Each is a bug.
+    #[must_use]
+    pub fn unmatched_retractions(&self) -> u64 {
+        self.scratch.unmatched_retractions
+    }
+
     /// Raises T to `clock`, and applies rows of one view that are known to count. It is for training, where a shard has
     /// one range and a read follows every few rows, so that the bookkeeping of a frame would cost more than its rows.
     #[inline]
@@ -76,7 +82,8 @@ impl Shard {
         for (partition, row) in rows {
             for (ladder, bounds) in view.ladders.clone().zip(bounds) {
                 let arrival = IncomingRow { partition, row, columns: u64::MAX };
-                state.apply_row(ladder, &mut self.slab, bounds, &mut self.scratch.leaving, arrival, None);
+                // The addition of a row may have been skipped, because no window reaches it.
+                let _ = state.apply_row(ladder, &mut self.slab, bounds, &mut self.scratch.leaving, arrival, None);
             }
         }
     }
@@ -209,7 +216,8 @@ pub(super) fn apply_row(
     for ladder in layout.ladders.clone() {
         let bounds = &scratch.bounds[ladder];
         let arrival = IncomingRow { partition, row, columns: u64::MAX };
-        state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, hint.take());
+        let applied = state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, hint.take());
+        scratch.unmatched_retractions += u64::from(applied.is_err());
     }
     state.rows[view].applied += u64::from(is_served);
     true
@@ -226,7 +234,8 @@ fn apply_older(
 ) -> bool {
     let Some((old, source)) = plan.view_of_rows(usize::from(row.head.view)) else { return false };
     let is_served = usize::from(row.head.view) < plan.views.len();
-    if !is_served && !state.layout.plan.backfills.switched.contains(&plan.index) {
+    let is_prepared = plan.backfill().is_some_and(|backfill| usize::from(row.head.view) >= backfill.first_view);
+    if is_prepared && !state.layout.plan.backfills.switched.contains(&plan.index) {
         return false;
     }
     let key = (plan.index, state.layout.plan.index);
@@ -260,7 +269,8 @@ fn apply_older(
         let row = Row { head: &head, key: row.key, numbers, texts: texts.texts(), id: row.id };
         let bounds = &scratch.bounds[ladder];
         let arrival = IncomingRow { partition: frame.partition, row: &row, columns: translation.columns };
-        state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, None);
+        let applied = state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, None);
+        scratch.unmatched_retractions += u64::from(applied.is_err());
     }
     state.rows[*view].applied += u64::from(is_served);
     true

@@ -15,7 +15,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{seal_pages, unseal_pages};
 
-use super::{EvictedRecord, ScanProgress, Shard, StoredKey, TableSection};
+use super::{EvictedRecord, RecordQuery, ScanProgress, Shard, StoredKey, StoredRow, TableSection};
 
 /// The pages that are evicted at a time. They are in memory twice meanwhile.
 const EVICTED_BYTES_MAX: usize = 2 << 20;
@@ -153,6 +153,14 @@ impl BoundedShard {
         let records = if numbers.is_empty() { Vec::new() } else { self.read(&numbers)? };
         let pages = records.into_iter().flat_map(|record| record.pages);
         self.shard.rows_with(section, hashes, pages).map_err(io::Error::other)
+    }
+
+    /// Like [`Shard::stored_records`]. It reloads the rows, which are about to change.
+    ///
+    /// # Errors
+    /// As [`BoundedShard::with_entities`].
+    pub fn stored_records(&mut self, query: &RecordQuery) -> io::Result<Option<Vec<StoredRow>>> {
+        Ok(self.with_entities(query.hashes.iter().copied())?.stored_records(query))
     }
 
     /// Reloads the entities with these hashes and returns the shard.

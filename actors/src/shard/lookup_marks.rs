@@ -53,13 +53,15 @@ impl FeatureMarks {
 /// Moves positions past the backfills that have ended. Of their doubts, those about the served ladders stay.
 pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositions) {
     for (partition, last) in &plan.backfills.ended.0 {
-        let Some(position) = positions.get_mut(partition).filter(|position| position.next <= *last) else { continue };
+        let position = positions.entry(*partition).or_insert_with(|| PartitionPosition::start(0));
+        if position.next > *last {
+            continue;
+        }
         let served = || plan.views.iter().flat_map(|view| view.ladders.iter().filter_map(|it| view.doubt_counters(it)));
         let mut counters = std::mem::take(&mut position.counters);
         counters.views.retain(|id, _| served().any(|it| it.all().contains(id)));
         *position = PartitionPosition { counters, ..PartitionPosition::start(*last) };
     }
-    plan.backfills.pass_ended(positions);
 }
 
 impl Shard {

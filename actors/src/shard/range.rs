@@ -27,7 +27,7 @@ use super::scan::{BaseStart, FIRST_GENERATION, GenerationStarts, SnapshotScan};
 use super::slab::{PageSlab, SlabSlot};
 use crate::dedup::recent::RecentDuplicates;
 use crate::dedup::{DedupHorizon, KnownIds};
-use crate::entity::{EntityPage, IncomingRow, append_row, has_key, initial_words};
+use crate::entity::{EntityPage, IncomingRow, UnmatchedRetraction, append_row, has_key, initial_words};
 use crate::window::{LadderBounds, LadderShape};
 
 #[derive(Clone, Copy, Debug)]
@@ -184,7 +184,7 @@ impl RangeState {
         leaving: &mut Vec<u64>,
         arrival: IncomingRow<'_>,
         hint: Option<usize>,
-    ) {
+    ) -> Result<(), UnmatchedRetraction> {
         let table = &mut self.tables[ladder];
         let shape = &self.layout.shapes[ladder];
         let row = arrival.row;
@@ -195,6 +195,9 @@ impl RangeState {
                 scan.before_change(ladder, &self.layout, entry, slab);
             }
             entry.mark = now;
+            if shape.has_retractions {
+                return EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_change(bounds, leaving, arrival);
+            }
             if !append_row(shape, slab.words_mut(entry.slot), arrival) {
                 if shape.table.as_ref().is_some_and(|table| !table.is_dated) && row.numbers.is_empty() {
                     let dropped =
@@ -204,6 +207,7 @@ impl RangeState {
                 EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_row(bounds, leaving, arrival);
             }
         }
+        Ok(())
     }
 
     /// Folds every page of a ladder to `bounds` and removes the empty ones.

@@ -60,7 +60,7 @@ impl Shard {
         let Some(at) = self.find_range(range) else { return true };
         let old = &self.ranges[at].layout;
         let new = self.layout_of(Arc::clone(plan));
-        old.plan.views.iter().zip(&old.views).all(|(before, places)| {
+        old.plan.served_views().zip(&old.views).all(|(before, places)| {
             let Some(at) = new.view(places.id) else { return false };
             let Some((after, _)) = new.plan.view_of_rows(at) else { return false };
             let first = new.views[at].ladders.start;
@@ -157,7 +157,7 @@ pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove
             Some(_) => continue,
             None => before.id,
         };
-        let Some((view, layout)) = new.plan.views.iter().zip(&new.views).find(|(view, _)| view.id == id) else {
+        let Some((view, layout)) = new.plan.served_views().zip(&new.views).find(|(view, _)| view.id == id) else {
             continue;
         };
         for (index, to) in layout.ladders.clone().enumerate() {

@@ -5,7 +5,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ROW_VERSIONS_MAX;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::row::unpack_values;
+use featuregrid_protocol::row::{packed_bytes, unpack_values};
 use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
@@ -43,6 +43,22 @@ pub struct TableSection {
     pub view: ViewId,
     pub range: RangeId,
     pub end: Offset,
+}
+
+/// Asks a row view for the rows with these hashes. Their ranges must have reached `end` in the table log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordQuery {
+    pub view: ViewId,
+    pub end: Offset,
+    pub hashes: Vec<KeyHash>,
+}
+
+/// A current row of a source with `row_key`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredRow {
+    pub key: Vec<u8>,
+    /// See [`featuregrid_protocol::table_log::RecordVersion`].
+    pub version: Vec<u8>,
 }
 
 struct TablePlace {
@@ -154,6 +170,23 @@ impl Shard {
         }
         keys.sort_unstable();
         Ok(Some(keys))
+    }
+
+    /// `None` if a range is absent or behind. The entities must be in memory.
+    pub fn stored_records(&mut self, RecordQuery { view, end, hashes }: &RecordQuery) -> Option<Vec<StoredRow>> {
+        let mut rows = Vec::with_capacity(hashes.len());
+        for hash in hashes {
+            let range = self.ranges[self.find(*hash)?].range;
+            let TablePlace { at, ladder, .. } = self.table_place(TableSection { view: *view, range, end: *end })?;
+            let RangeState { tables, layout, .. } = &mut self.ranges[at];
+            for entry in tables[ladder].iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
+                let mut memory = self.slab.lend(&mut entry.slot);
+                let page = EntityPage::open(&layout.shapes[ladder], &mut memory);
+                let current = page.versions().last().filter(|version| !version.words.is_empty());
+                rows.extend(current.map(|version| StoredRow { key: page.key(), version: packed_bytes(version.words) }));
+            }
+        }
+        Some(rows)
     }
 
     /// All rows of an undated table in one step, for a shard that evicts nothing.

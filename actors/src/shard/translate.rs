@@ -75,8 +75,7 @@ pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Opt
     let of_view = |(index, view): (usize, &ViewPlan)| {
         let prepared_by = old.backfill().filter(|backfill| index >= backfill.first_view);
         let id = prepared_by.map_or(view.id, |backfill| backfill.served_id(view));
-        let at = new.views.iter().position(|other| other.id == id)?;
-        let target = &new.views[at];
+        let (at, target) = new.served_views().enumerate().find(|(_, other)| other.id == id)?;
         // The ladders that began with a backfill have their rows from its prepared views, and those feed no others.
         let is_fed = |ladder: &LadderPlan| {
             let is_backfilled =

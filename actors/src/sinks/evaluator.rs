@@ -155,7 +155,7 @@ impl SinkEvaluator {
     /// The outcome for a record with a value that is out of range. `read` is the index of its view, if that is known.
     #[must_use]
     pub fn beyond_reach(&self, record: &SinkRecord, read: Option<usize>) -> TriggerOutcome {
-        let view = read.and_then(|read| self.plan.views.get(read));
+        let view = read.and_then(|read| self.plan.views.get(read)).filter(|view| view.table.is_some());
         let table = view.and_then(|view| Some((&view.name, self.plan.source_of(view).table.as_ref()?.keep)));
         let explanation = table.map(|(name, keep)| format!(
             "table `{name}` no longer has its rows for the time of the event, because `keep` is {keep} and a key has at most {ROW_VERSIONS_MAX} past versions; raise `keep`; `featuregrid training-set` computes these values"

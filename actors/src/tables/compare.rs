@@ -98,6 +98,8 @@ impl TableLoader {
     ) -> Result<SegmentWriter<'a, P>, LoadError> {
         self.check_missing(missing, rows, mode)?;
         let mut writer = SegmentWriter::new(ports, self);
+        // A comparison has one change of each row.
+        writer.linker.take_if(|_| rows == 0);
         writer.cursor.position = SourcePosition::Unknown;
         writer.cursor.ledger.versions.newest = since;
         changes.finish(|order, item| {
@@ -151,11 +153,12 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
             return Ok(());
         }
         let stored = self.find(Some(key))?;
-        self.found.report.loaded += u64::from(dead.is_none());
+        self.found.report.loaded += u64::from(dead.is_none() && usable.iter().all(|row| row.effect != RowEffect::Void));
         if usable.iter().any(|row| row.origin == SpooledRecord::FOLLOWED_NEXT) {
             return Ok(());
         }
         match usable.into_iter().max_by_key(|last| (last.time, last.origin)) {
+            Some(last) if last.effect == RowEffect::Void => self.reject(&last.record)?,
             Some(last) if last.effect.checksum() == stored => {}
             Some(last) if last.effect == RowEffect::Delete => self.delete(&last.record)?,
             Some(last) => self.put(last, stored.is_none())?,

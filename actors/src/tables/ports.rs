@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::diagnostics::quotation::{InputQuotation, QuotingMessage};
 use featuregrid_protocol::ids::{Offset, TopicId};
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::position::RecordFingerprint;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
@@ -17,7 +18,7 @@ use thiserror::Error;
 use crate::decode::RawRecord;
 use crate::listing::{FolderListing, SourceFile};
 use crate::schemas::NeededSchema;
-use crate::shard::StoredKey;
+use crate::shard::{StoredKey, StoredRow};
 
 /// By the number of a partition.
 pub type TopicOffsets = BTreeMap<u32, Offset>;
@@ -106,6 +107,8 @@ pub trait LoaderPorts {
     /// The rows of a range in ascending order, from a replica that has reached `end`.
     fn stored_keys(&self, range: RangeId, end: Offset) -> Result<Vec<StoredKey>, LoadError>;
 
+    /// For a source with `row_key`, the rows with these hashes, from replicas that have reached `end`.
+    fn stored_records(&self, hashes: &[KeyHash], end: Offset) -> Result<Vec<StoredRow>, LoadError>;
     /// Passes on the records of the table log that were accepted when they were written. If some of them are lost, it
     /// returns a description of that.
     fn read_log(

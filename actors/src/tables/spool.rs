@@ -22,6 +22,8 @@ pub(super) enum RowEffect {
     Delete,
     /// It is a dead letter.
     Nothing,
+    /// It is a dead letter, and yet replaces its row in a source with `row_key`.
+    Void,
 }
 
 impl RowEffect {
@@ -80,6 +82,7 @@ impl SpooledRecord {
         match self.effect {
             RowEffect::Nothing => out.push(0),
             RowEffect::Delete => out.push(1),
+            RowEffect::Void => out.push(3),
             RowEffect::Put { checksum, values } => {
                 out.push(2);
                 out.extend_from_slice([checksum, values].map(u64::to_le_bytes).as_flattened());
@@ -97,6 +100,7 @@ impl SpooledRecord {
         let effect = match input.array()? {
             [0] => RowEffect::Nothing,
             [1] => RowEffect::Delete,
+            [3] => RowEffect::Void,
             _ => RowEffect::Put {
                 checksum: u64::from_le_bytes(input.array()?),
                 values: u64::from_le_bytes(input.array()?),

@@ -9,7 +9,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::ports::{LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 use super::spool::{RowEffect, SpooledRecord};
-use super::trial::{VersionDecoder, copy_record};
+use super::trial::VersionDecoder;
 use super::version_clock::VersionClock;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of};
@@ -101,7 +101,7 @@ impl TableLoader {
         let next: TopicOffsets = ends.keys().map(|number| (*number, from.get(number).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
         ports.read_topic(&next, &last.clone(), ends, &mut |number, record| {
-            let mut copy = copy_record(record);
+            let mut copy = record.without_loader_headers();
             if is_undated {
                 copy.add_header(RecordHeaders::FIRST_TIMESTAMP, clock.time(number, record.log_timestamp).to_string());
                 writer.cursor.ledger.versions.newest = Some(clock.newest());
@@ -111,7 +111,7 @@ impl TableLoader {
             *match row.effect {
                 RowEffect::Put { .. } => &mut report.changed,
                 RowEffect::Delete => &mut report.deleted,
-                RowEffect::Nothing => &mut report.rejected,
+                RowEffect::Nothing | RowEffect::Void => &mut report.rejected,
             } += 1;
             writer.push(row.record)?;
             let read = record.fingerprint(plan.sources[usize::from(source.0)].level).map(|read| (number, read));
@@ -156,7 +156,7 @@ impl TableLoader {
             }
             ports.read_topic(&next, &last.clone(), &ends, &mut |number, record| {
                 last.extend(record.fingerprint(self.source_plan().level).map(|read| (number, read)));
-                let mut row = decoder.decode_of_topic(ports, copy_record(record))?;
+                let mut row = decoder.decode_of_topic(ports, record.without_loader_headers())?;
                 let is_later =
                     followed.is_some_and(|it| it.next.get(&number).is_none_or(|next| record.offset >= *next));
                 if is_later && row.effect == RowEffect::Nothing {
@@ -173,14 +173,14 @@ impl TableLoader {
         let allowed = table_of(self.source_plan()).max_rejected;
         // Only `apply` checks `max_rejected` for a topic. Rejected records stay in it, and would block every comparison.
         let is_change = self.is_awaited() && self.staging.is_some_and(|staging| staging.is_served);
-        if is_change && !allowed.allows(rejected, loaded + rejected) {
-            let why = format!(
-                "{}: {rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share",
-                self.source_plan().origin(),
-                loaded + rejected,
-            );
+        let problem = match self.source_plan().row_key() {
+Some(_) => (self.is_awaited() && loaded == 0 && rejected > 0).then(|| format!("none of its {rejected} rows can be used; correct the definitions")),
+None => (is_change && !allowed.allows(rejected, loaded + rejected)).then(|| format!(
+"{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share", loaded + rejected)),
+};
+        if let Some(why) = problem {
             let first = decoder.first_problem.unwrap_or_default().after("; the first: ");
-            return Err(LoadError::Refused(QuotingMessage::new(&why, &first)));
+            return Err(LoadError::Refused(QuotingMessage::new(&why, &first).context(self.source_plan().origin())));
         }
         let deletes_all = mode == LoadMode::Accept || self.starts_over() || enabled(Mutation::T17RetentionDeletes);
         let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::ports::{LoadError, LoaderPorts};
 use super::spool::{RowEffect, SpooledRecord};
 use super::table_of;
-use crate::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
+use crate::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome, checksum};
 
 pub(super) struct VersionDecoder {
     decoder: RecordDecoder,
@@ -23,13 +23,6 @@ pub(super) struct VersionDecoder {
     now: Timestamp,
     /// Why the first dead letter since this was taken is one.
     pub(super) first_problem: Option<InputQuotation>,
-}
-
-/// The record without the headers that only a loader may set.
-pub(super) fn copy_record(record: &RawRecord<'_>) -> TableRecord {
-    let mut headers = record.headers.to_vec();
-    headers.retain(|(name, _)| !RecordHeaders::is_of_loader(name.as_bytes()));
-    TableRecord { key: record.key.map(<[u8]>::to_vec), payload: record.payload.map(<[u8]>::to_vec), headers }
 }
 
 impl<'r> From<&'r TableRecord> for RawRecord<'r> {
@@ -60,14 +53,25 @@ impl VersionDecoder {
     pub(super) fn decode(&mut self, record: TableRecord, origin: u32) -> SpooledRecord {
         let raw = self.next(&record);
         let outcome = self.decoder.record(&raw);
-        let effect = self.decoder.take_version(effect).unwrap_or(RowEffect::Nothing);
-        if effect == RowEffect::Nothing && self.first_problem.is_none() {
+        let effect = self.take_effect(&raw, outcome);
+        if matches!(effect, RowEffect::Nothing | RowEffect::Void) && self.first_problem.is_none() {
             self.first_problem = outcome.and_then(|outcome| self.decoder.explain(&raw, outcome));
         }
         let dated =
             table_of(self.decoder.source_plan()).dated.filter(|_| outcome.is_some_and(RecordOutcome::is_accepted));
         let time = dated.map_or(Timestamp::MIN, |dated| self.decoder.last_event_time() + dated.delay);
         SpooledRecord { key: self.last_key(), effect, origin, time, record }
+    }
+
+    /// That of the record that was decoded last.
+    fn take_effect(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>) -> RowEffect {
+        let of_table = self.decoder.take_version(effect);
+        match self.decoder.changed_row() {
+            None => of_table.unwrap_or(RowEffect::Nothing),
+            Some(row) if row.is_deleted => RowEffect::Delete,
+            Some(_) if matches!(outcome, Some(RecordOutcome::Dead(_))) => RowEffect::Void,
+            Some(_) => RowEffect::Put { checksum: checksum(record), values: 0 },
+        }
     }
 
     /// Like [`Self::decode`], for a record that may have a key of its own and need schemas.
@@ -86,6 +90,11 @@ impl VersionDecoder {
             self.decoder.record(&tombstone);
             self.decoder.take_version(effect);
             row.key = self.last_key();
+        }
+        if self.decoder.source_plan().row_key().is_some() {
+            row.record.payload.take_if(|_| row.effect == RowEffect::Delete);
+            row.record
+                .add_header(RecordHeaders::ROW_KEY, if row.effect == RowEffect::Nothing { &[][..] } else { &row.key });
         }
         Ok(row)
     }

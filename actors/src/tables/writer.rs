@@ -6,6 +6,7 @@ use featuregrid_protocol::table_log::{FirstLoad, LoaderCursor, SegmentHead, Tabl
 use featuregrid_protocol::time::Span;
 
 use super::TableLoader;
+use super::linker::RowLinker;
 use super::ports::{LoadError, LoaderPorts};
 use crate::decode::RecordHeaders;
 
@@ -21,6 +22,10 @@ pub(super) struct SegmentWriter<'a, P> {
     may_end_first_load: bool,
     records: Vec<TableRecord>,
     bytes: usize,
+    /// `None` unless records can replace rows of a source with `row_key`.
+    pub(super) linker: Option<RowLinker>,
+    /// They follow `records`.
+    unlinked: Vec<TableRecord>,
 }
 
 impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
@@ -30,6 +35,8 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
             cursor: loader.head.cursor.clone(),
             stage: loader.staging.filter(|_| loader.has_ledger()).map(|staging| staging.index.0.to_string()),
             may_end_first_load: loader.staging.is_none_or(|staging| !staging.is_served),
+            linker: loader.source_plan().row_key().map(|_| RowLinker::new(loader.head.end)),
+            unlinked: Vec::new(),
             head: &mut loader.head,
             records: Vec::new(),
             bytes: 0,
@@ -41,22 +48,39 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         if let Some(stage) = &self.stage {
             record.add_header(RecordHeaders::STAGE, stage.as_str());
         }
-        if !self.records.is_empty() && self.bytes + record.bytes() > SEGMENT_BYTES {
+        let is_full = |this: &Self| this.bytes + record.bytes() > SEGMENT_BYTES;
+        if self.unlinked.len() == RowLinker::BATCH_RECORDS || is_full(self) {
+            self.link()?;
+        }
+        if !self.records.is_empty() && is_full(self) {
             self.append(false)?;
         }
         self.bytes += record.bytes();
-        self.records.push(record);
+        self.unlinked.push(record);
+        Ok(())
+    }
+
+    fn link(&mut self) -> Result<(), LoadError> {
+        let mut records = std::mem::take(&mut self.unlinked);
+        if let Some(linker) = &mut self.linker {
+            self.bytes -= records.iter().map(TableRecord::bytes).sum::<usize>();
+            records = linker.link(self.ports, records)?;
+            self.bytes += records.iter().map(TableRecord::bytes).sum::<usize>();
+        }
+        self.records.extend(records);
         Ok(())
     }
 
     /// Ends a load, which has reached the end of the source.
     pub(super) fn finish(mut self) -> Result<(), LoadError> {
+        self.link()?;
         let is_new = !self.records.is_empty() || self.cursor != self.head.cursor;
         if is_new || self.lacks_first_load() { self.append(true) } else { Ok(()) }
     }
 
     /// Like [`Self::finish`], where a position without records is not worth a segment.
-    pub(super) fn finish_unless_empty(self) -> Result<(), LoadError> {
+    pub(super) fn finish_unless_empty(mut self) -> Result<(), LoadError> {
+        self.link()?;
         if !self.records.is_empty() || self.lacks_first_load() {
             return self.finish();
         }
@@ -93,6 +117,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
                 Some(_) => return Err(LoadError::Interrupted),
             }
         }
+        self.linker.iter_mut().for_each(|linker| linker.close(&segment.head));
         *self.head = segment.head;
         Ok(())
     }

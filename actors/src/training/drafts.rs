@@ -129,8 +129,8 @@ struct DraftDecoders {
 impl DraftDecoders {
     #[inline]
     fn of(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
-        // The lookups of a record are found by its offset, in order.
-        self.plan.source(partition.source()).filter(|source| source.derived.is_none())?;
+        // The lookups of a record, and the row that it replaces, are found in order.
+        self.plan.source(partition.source()).filter(|source| source.derived.is_none() && source.row_key().is_none())?;
         let new = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0));
         Some(self.used.entry(partition).or_insert_with(|| self.idle.remove(&partition).unwrap_or_else(new)))
     }

@@ -1,6 +1,7 @@
 //! Decodes the records of all partitions with the serving decoder, and puts the rows of queried keys into buckets.
 
 mod batch;
+mod changing_rows;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -23,6 +24,7 @@ use super::queries::{QueryScope, TrainingMode};
 use super::rows::{DuplicateRule, RowBuckets, RowOrigin};
 use super::timeline::EventTimeline;
 use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, RoundingTally};
+use crate::tables::CurrentRows;
 
 /// An error in reading the history or evaluating its queries. A `partition` is a [`Plan::partition_name`].
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -230,6 +232,7 @@ pub struct TrainingHistory {
     retention: RowRetention,
     /// That of the drafters, which have seen each record one time.
     rounding: BTreeMap<SourceId, RoundingTally>,
+    current_rows: BTreeMap<SourceId, CurrentRows>,
 }
 
 impl TrainingHistory {
@@ -245,6 +248,7 @@ impl TrainingHistory {
             partitions: BTreeMap::new(),
             retention: RowRetention { order: EventOrder::Arrival, filter, views, rows },
             rounding: BTreeMap::new(),
+            current_rows: BTreeMap::new(),
         }
     }
 
@@ -303,7 +307,7 @@ impl TrainingHistory {
         let source = self.plan.source(id.source()).ok_or(TrainingHistoryError::UnknownSource(id))?;
         let PartitionStart { cursor, first_offset } = start;
         entry.insert(HistoryPartition {
-            decoder: RecordDecoder::new(Arc::clone(&self.plan), id, cursor.into()),
+            decoder: RecordDecoder::new(Arc::clone(&self.plan), id, cursor.into()).without_row_view(),
             span: PartitionSpan {
                 start: cursor,
                 end: cursor,
@@ -397,6 +401,10 @@ impl TrainingHistory {
         partition.note(offset, applied_at, self.known);
         if let Some(times) = times {
             partition.note_times(offset, times, self.retention.order);
+        }
+        if partition.decoder.changed_row().is_some() {
+            self.retain_change(id, offset, visible_from);
+            return self.spill_if_full().map(|()| outcome);
         }
         partition.open.push((offset, visible_from, is_repeated));
         if partition.decoder.is_full() {

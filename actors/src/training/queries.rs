@@ -318,6 +318,10 @@ impl TrainingQueries {
             let counted = facts.counters.get(&source).into_iter().flat_map(|counters| counters.views.keys().copied());
             Arc::make_mut(&mut self.plan).sources[usize::from(source.0)].past.derived.doubts.extend(counted);
         }
+        // A reply has had all rows, whatever its `as_of` was.
+        if self.scope.has_tokens && !self.scope.has_times && !self.plan.row_views.is_empty() {
+            Arc::make_mut(&mut self.plan).sources.iter_mut().for_each(|it| it.past.versions_from = Timestamp::MIN);
+        }
         if !facts.newest_missing.is_empty() {
             let plan = Arc::make_mut(&mut self.plan);
             for (source, missing) in &facts.newest_missing {

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
@@ -91,7 +92,12 @@ impl<'a> ReplaySchedule<'a> {
     fn visible_rows(&self, number: u32) -> VisibleRows {
         let query = &self.queries.list[number as usize];
         let is_table = self.queries.view_of(query).table.is_some();
+        let source = self.queries.source_of(query);
         match query.cutoff {
+            // Files do not tell when a change was loaded.
+            _ if source.row_key().is_some() && source.past.first_load_end.is_none() => {
+                VisibleRows::HappenedBefore(query.as_of)
+            }
             InternedCutoff::At(time) if !is_table || self.queries.sees_first_load(query) => {
                 VisibleRows::AppliedBy(time)
             }
@@ -151,7 +157,9 @@ impl<'a> ReplaySchedule<'a> {
         row: &Row<'_>,
     ) -> Option<impl Iterator<Item = u32> + use<'s>> {
         let chains = self.find(row.head.view, row.head.hash, row.key)?.chains.clone();
-        let ts = row.head.ts;
+        let plan = &self.queries.plan;
+        let is_change = plan.has_row_key(origin.partition.source()) && !enabled(Mutation::U9ByEventTime);
+        let ts = if is_change { row.head.ts.max(origin.applied_at - Span::TICK) } else { row.head.ts };
         let offset = row.head.place.offset();
         let sees = move |step: &ReplayStep| {
             let cutoff = match step.visible {

@@ -54,6 +54,8 @@ pub(crate) struct LadderShape {
     pub(crate) longest: Option<usize>,
     /// Set if pages have the versions of a row, and neither raw rows nor tiles.
     pub(crate) table: Option<TableShape>,
+    /// Whether it aggregates rows that change.
+    pub(crate) has_retractions: bool,
 }
 
 /// What the pages of a table need of its plan.
@@ -61,6 +63,8 @@ pub(crate) struct LadderShape {
 pub(crate) struct TableShape {
     pub(crate) row: TableRow,
     pub(crate) is_dated: bool,
+    /// Whether a page has only its newest version, which is a whole record.
+    pub(crate) is_row_view: bool,
     /// Whether versions after the newest load do not count towards the limit of versions.
     pub(crate) keeps_rows_ahead: bool,
     ttl: Option<Span>,
@@ -172,11 +176,13 @@ impl LadderShape {
         let table = view.table.clone().map(|row| TableShape {
             row,
             is_dated: dated.is_some(),
+            is_row_view: view.is_row_view(),
             keeps_rows_ahead: dated.is_some() && source.level >= FormatLevel::FOUR,
             ttl: dated.and_then(|it| it.ttl),
         });
         let mut shape = Self {
             row_words: 0,
+            has_retractions: source.row_key().is_some() && table.is_none(),
             levels: plan.levels.clone(),
             lifetime: plan.lifetime && table.is_none(),
             exact: plan.exact,
@@ -237,10 +243,10 @@ impl LadderShape {
         self.tile_start(level, start + quarters.map_or(self.levels[level].hop, |it| it.longest() + it.hop()))
     }
 
-    /// A T by which a page with this newest event has fully expired; never with a lifetime aggregate or versions.
+    /// A T by which a page with this newest event has fully expired; never with a lifetime aggregate or in a table log.
     pub(crate) fn expires_at(&self, newest: Timestamp) -> Timestamp {
         match self.levels.last() {
-            Some(last) if !self.lifetime && self.table.is_none() => {
+            Some(last) if !self.lifetime && self.table.is_none() && !self.has_retractions => {
                 let tile = self.quarters.as_ref().map_or(last.hop, CalendarUnits::longest);
                 newest + last.span + self.slack + tile + EVALUATION_TIME_STEP + Span::TICK
             }

@@ -32,6 +32,8 @@ pub enum CrashPoint {
     BeforeSwitch,
     /// The switch of a backfill is decided, but no snapshot has it.
     AfterSwitch,
+    /// The loader of a table is about to append a segment with records.
+    BeforeSegment,
     /// The loader of a table has appended a segment.
     AfterSegment,
     /// A comparison has read the source of a table, and has appended nothing yet.
@@ -44,7 +46,7 @@ pub enum CrashPoint {
 }
 
 impl CrashPoint {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::InUpload,
         Self::UploadToCas,
         Self::CasToCommit,
@@ -54,6 +56,7 @@ impl CrashPoint {
         Self::InBackfill,
         Self::BeforeSwitch,
         Self::AfterSwitch,
+        Self::BeforeSegment,
         Self::AfterSegment,
         Self::InComparison,
         Self::BeforeDerivedSegment,
@@ -74,6 +77,7 @@ impl CrashPoint {
             Self::InBackfill => "in_backfill",
             Self::BeforeSwitch => "before_switch",
             Self::AfterSwitch => "after_switch",
+            Self::BeforeSegment => "before_segment",
             Self::AfterSegment => "after_segment",
             Self::InComparison => "in_comparison",
             Self::BeforeDerivedSegment => "before_derived_segment",

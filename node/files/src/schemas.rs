@@ -4,5 +4,5 @@
 mod offline;
 mod registry;
 
-pub use self::offline::{OfflineSchemas, read_stored};
+pub use self::offline::{OfflineSchemas, read_stored, stored_for_topic};
 pub use self::registry::{RegistryClient, RegistryLogin, RegistrySettings};

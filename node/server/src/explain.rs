@@ -49,6 +49,9 @@ impl ScanBounds {
     /// After a partition has reached this event time, all events that could count are late.
     fn stop_after(&self) -> Timestamp {
         let source = self.source();
+        if source.row_key().is_some() {
+            return Timestamp::MAX;
+        }
         let earlier = source.past.earlier_rules.iter().map(|rules| rules.lateness_horizon);
         self.to + earlier.fold(source.lateness_horizon(), Ord::max)
     }

@@ -109,7 +109,11 @@ impl NodeTables {
             }
             let outcome = staging.and(loaders.get(&table.source)).and_then(|loader| loader.status().outcome);
             if let Some(Err(LoadError::Refused(why))) = outcome {
-                refusal = Some(why.context(format_args!("table `{}`", table.name)));
+                refusal = Some(why.context(format_args!(
+                    "{} `{}`",
+                    served.source_of(table).noun(),
+                    served.source_of(table).name
+                )));
             }
         }
         refusal

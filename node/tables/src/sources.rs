@@ -74,10 +74,13 @@ impl TableSources {
 /// a renamed one, shares those of the last table of its topic that has any, or else those of the first one.
 fn embedded_source(log: &dyn EventLog, plan: &Plan, table: SourceId) -> Result<SourceId, LogError> {
     let own = &plan.sources[usize::from(table.0)];
-    let shares_topic =
-        |other: &SourcePlan| other.table.is_some() && other.files().is_none() && other.topic == own.topic;
+    let shares_topic = |other: &SourcePlan| {
+        other.topic == own.topic && (other.table.is_some() || own.row_key().is_some() && other.derived.is_none())
+    };
     let sharing = (0..).map(SourceId).zip(&plan.sources).filter(|(_, other)| shares_topic(other));
-    let sharing: Vec<SourceId> = sharing.map(|(id, _)| id).filter(|_| own.level >= FormatLevel::FOUR).collect();
+    let mut sharing: Vec<SourceId> = sharing.map(|(id, _)| id).filter(|_| own.level >= FormatLevel::FOUR).collect();
+    // A source of events reads only its own partitions.
+    sharing.sort_by_key(|source| plan.is_table(*source));
     let ends = log.ends(&log.partitions()?)?;
     let has_records = |source: &&SourceId| ends.0.iter().any(|(it, end)| it.source() == **source && *end > 0);
     let filled = sharing.iter().chain([&table]).rfind(has_records);

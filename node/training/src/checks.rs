@@ -96,7 +96,7 @@ impl HistoryChecks {
                     findings = HistoryFindings { other_imports, served_partial, passes, ..findings };
                 }
             }
-            findings.tables.add(TableLoads::read(plan, reader, &replaced)?.find(plan, spine));
+            findings.tables.add(TableLoads::read(plan, reader, &replaced)?.find(plan, spine, mode));
         }
         Ok(findings)
     }
@@ -135,6 +135,13 @@ impl HistoryChecks {
             "{} rows were served while a new feature had partial coverage; here it has the earlier events too, so their values may differ from the served ones",
             findings.served_partial
         )));
+        if let Some(rows) = Some(&findings.tables.unversioned).filter(|rows| rows.count() > 0) {
+            if self.incomplete != IncompletePolicy::Allow {
+                let advice = "the event history begins too late (pass older changes with --events SOURCE=PATH, or use --incomplete allow)";
+                return Err(anyhow::Error::new(rows.clone()).context(advice));
+            }
+            warnings.push(format!("{rows}; their values have partial_coverage"));
+        }
         let expired = findings.tables.expired_lines();
         if !expired.is_empty() && self.incomplete != IncompletePolicy::Allow {
             bail!("{}, or --incomplete allow", expired.join("\n"));

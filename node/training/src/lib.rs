@@ -53,6 +53,7 @@ use self::results::TrainingResults;
 use self::spill::TemporaryFile;
 use self::spine::{Spine, SpineTooLarge};
 use self::summary::SummaryBuilder;
+pub use self::table_loads::UnversionedRows;
 pub use self::versions::{EarlierPlan, StoredPast};
 
 /// A spine with its feature values.

@@ -271,7 +271,7 @@ struct UnknownTopic {
 
 fn unknown_topic(plan: &Plan, at: usize, known: TrainingMode, facts: &HistoryFacts) -> Option<UnknownTopic> {
     let view = &plan.views[at];
-    if known != TrainingMode::AsKnown || view.table.is_some() {
+    if known != TrainingMode::AsKnown || plan.is_table(view.source) {
         return None;
     }
     let (oldest, _) = facts.views.get(at)?.times?;

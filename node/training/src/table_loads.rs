@@ -1,8 +1,11 @@
 //! What a training set needs to know of the loads of the tables whose history it reads.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
+use anyhow::ensure;
+use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
 use featuregrid_files::past::HistoryReader;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -24,7 +27,14 @@ impl TableLoads {
         let (store, runtime) = reader.store();
         for table in tables {
             // The cluster may have added its sources in another order.
-            if let Some(id) = served.and_then(|served| served.source_id(&table.name)) {
+            if let Some(id) = served.and_then(|served| served.source_id(&plan.source_of(table).name)) {
+                let [own, logged] = [Some(plan.source_of(table)), served.and_then(|it| it.source(id))]
+                    .map(|it| Some(it?.row_key()?.id));
+                let name = &plan.source_of(table).name;
+                ensure!(
+                    own == logged,
+                    "the history of `{name}` was written with another `row_key` or `delete_if`; use those of the cluster, or add --events {name}=PATH"
+                );
                 cursors.insert(table.source, runtime.block_on(TableLog::new(Arc::clone(store), id).refresh())?.cursor);
             }
         }
@@ -36,17 +46,33 @@ impl TableLoads {
         Some(self.0.get(&table)?.first_load?.end)
     }
 
+    /// The time from which the history has all versions of the rows of a source with `row_key`.
+    pub(crate) fn versions_from(&self, plan: &Plan, source: SourceId) -> Timestamp {
+        let cursor = self.0.get(&source).filter(|_| plan.has_row_key(source));
+        cursor.map_or(Timestamp::MIN, |cursor| cursor.first_load.map_or(Timestamp::MAX, |load| load.time))
+    }
+
     pub(crate) fn expired_until(&self, table: SourceId) -> Option<Timestamp> {
         self.0.get(&table)?.expired_until
     }
 
-    pub(crate) fn find(&self, plan: &Plan, spine: &Spine) -> TableFindings {
+    pub(crate) fn find(&self, plan: &Plan, spine: &Spine, mode: TrainingMode) -> TableFindings {
         let mut findings = TableFindings::default();
         for (id, cursor) in &self.0 {
             let source = &plan.sources[usize::from(id.0)];
-            let rows = |time| Some(((source.name.clone(), time), rows_until(plan, spine, *id, time)?));
+            let rows = |time| Some(((source.name.clone(), time), count_rows(plan, spine, *id, |at, _| at <= time)?));
             findings.expired.extend(cursor.expired_until.and_then(rows));
-            let is_undated = source.table.as_ref().is_some_and(|it| it.dated.is_none());
+            let from = self.versions_from(plan, *id);
+            let is_early = |at: Timestamp, cutoff: &VisibilityCutoff| match (mode, cutoff) {
+                (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => false,
+                (TrainingMode::AsKnown, VisibilityCutoff::At(known)) => at.min(*known) < from,
+                (TrainingMode::AsHappened, _) => at < from,
+            };
+            findings
+                .unversioned
+                .0
+                .extend(count_rows(plan, spine, *id, is_early).map(|rows| ((source.name.clone(), from), rows)));
+            let is_undated = !source.has_own_times();
             findings.early.extend(cursor.first_load.filter(|_| is_undated).and_then(|load| rows(load.time)));
         }
         findings
@@ -60,11 +86,39 @@ pub(crate) struct TableFindings {
     expired: BTreeMap<(String, Timestamp), usize>,
     /// An undated table has only later values for them.
     early: BTreeMap<(String, Timestamp), usize>,
+    pub(crate) unversioned: UnversionedRows,
 }
+
+/// The rows of a spine from before the first load of a source with `row_key`, by its name and that time.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct UnversionedRows(BTreeMap<(String, Timestamp), usize>);
+
+impl UnversionedRows {
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.0.values().copied().max().unwrap_or(0)
+    }
+}
+
+impl fmt::Display for UnversionedRows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lines = self.0.iter().map(|((name, time), rows)| match *time {
+Timestamp::MAX => format!("{rows} rows need `{name}`, whose first load has not ended"),
+time => format!("{rows} rows are from before the first load of `{name}` at {time}, which had only the last version of each row"),
+});
+        f.write_str(&lines.collect::<Vec<_>>().join("; "))
+    }
+}
+
+impl std::error::Error for UnversionedRows {}
 
 impl TableFindings {
     pub(crate) fn add(&mut self, other: Self) {
-        for (own, other) in [(&mut self.expired, other.expired), (&mut self.early, other.early)] {
+        for (own, other) in [
+            (&mut self.expired, other.expired),
+            (&mut self.early, other.early),
+            (&mut self.unversioned.0, other.unversioned.0),
+        ] {
             other.into_iter().for_each(|(table, rows)| *own.entry(table).or_default() += rows);
         }
     }
@@ -84,11 +138,18 @@ impl TableFindings {
     }
 }
 
-/// The number of rows that read the table at `time` or earlier, if there are any.
-fn rows_until(plan: &Plan, spine: &Spine, table: SourceId, time: Timestamp) -> Option<usize> {
+/// The number of rows that read the table too early, if there are any.
+fn count_rows(
+    plan: &Plan,
+    spine: &Spine,
+    table: SourceId,
+    is_early: impl Fn(Timestamp, &VisibilityCutoff) -> bool,
+) -> Option<usize> {
     let mut reads = spine.reads(plan);
     reads.retain(|_, view| plan.views[*view].source == table);
-    let rows =
-        spine.rows.iter().filter(|row| reads.keys().any(|read| row.query(*read).is_some_and(|(at, _)| at <= time)));
+    let rows = spine
+        .rows
+        .iter()
+        .filter(|row| reads.keys().any(|read| row.query(*read).is_some_and(|(at, cutoff)| is_early(at, cutoff))));
     Some(rows.count()).filter(|rows| *rows > 0)
 }

@@ -81,7 +81,7 @@ fn begin(
             own.map(|view| prepared(view, 0, index, &partitions)).collect()
         }
         None => {
-            let views = || target.views.iter().filter(|view| view.is_backfilled_at(index));
+            let views = || target.served_views().filter(|view| view.is_backfilled_at(index));
             for partition in at.offsets.0.keys() {
                 partitions.entry(*partition).or_insert(PartitionBackfill::from_offset(0));
             }
@@ -118,7 +118,12 @@ fn begin(
         }
     }
     for table in views.iter().filter(|view| view.table.is_some()) {
-        plan.sources[usize::from(table.source.0)].past.unserved_stages.insert(index);
+        let source = &mut plan.sources[usize::from(table.source.0)];
+        if table.is_row_view() {
+            // After a cancelled attempt, any of its settings may have changed.
+            *source = SourcePlan { past: source.past.clone(), ..target.source_of(table).clone() };
+        }
+        source.past.unserved_stages.insert(index);
     }
     let imported = target.sources.iter().filter_map(|source| source.past.import.as_ref()).map(ImportedPast::rows);
     let longest = at.offsets.0.values().copied().chain(imported).max().unwrap_or(0);
@@ -131,7 +136,7 @@ fn begin(
         request,
         target,
         views,
-        first_view: plan.views.len(),
+        first_view: plan.served_views().count(),
         partitions,
     }));
     Ok(plan)

@@ -326,8 +326,11 @@ impl ChangeCollector {
     }
 
     fn tables(&mut self, old: &Plan, new: &Plan) {
+        for rows in old.row_views.iter().filter(|rows| new.view(&rows.name).is_none()) {
+            self.add(ChangeKind::Removed, format!("source {}", old.source_of(rows).name), ChangeEffect::StateDeleted);
+        }
         for table in new.tables() {
-            let subject = format!("table {}", table.name);
+            let subject = format!("{} {}", new.source_of(table).noun(), new.source_of(table).name);
             let Some(before) = old.view(&table.name) else {
                 self.add(ChangeKind::Added, subject, ChangeEffect::Load);
                 continue;
@@ -337,7 +340,10 @@ impl ChangeCollector {
                 ChangeEffect::Load
             } else if before.ladders != table.ladders {
                 ChangeEffect::Backfill(Timestamp::MIN)
-            } else if was.format != is.format || was.table != is.table || !before.results().eq(table.results()) {
+            } else if was.format != is.format
+                || was.table != is.table && !table.is_row_view()
+                || !before.results().eq(table.results())
+            {
                 ChangeEffect::Immediate
             } else {
                 continue;

@@ -4,6 +4,7 @@
 //! `constant` parses numbers; `canonical`
 //! computes ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
 //! `wide` finds the expressions that need 38 digits. `derived_source` orders those sources, and `lookups` resolves one.
+//! `row_key` has the rules for changing rows.
 
 mod canonical;
 mod constant;
@@ -14,6 +15,7 @@ mod joined;
 mod ladder;
 mod lookups;
 mod planning;
+mod row_key;
 mod sequence;
 mod service;
 mod sink;
@@ -36,7 +38,7 @@ use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
-use crate::plan::{ObjectKind, Plan, SourcePast, SourcePlan, ViewPlan};
+use crate::plan::{ObjectKind, Plan, RowKeyPlan, SourcePast, SourcePlan, TablePlan, ViewPlan};
 use crate::time::Span;
 
 /// Returns `None` if a required part is missing. Errors are added to `errors`.
@@ -57,7 +59,11 @@ pub(super) fn plan(
     let is_derived = |at: usize| sources[at].is_some_and(|source| source.derived.is_some());
     let mut resolved = Vec::new();
     for &(at, view) in placed.iter().filter(|(at, _)| !is_derived(*at)) {
-        resolved.extend(view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors));
+        let Some(own) = view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors) else { continue };
+        if sources[at].is_some_and(|source| source.row_key().is_some()) {
+            row_key::check_view(view, &own, errors);
+        }
+        resolved.push(own);
     }
     let origin = table::PlanOrigin { previous, index, backfill };
     let tables = (0..)
@@ -73,11 +79,12 @@ pub(super) fn plan(
     let plans = (0..).map(SourceId).zip(&sources).map(|(id, draft)| {
         let before = previous.and_then(|plan| plan.source(id));
         let Some(draft) = draft else {
-            let pending =
-                |it: &SourcePlan| SourcePlan { past: SourcePast { is_pending: true, ..it.past.clone() }, ..it.clone() };
-            return before.filter(|it| may_be_absent(it)).map(pending);
+            return before.filter(|it| may_be_absent(it)).map(absent);
         };
-        source_plan(draft, origin.past_of(id))
+        let key = row_key::resolve(draft, &mut fields[usize::from(id.0)], errors);
+        let plan = source_plan(draft, key, origin.past_of(id))?;
+        before.inspect(|before| row_key::check_unchanged(draft, &plan, before, errors));
+        Some(plan)
     });
     let mut plans: Vec<Option<SourcePlan>> = plans.collect();
     if plans.iter().enumerate().any(|(at, plan)| plan.is_none() && !is_derived(at)) {
@@ -106,8 +113,10 @@ pub(super) fn plan(
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
     let project = draft.project.as_ref().map(|project| project.value.clone()).unwrap_or_default();
     let backfills = previous.map(|previous| previous.backfills.after_end(false)).unwrap_or_default();
+    let row_views = (0..).map(SourceId).zip(&sources).filter_map(|(id, it)| table::row_view(&project, id, it, origin));
     let mut plan = Plan {
         index,
+        row_views: row_views.collect(),
         project,
         sources,
         views,
@@ -183,6 +192,11 @@ fn may_be_absent(source: &SourcePlan) -> bool {
     source.past.is_pending || source.has_segments()
 }
 
+fn absent(source: &SourcePlan) -> SourcePlan {
+    let was_removed = source.past.was_removed || !source.past.is_pending;
+    SourcePlan { past: SourcePast { is_pending: true, was_removed, ..source.past.clone() }, ..source.clone() }
+}
+
 /// A topic belongs to one source, so that its records are decoded once and have one lateness rule.
 fn check_topics(known: &[SourcePlan], sources: &[Option<&SourceDraft>], errors: &mut ErrorCollector) {
     let pending = known
@@ -208,8 +222,8 @@ fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut 
     let word = view.source.as_ref()?;
     let names = || sources.iter().flatten().map(|source| source.name.value.as_str());
     let found = sources.iter().position(|source| source.is_some_and(|source| source.name.value == word.value));
-    if found.and_then(|at| sources[at]).is_some_and(|source| source.table.is_some()) {
-        let advice = "a feature view aggregates events; read the table itself, or in a joined view";
+    if found.and_then(|at| sources[at]).is_some_and(SourceDraft::is_readable_table) {
+        let advice = "a feature view aggregates events; read the table itself, or in a joined view, or declare its topic as a source with `row_key`";
         errors.add(word.at, format!("{} is a table, and {advice}", quoted(&word.value)));
         return None;
     }
@@ -221,7 +235,7 @@ fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut 
     found
 }
 
-fn source_plan(draft: &SourceDraft, past: SourcePast) -> Option<SourcePlan> {
+fn source_plan(draft: &SourceDraft, row_key: Option<RowKeyPlan>, past: SourcePast) -> Option<SourcePlan> {
     let declared = |field: &super::draft::FieldDraft| match &field.origin {
         super::draft::FieldOrigin::Path(field) => Some(field.clone()),
         super::draft::FieldOrigin::Computed(_) => None,
@@ -243,7 +257,7 @@ fn source_plan(draft: &SourceDraft, past: SourcePast) -> Option<SourcePlan> {
         undated: draft.undated,
         level: FormatLevel::NEWEST,
         dedup_window: draft.dedup_window.map(|window| window.value),
-        table: draft.table.as_ref().map(|table| table.plan.clone()),
+        table: draft.table.as_ref().map(|table| TablePlan { row_key, ..table.plan.clone() }),
         derived: None,
         past,
     })

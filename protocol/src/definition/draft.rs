@@ -1,11 +1,12 @@
 //! The draft: a syntax-checked definitions file with locations and unresolved names. Invalid parts are reported and
-//! omitted. `source`, `derived_source`, `table`, `field`, `list`, `view`, `window`, `joined` and `sink` parse their
-//! sections.
+//! omitted. `source`, `derived_source`, `row_key`, `table`, `field`, `list`, `view`, `window`, `joined` and `sink`
+//! parse their sections.
 
 pub(super) mod derived_source;
 mod field;
 mod format;
 mod list;
+mod row_key;
 pub(super) mod joined;
 pub(super) mod sink;
 mod source;
@@ -43,7 +44,7 @@ pub(super) struct DefinitionsDraft {
 impl DefinitionsDraft {
     /// The names of the feature views and the tables.
     pub(super) fn view_names(&self) -> impl Iterator<Item = &str> + Clone {
-        let tables = self.sources.iter().flatten().filter(|source| source.table.is_some()).map(|table| &table.name);
+        let tables = self.sources.iter().flatten().filter(|source| source.is_readable_table()).map(|table| &table.name);
         self.views.iter().flatten().map(|view| &view.name).chain(tables).map(|name| name.value.as_str())
     }
 }
@@ -79,6 +80,17 @@ pub(super) struct SourceDraft {
     pub(super) derived: Option<derived_source::DerivedSourceDraft>,
 }
 
+impl SourceDraft {
+    pub(super) fn row_key(&self) -> Option<&[LocatedText]> {
+        self.table.as_ref()?.row_key.as_deref()
+    }
+
+    /// Whether it is declared under `tables`.
+    pub(super) fn is_readable_table(&self) -> bool {
+        self.table.is_some() && self.row_key().is_none()
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct FieldDraft {
     pub(super) name: LocatedText,
@@ -108,7 +120,7 @@ pub(super) struct ViewDraft {
     pub(super) entity: Option<LocatedText>,
     pub(super) source: Option<LocatedText>,
     pub(super) filter: Option<SyntaxTree>,
-    pub(super) max_age: Option<Span>,
+    pub(super) max_age: Option<LocatedValue<Span>>,
     pub(super) missing: MissingPolicy,
     /// How long state is kept after an entity's last event.
     pub(super) ttl: Option<LocatedValue<Span>>,

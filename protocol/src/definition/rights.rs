@@ -86,12 +86,18 @@ impl ChangeRights<'_> {
     /// The rows of a table, the events of a derived source and the dead letters of a sink outlast them, and go with the
     /// name. `history` has the oldest plan first.
     pub fn check_former_names(self, history: &[&Plan], target: &Plan) -> Result<(), String> {
-        let tables = target.tables().map(|table| (ObjectKind::View, &table.name));
+        let tables = target.tables().map(|table| match table.is_row_view() {
+            true => (ObjectKind::Source, &target.source_of(table).name),
+            false => (ObjectKind::View, &table.name),
+        });
         let derived = target.declared_derived().map(|(source, _)| (ObjectKind::Source, &source.name));
         for (kind, name) in tables.chain(derived).chain(target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name)))
         {
             let last = history.iter().rev().find_map(|&plan| match kind {
                 ObjectKind::Sink => plan.sink(name).map(|_| plan),
+                ObjectKind::Source if plan.has_row_key(plan.source_id(name)?) => {
+                    plan.table_of(plan.source_id(name)?).map(|_| plan)
+                }
                 ObjectKind::Source => plan.declaring(plan.source_id(name)?).next(),
                 _ => plan.has_table(name).then_some(plan),
             });

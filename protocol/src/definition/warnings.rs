@@ -9,13 +9,15 @@ use crate::plan::{
     PathStep, Plan, RecordPart, ServiceResult, SourcePlan, ViewPlan,
 };
 
+const DEBEZIUM_TIMES: [&str; 3] = ["ts_ms", "ts_us", "ts_ns"];
+
 /// One sentence for each doubtful field or sink.
 #[must_use]
 pub fn warnings(plan: &Plan) -> Vec<String> {
     let mut found = BTreeSet::new();
     for view in &plan.views {
         let source = plan.source_of(view);
-        found.extend(counted_snapshot(source, view));
+        found.extend(counted_snapshot(source, view).filter(|_| source.row_key().is_none()));
         found.extend(view.features.iter().filter_map(|feature| unused_default(view, feature)));
         for (slot, of) in expressions(view).flat_map(Expression::inputs) {
             let field = &source.fields[slot];
@@ -30,6 +32,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
         }
     }
     found.extend(deprecated_uses(plan));
+    found.extend(plan.row_views.iter().flat_map(|rows| doubts_about_rows(plan.source_of(rows), rows)));
     found.extend(plan.tables().filter_map(|table| undeletable(plan.source_of(table), table)));
     for source in plan.sources.iter().filter(|source| source.derived.is_none()) {
         for field in source.slots() {
@@ -80,11 +83,25 @@ fn unused_default(view: &ViewPlan, feature: &FeaturePlan) -> Option<String> {
 /// A tombstone has only the key of its record.
 fn undeletable(source: &SourcePlan, table: &ViewPlan) -> Option<String> {
     let is_in_payload = |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from == RecordPart::Payload);
-    let (name, _) = table.keys.iter().find(|(_, key)| is_in_payload(key)).filter(|_| !source.topic.is_empty())?;
+    let (name, _) = table
+        .keys
+        .iter()
+        .find(|(_, key)| is_in_payload(key))
+        .filter(|_| !source.topic.is_empty() && !table.is_row_view())?;
     Some(format!(
         "table `{}`: a tombstone has no payload, so it cannot delete a row; write `{name}: {{ from: key }}`",
         table.name
     ))
+}
+
+fn doubts_about_rows(source: &SourcePlan, rows: &ViewPlan) -> impl Iterator<Item = String> {
+    let is_outside = |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from != RecordPart::Key);
+    let key = rows.keys.iter().find(|(_, key)| is_outside(key)).map(|(name, _)| format!(
+"`{name}` of `row_key` is not in the key of the record, so a tombstone may not find its row, and changes in different partitions have no order; read it with `from: key`"));
+    let time = source.event_timestamp.path.last().and_then(PathStep::name);
+    let time = time.filter(|name| DEBEZIUM_TIMES.iter().any(|it| name.ends_with(it))).map(|name| format!(
+"`{name}` is the time of the change or snapshot, so with `row_key` each of them moves the row to the present; use a column such as `created_at` as `event_timestamp`"));
+    key.into_iter().chain(time).map(|doubt| format!("source `{}`: {doubt}", source.name))
 }
 
 /// Debezium dates the rows of a snapshot (`op` is `r`) with the time of the snapshot, and each snapshot repeats them.
@@ -92,12 +109,12 @@ fn counted_snapshot(source: &SourcePlan, view: &ViewPlan) -> Option<String> {
     let [.., PathStep::Name(parent), PathStep::Name(time)] = source.event_timestamp.path.as_slice() else {
         return None;
     };
-    if parent != "source" || !matches!(time.as_str(), "ts_ms" | "ts_us" | "ts_ns") {
+    if parent != "source" || !DEBEZIUM_TIMES.contains(&time.as_str()) {
         return None;
     }
     let op = source.fields.iter().position(|field| field.path.last().and_then(PathStep::name) == Some("op"))?;
     (view.filter.as_ref().and_then(|filter| truth_for_snapshot(filter, op)) != Some(false)).then(|| format!(
-        "feature view `{}` counts the rows of Debezium's snapshot as new events, at the time of each snapshot; write `where: {} == \"c\"`",
+        "feature view `{}` counts the rows of Debezium's snapshot as new events, at the time of each snapshot; write `where: {} == \"c\"`, or follow the changes of rows with `row_key`",
         view.name, source.fields[op].name
     ))
 }

@@ -69,15 +69,6 @@ impl BackfillLog {
         }
         log
     }
-
-    /// Moves positions past the backfills that have ended, so that replicas agree on them.
-    pub fn pass_ended(&self, positions: &mut PartitionPositions) {
-        for (partition, last) in &self.ended.0 {
-            if positions.get(partition).is_none_or(|position| position.next < *last) {
-                positions.insert(*partition, PartitionPosition::start(*last));
-            }
-        }
-    }
 }
 
 /// A running backfill.
@@ -173,10 +164,10 @@ impl BackfillPlan {
         self.views.iter().any(|view| view.source == source)
     }
 
-    /// Whether it loads this table anew. The served rows then no longer follow their source.
+    /// Whether it loads the table of this view anew. The served rows then no longer follow their source.
     #[must_use]
     pub fn stages(&self, view: &ViewPlan) -> bool {
-        view.table.is_some() && self.reads(view.source)
+        self.views.iter().any(|prepared| prepared.table.is_some() && prepared.source == view.source)
     }
 
     /// The id that a prepared view has after the switch.
@@ -193,6 +184,7 @@ impl BackfillPlan {
             project: self.target.project.clone(),
             sources: self.target.sources_as_under(in_force),
             views: self.views.clone(),
+            row_views: Vec::new(),
             services: Vec::new(),
             coverage: Vec::new(),
             sinks: Vec::new(),
@@ -265,28 +257,28 @@ impl Plan {
     pub fn needs_backfill(&self, served: &Self) -> bool {
         self.sources.len() > served.sources.len()
             || self.sources.iter().any(|source| source.past.derived.fill == Some(self.index))
-            || self.views.iter().any(|view| view.is_backfilled_at(self.index))
+            || self.served_views().any(|view| view.is_backfilled_at(self.index))
     }
 
     /// The views that have state, by the view index of rows: the served ones, then the prepared ones.
     pub fn all_views(&self) -> impl Iterator<Item = &ViewPlan> + Clone {
-        self.views.iter().chain(self.backfill().into_iter().flat_map(|backfill| &backfill.views))
+        self.served_views().chain(self.backfill().into_iter().flat_map(|backfill| &backfill.views))
     }
 
     /// The view with this index among [`Self::all_views`], and the source as that view sees it.
     #[must_use]
     pub fn view_of_rows(&self, index: usize) -> Option<(&ViewPlan, &SourcePlan)> {
-        if let Some(view) = self.views.get(index) {
+        if let Some(view) = self.views.get(index).or_else(|| self.row_views.get(index - self.views.len())) {
             return Some((view, self.source_of(view)));
         }
         let backfill = self.backfill()?;
-        backfill.views.get(index - self.views.len()).map(|view| (view, backfill.target.source_of(view)))
+        backfill.views.get(index - backfill.first_view).map(|view| (view, backfill.target.source_of(view)))
     }
 
     /// The view index of the trigger rows of the first sink.
     #[must_use]
     pub fn first_trigger(&self) -> usize {
-        self.views.len() + self.backfill().map_or(0, |backfill| backfill.views.len())
+        self.views.len() + self.row_views.len() + self.backfill().map_or(0, |backfill| backfill.views.len())
     }
 }
 

@@ -61,7 +61,8 @@ impl Plan {
     #[must_use]
     pub fn whole_from(&self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
         let since = view.ladders[feature.ladder].columns[feature.column].since;
-        feature.whole_after(self.newest_missing(view.source, since).max(self.partial_lookups_until(view, feature)))
+        let missing = self.newest_missing(view.source, since).max(self.partial_lookups_until(view, feature));
+        feature.whole_after(missing).max(self.source_of(view).past.versions_from)
     }
 
     /// The time of the newest event that the columns of a source lack that began at `since`: [`Timestamp::MIN`] if they

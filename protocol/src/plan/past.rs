@@ -23,10 +23,14 @@ pub struct SourcePast {
     pub newest_deleted: Timestamp,
     /// The definitions in force do not declare the source: a backfill has added it, or it was removed.
     pub is_pending: bool,
+    /// Whether earlier definitions have declared a pending source.
+    pub was_removed: bool,
     /// The backfills of a table that have not switched. The records that were staged for them do not count.
     pub unserved_stages: BTreeSet<ControlIndex>,
     /// For a training set, the offset after the first load of a table whose history it reads. Earlier rows count as happened.
     pub first_load_end: Option<Offset>,
+    /// For a training set, the time of that load if the source has `row_key`. Earlier versions of its rows are unknown.
+    pub versions_from: Timestamp,
     /// For a training set, the end of each partition at the first start. Earlier events are known from their own time.
     pub backlog_ends: BTreeMap<u32, Offset>,
     /// For a training set, the columns or schemas that the records of its history had before, oldest first.
@@ -50,8 +54,10 @@ impl Default for SourcePast {
             clock_floor: Timestamp::MIN,
             newest_deleted: Timestamp::MIN,
             is_pending: false,
+            was_removed: false,
             unserved_stages: BTreeSet::new(),
             first_load_end: None,
+            versions_from: Timestamp::MIN,
             backlog_ends: BTreeMap::new(),
             derived: DerivedPast::default(),
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{FieldPlan, FieldSlot, ListType, Plan, RecordPart, ResultType, RowShare, SourcePlan, ViewPlan};
+use super::{FieldPlan, FieldSlot, ListType, Plan, RecordPart, ResultType, RowKeyPlan, RowShare, SourcePlan, ViewPlan};
 use crate::expression::{Expression, ValueType};
 use crate::ids::{PartitionId, SourceId};
 use crate::limits::{
@@ -29,6 +29,7 @@ pub struct TablePlan {
     pub max_missing: RowShare,
     /// The share of the rows of the source that a load may reject.
     pub max_rejected: RowShare,
+    pub row_key: Option<RowKeyPlan>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,6 +181,18 @@ impl SourcePlan {
         }
     }
 
+    /// Whether its records have an event timestamp, unlike those of an undated table.
+    #[must_use]
+    pub fn has_own_times(&self) -> bool {
+        self.table.as_ref().is_none_or(|table| table.dated.is_some() || table.row_key.is_some())
+    }
+
+    /// What the definitions call it.
+    #[must_use]
+    pub fn noun(&self) -> &'static str {
+        if self.table.is_some() && self.row_key().is_none() { "table" } else { "source" }
+    }
+
     /// Whether a loader writes its log to the object store, as for tables and derived sources.
     #[must_use]
     pub fn has_segments(&self) -> bool {
@@ -213,9 +226,15 @@ impl Plan {
         self.sources.iter().filter(|source| !source.has_segments())
     }
 
-    /// The views of the tables that the definitions declare.
+    /// The views of the tables that the definitions declare, with the row views.
     pub fn tables(&self) -> impl Iterator<Item = &ViewPlan> {
-        self.views.iter().filter(|view| view.table.is_some())
+        self.served_views().filter(|view| view.table.is_some())
+    }
+
+    /// The one of [`Self::tables`] that has the rows of a source.
+    #[must_use]
+    pub fn table_of(&self, source: SourceId) -> Option<&ViewPlan> {
+        self.tables().find(|table| table.source == source)
     }
 
     /// The tables that are loaded: those in force, and those that a running backfill adds. Each comes with its

@@ -45,12 +45,18 @@ pub fn row_words(checksum: u64, packed: &[u8]) -> impl Iterator<Item = i64> {
         .chain(rest.chunks(8).map(word))
 }
 
+/// What was passed to [`row_words`], with the zeros that fill the last word.
+#[must_use]
+pub fn packed_bytes(words: &[u64]) -> Vec<u8> {
+    words.iter().skip(1).flat_map(|word| word.to_le_bytes()).collect()
+}
+
 /// The value of each field.
 ///
 /// # Errors
 /// The words are not those of a row with these fields.
 pub fn unpack_values(row: &TableRow, words: &[u64]) -> Result<Vec<Value>, CorruptState> {
-    let bytes: Vec<u8> = words.iter().skip(1).flat_map(|word| word.to_le_bytes()).collect();
+    let bytes = packed_bytes(words);
     let input = &mut ByteReader(&bytes);
     let values = row.fields.iter().map(|field| take_value(field.value.result_type(), input));
     let values = values.collect::<Result<_, _>>()?;

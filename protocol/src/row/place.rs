@@ -20,6 +20,10 @@ const _: () = assert!(RECORD_ROWS_MAX <= 1 << ROW_BITS);
 pub struct RowPlace(u64);
 
 impl RowPlace {
+    /// In a source with `row_key`, the numbers of the row that a record replaces, and of its own (PROTOCOLS U R3).
+    pub const RETRACTION: usize = 0;
+    pub const ADDITION: usize = 1;
+
     /// The only row of a record.
     #[inline]
     #[must_use]
@@ -45,6 +49,12 @@ impl RowPlace {
     #[must_use]
     pub const fn row(self) -> Option<u64> {
         if self.0 & EXPLODED == 0 { None } else { Some(self.0 % (1 << ROW_BITS)) }
+    }
+
+    /// Meaningful only in a source with `row_key`.
+    #[must_use]
+    pub fn is_retraction(self) -> bool {
+        self.row() == Some(Self::RETRACTION as u64)
     }
 
     /// The stored form, which has the same order.

@@ -17,7 +17,7 @@ use crate::decode::typed::{RecordCells, RequiredCells};
 use crate::expression::{CompiledExpression, ExpressionCell, ExpressionInputs};
 
 /// What Debezium sends instead of a large value that an update has not changed.
-const UNAVAILABLE: &str = "__debezium_unavailable_value";
+pub(in crate::decode) const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::decode) enum RowChange<'a> {

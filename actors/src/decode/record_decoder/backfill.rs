@@ -21,7 +21,9 @@ impl RecordDecoder {
         start: PartitionPosition,
     ) -> Self {
         let mut decoder = Self::new(Arc::new(backfill.decoding_plan(in_force)), partition, start);
-        decoder.projectors.iter_mut().for_each(|projector| projector.index += backfill.first_view as u16);
+        let row_view = decoder.row_key.iter_mut().flat_map(|it| &mut it.row_view);
+        let indexes = decoder.projectors.iter_mut().map(|projector| &mut projector.index).chain(row_view);
+        indexes.for_each(|index| *index += backfill.first_view as u16);
         decoder
     }
 
@@ -39,7 +41,7 @@ impl RecordDecoder {
 
     pub(super) fn prepare(&mut self, record: &RawRecord<'_>, outcome: RecordOutcome, max_before: Timestamp) {
         // The size of the rows depends on the views, so the prepared ones judge that for themselves.
-        let is_event = outcome.is_accepted() || outcome == RecordOutcome::Dead(DeadReason::TooLarge);
+        let is_event = self.is_archived(outcome) || outcome == RecordOutcome::Dead(DeadReason::TooLarge);
         let Some(prepared) = self.prepared.as_mut().filter(|_| is_event) else { return };
         prepared.position.max = max_before;
         std::mem::swap(&mut prepared.open.rows, &mut self.open.rows);

@@ -56,7 +56,10 @@ impl RecordDecoder {
         if record.offset < self.position.next {
             return None;
         }
-        let Some((id, is_key)) = decoder.missing(record) else { return self.prepared.as_ref()?.missing_schema(record) };
+        let of_replaced = || decoder.missing(&(&self.row_key.as_ref().and_then(|_| record.replaced())?.record).into());
+        let Some((id, is_key)) = decoder.missing(record).or_else(of_replaced) else {
+            return self.prepared.as_ref()?.missing_schema(record);
+        };
         let source = self.source_plan();
         Some(NeededSchema {
             source: self.partition.source(),

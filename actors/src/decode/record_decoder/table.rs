@@ -27,7 +27,7 @@ impl RecordDecoder {
         let own_time = if self.dated_rows().is_some() {
             self.event_time(&fields)
         } else {
-            let time = earlier_time(record).unwrap_or_else(|| undated_time(record.log_timestamp));
+            let time = record.headers.first_timestamp().unwrap_or_else(|| undated_time(record.log_timestamp));
             fields[time_slot] = DecodedField::Time { count: time.0, unit: TimeUnit::Micros };
             Some(time)
         };
@@ -75,7 +75,7 @@ impl RecordDecoder {
     }
 
     /// Whether the record was staged for a backfill that has not switched (PROTOCOLS T R11).
-    fn is_unserved(&self, record: &RawRecord<'_>) -> bool {
+    pub(super) fn is_unserved(&self, record: &RawRecord<'_>) -> bool {
         let stage = record.headers.number(RecordHeaders::STAGE).map(ControlIndex);
         stage.is_some_and(|stage| self.source_plan().past.unserved_stages.contains(&stage))
     }
@@ -137,21 +137,20 @@ impl RecordDecoder {
 
     /// The canonical key of the last record of a table. A rejected record may have one too.
     pub(crate) fn last_row_key(&self) -> Option<&[u8]> {
+        if self.row_key.is_some() {
+            return self.changed_row().map(|row| &row.key[..]);
+        }
         self.projectors.first().map(|projector| &projector.key[..]).filter(|key| !key.is_empty())
     }
 }
 
 /// A record of a file may have no timestamp.
-fn undated_time(log_timestamp: Timestamp) -> Timestamp {
+pub(super) fn undated_time(log_timestamp: Timestamp) -> Timestamp {
     if log_timestamp == Timestamp::MAX { Timestamp(0) } else { log_timestamp }
 }
 
-fn earlier_time(record: &RawRecord<'_>) -> Option<Timestamp> {
-    Timestamp::parse(str::from_utf8(record.headers.last(RecordHeaders::FIRST_TIMESTAMP)?).ok()?).ok()
-}
-
 /// Stored in pages. A record has the same checksum in its source and in the table log.
-fn checksum(record: &RawRecord<'_>) -> u64 {
+pub(crate) fn checksum(record: &RawRecord<'_>) -> u64 {
     // For short records, a copy costs much less than the state of a streaming hash.
     let mut all = SmallVec::<[u8; 512]>::new();
     let mut add = |bytes: Option<&[u8]>| {

@@ -86,6 +86,7 @@ fn plan() -> Arc<Plan> {
         services: vec![],
         coverage: Vec::new(),
         sinks: Vec::new(),
+        row_views: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
         metadata: Default::default(),

@@ -321,6 +321,7 @@ pub(super) fn plan(index: u64, source: SourcePlan, views: Vec<ViewPlan>) -> Arc<
         services: Vec::new(),
         coverage: Vec::new(),
         sinks: Vec::new(),
+        row_views: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
         metadata: Default::default(),

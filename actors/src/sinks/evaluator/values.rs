@@ -60,7 +60,7 @@ impl SinkEvaluator {
     /// would show rows of a table that came after the event.
     #[must_use]
     pub fn lookup_time(&self, view: &SinkView, record: &SinkRecord) -> Timestamp {
-        let has_table = || self.plan.stored_views(view.view).any(|view| view.table.is_some());
+        let has_table = || self.plan.stored_views(view.view).any(|view| self.plan.is_table(view.source));
         match record.values[self.sink.columns - 1] {
             Value::Int(time)
                 if record.event.is_some() && !record.is_correction && !self.sink.is_cache() && has_table() =>

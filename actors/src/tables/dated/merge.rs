@@ -7,14 +7,13 @@ use featuregrid_protocol::table_log::{LoadReport, PathHash, TableLedger, TableRe
 use featuregrid_protocol::time::Timestamp;
 
 use super::scope::LoadScope;
-use crate::decode::RecordHeaders;
+use crate::decode::{RawRecord, RecordHeaders};
 use crate::listing::path_below;
 use crate::tables::compare::deletion;
 use crate::tables::ports::{LoadError, RecordSort};
 use crate::tables::spool::{KeyVisitor, RowEffect, SpooledRecord, record_bytes};
 use crate::tables::survey::SurveyedFile;
 use crate::tables::ties::TieBreaker;
-use crate::tables::trial::copy_record;
 use crate::tables::{TableLoader, table_of};
 
 pub(super) struct VersionMerge<'a, S> {
@@ -261,7 +260,8 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         if is_done || logged.time < self.scope.times.oldest {
             return Ok(());
         }
-        let mut record = restored.map_or_else(|| deletion(&logged.key), |row| copy_record(&(&row.record).into()));
+        let mut record =
+            restored.map_or_else(|| deletion(&logged.key), |row| RawRecord::from(&row.record).without_loader_headers());
         record.add_header(RecordHeaders::WITHDRAWS, (logged.time - self.scope.dated.delay).0.to_string());
         self.push(&record)
     }

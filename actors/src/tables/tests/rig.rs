@@ -1,4 +1,4 @@
-//! A table `t` of files in memory, with its table log and one shard.
+//! A table `t` of files or of a topic in memory, with its table log and one shard.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeId;
@@ -20,7 +21,7 @@ use serde_json::Value as Json;
 use crate::decode::{RawRecord, RecordDecoder};
 use crate::listing::{FolderListing, SourceFile};
 use crate::schemas::NeededSchema;
-use crate::shard::{Shard, StoredKey};
+use crate::shard::{RecordQuery, Shard, StoredKey, StoredRow};
 use crate::tables::{
     FileShape, LoadError, LoadMode, LoaderPorts, TableLoader, TopicFingerprints, TopicOffsets, TopicState,
 };
@@ -41,6 +42,9 @@ pub(super) struct TableRig {
     /// From files and from the log.
     pub(super) rows_read: Cell<usize>,
     writes: u64,
+    pub(super) topic: Vec<TableRecord>,
+    /// The offsets that each request for stored records has needed.
+    pub(super) awaited: RefCell<Vec<Offset>>,
     /// The size of the file `growing`.
     pauses: Cell<u64>,
 }
@@ -66,7 +70,7 @@ impl TableRig {
         Self::of(plan)
     }
 
-    fn of(plan: Plan) -> Self {
+    pub(super) fn of(plan: Plan) -> Self {
         let plan = Arc::new(plan);
         let mut shard = Shard::new(Arc::clone(&plan));
         shard.add_range(RangeId::WHOLE, [(PARTITION, PartitionPosition::start(0))].into());
@@ -77,6 +81,8 @@ impl TableRig {
             shard: shard.into(),
             rows_read: 0.into(),
             writes: 0,
+            topic: Vec::new(),
+            awaited: RefCell::default(),
             pauses: 0.into(),
         }
     }
@@ -95,7 +101,8 @@ impl TableRig {
 
     /// With a new loader.
     pub(super) fn load(&self, mode: LoadMode) -> Result<TableLedger, LoadError> {
-        TableLoader::new(Arc::clone(&self.plan), &self.plan.views[0], 1, self.head(), None).load(self, mode)?;
+        TableLoader::new(Arc::clone(&self.plan), self.plan.tables().next().unwrap(), 1, self.head(), None)
+            .load(self, mode)?;
         Ok(self.head().cursor.ledger)
     }
 
@@ -132,6 +139,7 @@ impl LoaderPorts for TableRig {
         }
         decoder.advance_to(segment.head.end);
         shard.apply(&decoder.cut().unwrap().into_local_frame(PARTITION), &shard.ranges().collect());
+        assert_eq!(shard.unmatched_retractions(), 0);
         // Every page must survive a snapshot.
         let snapshot = shard.snapshot(RangeId::WHOLE).unwrap();
         *shard = Shard::new(Arc::clone(&self.plan));
@@ -141,7 +149,13 @@ impl LoaderPorts for TableRig {
     }
 
     fn stored_keys(&self, range: RangeId, end: Offset) -> Result<Vec<StoredKey>, LoadError> {
-        Ok(self.shard.borrow_mut().stored_keys(self.plan.views[0].id, range, end).unwrap())
+        Ok(self.shard.borrow_mut().stored_keys(self.plan.tables().next().unwrap().id, range, end).unwrap())
+    }
+
+    fn stored_records(&self, hashes: &[KeyHash], end: Offset) -> Result<Vec<StoredRow>, LoadError> {
+        self.awaited.borrow_mut().push(end);
+        let query = RecordQuery { view: self.plan.row_views[0].id, end, hashes: hashes.to_vec() };
+        Ok(self.shard.borrow_mut().stored_records(&query).unwrap())
     }
 
     fn read_log(
@@ -181,20 +195,22 @@ impl LoaderPorts for TableRig {
     }
 
     fn topic(&self) -> Result<TopicState, LoadError> {
-        unreachable!("there is no topic")
+        let ends = [(0, self.topic.len() as Offset)].into();
+        Ok(TopicState { id: Default::default(), ends, tombstone_retention: None, has_retention: false })
     }
 
     fn earliest_offsets(&self) -> Result<TopicOffsets, LoadError> {
-        unreachable!("there is no topic")
+        Ok([(0, 0)].into())
     }
 
     fn read_topic(
         &self,
-        _: &TopicOffsets,
+        from: &TopicOffsets,
         _: &TopicFingerprints,
         _: &TopicOffsets,
-        _: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
+        take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {
-        unreachable!("there is no topic")
+        let mut records = (0..).zip(&self.topic).skip(from[&0] as usize);
+        records.try_for_each(|(offset, it)| take(0, &RawRecord { offset, log_timestamp: hour(0), ..it.into() }))
     }
 }

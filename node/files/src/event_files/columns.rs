@@ -61,6 +61,10 @@ impl FieldUse {
             keys.extend(derived.lookups.iter().flat_map(|lookup| &lookup.key));
             expressions.extend(derived.lookups.iter().flat_map(|lookup| lookup.request.values()));
         }
+        if let Some(row_key) = source.row_key() {
+            keys.extend(row_key.parts.iter().map(|(_, key)| key));
+            expressions.extend(&row_key.delete_if);
+        }
         for view in plan.views.iter().filter(|view| is_related(view.source)) {
             expressions.extend(&view.filter);
             keys.extend(view.keys.iter().map(|(_, key)| key));

@@ -47,9 +47,7 @@ impl<'p> TableLayout<'p> {
         }
         let source = file.source;
         // The rows of an undated table need no time.
-        if source.table.as_ref().is_some_and(|table| table.dated.is_none())
-            && names::find(names.iter(), "event_timestamp").is_none()
-        {
+        if !source.has_own_times() && names::find(names.iter(), "event_timestamp").is_none() {
             names.push("event_timestamp".to_owned());
             constants.push(None);
         }

@@ -112,6 +112,11 @@ pub fn find_source(plan: &Plan, level: FormatLevel, name: &str) -> Result<Source
 
 /// The source with this name, unless it is a table or a derived source.
 pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
+    if plan.source_id(name).is_some_and(|source| plan.has_row_key(source)) {
+        return Err(ClassifiedError::invalid(format!(
+            "`{name}` has `row_key`, so it gets all its rows from its topic, however old; write a snapshot of them to that"
+        )));
+    }
     if plan.source_id(name).is_some_and(|source| plan.is_table(source)) {
         return Err(ClassifiedError::invalid(format!(
             "`{name}` is a table, which gets its rows from its topic or its files"

@@ -46,17 +46,28 @@ impl OfflineSchemas {
     }
 
     async fn fetch(&self, NeededSchema { id, subject, .. }: &NeededSchema) -> anyhow::Result<KnownSchema> {
-        for (store, place) in
-            self.store.iter().flat_map(|store| [(store, SchemaPlace::First), (store, SchemaPlace::Own)])
+        if let Some(store) = &self.store
+            && let Some(known) = stored_for_topic(&**store, *id, &subject.topic).await?
         {
-            let stored = read_stored(&**store, &place.key(*id, &subject.topic)).await?;
-            if let Some(known) = stored.and_then(|stored| stored.for_topic(&subject.topic)) {
-                return Ok(known);
-            }
+            return Ok(known);
         }
         let advice = || format!("set --schema-registry, or write `schemas: {{ {id}: ... }}` in the source's format");
         self.registry.as_ref().with_context(advice)?.fetch(*id, Some(subject)).await.map_err(|why| anyhow!(why))
     }
+}
+
+/// What an id means in a topic, if a node has met it there.
+pub async fn stored_for_topic(
+    store: &dyn ObjectStore,
+    id: SchemaId,
+    topic: &str,
+) -> anyhow::Result<Option<KnownSchema>> {
+    for place in [SchemaPlace::First, SchemaPlace::Own] {
+        if let Some(known) = read_stored(store, &place.key(id, topic)).await?.and_then(|it| it.for_topic(topic)) {
+            return Ok(Some(known));
+        }
+    }
+    Ok(None)
 }
 
 pub async fn read_stored(store: &dyn ObjectStore, key: &ObjectKey) -> anyhow::Result<Option<StoredSchema>> {

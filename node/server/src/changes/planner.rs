@@ -11,6 +11,7 @@ use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_files::event_files::ImportReader;
 use featuregrid_files::import::StoredImport;
 use featuregrid_files::past::PastError;
+use featuregrid_files::schemas::stored_for_topic;
 use featuregrid_kafka::require_topic;
 use featuregrid_protocol::backfill::{BackfillRequest, FillRequest, PartitionBackfill, SourceBackfill};
 use featuregrid_protocol::control::ControlChange;
@@ -19,8 +20,9 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::{ImportChange, ImportIndex, ImportScope};
 use featuregrid_protocol::plan::sink::SinkDestination;
-use featuregrid_protocol::plan::{LadderPlan, Plan, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{LadderPlan, Plan, RecordFormat, SourcePlan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::time::Timestamp;
 
 use super::ChangePlanner;
@@ -124,7 +126,27 @@ impl ChangePlanner {
             let view = table.clone();
             let checked = background::run(move || sources.check(&plan, &view)).await;
             let checked = checked.map_err(ClassifiedError::internal).flatten();
-            checked.map_err(|error| error.context(format!("table `{}`", table.name)))?;
+            checked.map_err(|error| {
+                error.context(format!("{} `{}`", target.source_of(table).noun(), target.source_of(table).name))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// With another schema for its id, a stored row would be retracted with other values than it has added.
+    async fn check_added_schemas(&self, served: &Plan, target: &Plan) -> Result<(), ClassifiedError> {
+        for (before, now) in served.sources.iter().zip(&target.sources).filter(|(it, _)| it.row_key().is_some()) {
+            let (RecordFormat::Binary(was), RecordFormat::Binary(is)) = (&before.format, &now.format) else { continue };
+            for (id, schema) in is.overrides.iter().filter(|it| !was.overrides.contains(it)) {
+                let stored = stored_for_topic(&*self.services.objects, *id, &now.topic).await;
+                let stored = stored.map_err(|error| ClassifiedError::of(&error))?.and_then(|known| known.parse().ok());
+                if stored.is_some_and(|stored| stored != ParsedSchema::Unknown && stored != *schema) {
+                    return Err(ClassifiedError::refused(format!(
+                        "source `{}` has `row_key`, and its rows were read with another schema {id}; remove it from `schemas`, or rename the source, which loads its topic again",
+                        now.name
+                    )));
+                }
+            }
         }
         Ok(())
     }
@@ -154,7 +176,7 @@ impl ChangePlanner {
             lacks_records: false,
         };
         let target = draft.compile()?;
-        if let Some(name) = change.rebuild.iter().find(|name| target.view(name).is_none()) {
+        if let Some(name) = change.rebuild.iter().find(|name| target.view_index(name).is_none()) {
             let views: Vec<&str> = target.views.iter().map(|view| view.name.as_str()).collect();
             return Err(ClassifiedError::refused(format!(
                 "--rebuild: there is no view `{name}`; available: {}",
@@ -164,6 +186,7 @@ impl ChangePlanner {
 
         check_refill(&target, &change.fill)?;
         self.check_table_sources(&served, &target).await?;
+        self.check_added_schemas(&served, &target).await?;
         draft.stage_tables(&target);
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
         let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
@@ -232,6 +255,10 @@ impl BackfillDraft<'_> {
             let name = &table.name;
             let Some(before) = self.served.view(name).map(|before| self.served.source_of(before)) else { continue };
             let after = target.source_of(table);
+            if table.is_row_view() {
+                self.warnings.push(format!("`{0}` gets the rows of its new topic only after the change; run `featuregrid tables sync {0}` then", after.name));
+                continue;
+            }
             if TableStaging::is_possible(before, after) {
                 self.request.rebuild.insert(name.clone());
                 continue;
@@ -334,7 +361,8 @@ impl BackfillDraft<'_> {
             // The past of a new derived source is all in the history of its parent.
             let stored = if self.served.derived_sources().contains(&id) { id } else { root };
             let source = &SourcePlan { name: target.sources[usize::from(stored.0)].name.clone(), ..source.clone() };
-            let views = || target.views.iter().filter(|view| view.source == id && view.is_backfilled_at(target.index));
+            let views =
+                || target.served_views().filter(|view| view.source == id && view.is_backfilled_at(target.index));
             if views().next().is_none() {
                 continue;
             }
@@ -349,7 +377,18 @@ impl BackfillDraft<'_> {
                 missing = missing.max(found.newest_missing);
                 lacking = lacking.max(past.lacking(source, partition, &found));
             }
-            if source.table.is_some() && missing > Timestamp::MIN && !self.change.allow_gap {
+            if source.row_key().is_some() && missing > Timestamp::MIN && missing >= from {
+                let advice = "restore its files, or rename the source, which loads its topic again";
+                return Err(ClassifiedError::refused(format!(
+                    "the event history lacks changes of `{}`, which has `row_key`; {advice}",
+                    source.name
+                )));
+            }
+            if source.table.is_some()
+                && source.row_key().is_none()
+                && missing > Timestamp::MIN
+                && !self.change.allow_gap
+            {
                 let advice = "restore its files, or add --allow-gap and then run `featuregrid tables sync --compare`";
                 return Err(ClassifiedError::refused(format!(
                     "the event history lacks rows of table `{}`; {advice}",

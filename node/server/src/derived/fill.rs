@@ -119,15 +119,16 @@ impl RunningFill<'_> {
             let mut ends = self.backfill.request.ends.clone();
             ends.0.retain(|partition, _| partition.source() == view.source);
             ends.raise(&self.node.ends_after(clock::monotonic(), &self.backfill.target, view, false).await?);
-            let is_loaded =
-                view.table.is_none() || self.services.progress.first_loads.read().contains_key(&view.source);
+            let is_loaded = !self.served.is_table(view.source)
+                || self.services.progress.first_loads.read().contains_key(&view.source);
             return is_loaded.then_some(ends).ok_or_else(|| format!("the first load of `{}`", view.name));
         }
         let log = self.services.table_logs.of(view.source);
-        let end = match TableStaging::of(self.served, &view.name) {
-            Some(staging) => log.stage(staging.index).and_then(|stage| stage.end),
-            None => Some(log.end()),
-        };
+        let end =
+            match self.backfill.target.table_of(view.source).and_then(|it| TableStaging::of(self.served, &it.name)) {
+                Some(staging) => log.stage(staging.index).and_then(|stage| stage.end),
+                None => Some(log.end()),
+            };
         let end = end.ok_or_else(|| format!("the load of `{}`; see `featuregrid tables`", view.name))?;
         Ok(OffsetVector([(PartitionId::of_table(view.source), end)].into()))
     }

@@ -81,7 +81,7 @@ impl DerivedSources {
         if let Some(why) = partitions.iter().find_map(|partition| progress.halted(*partition)) {
             return Err(format!("a partition of `{}` is halted: {why}", plan.source_of(view).name));
         }
-        if view.table.is_none() {
+        if !plan.is_table(view.source) {
             let unknown = "the ends of the topics are unknown; check the brokers";
             let mut ends = sample_after(&self.services, time).await.ok_or(unknown)?;
             ends.0.retain(|it, end| it.source() == view.source && *end > progress.start_offset(*it));
@@ -95,7 +95,7 @@ impl DerivedSources {
         let end = match loaded {
             // Files have no time of arrival. While they are refused or missing, the last good rows count.
             Err(_) if has_files => 0,
-            loaded => loaded.map_err(|why| format!("table `{}` is {why}", view.name))?,
+            loaded => loaded.map_err(|why| format!("table `{}` is {why}", plan.source_of(view).name))?,
         };
         Ok(OffsetVector([(PartitionId::of_table(view.source), end.max(table_logs.of(view.source).end()))].into()))
     }

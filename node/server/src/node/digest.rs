@@ -43,7 +43,7 @@ pub async fn digest(node: &Node, deadline: Instant) -> Result<NodeDigest, StateC
 }
 
 async fn attempt(node: &Node) -> Option<NodeDigest> {
-    let mut views: Vec<ViewId> = node.router.plan().views.iter().map(|view| view.id).collect();
+    let mut views: Vec<ViewId> = node.router.plan().served_views().map(|view| view.id).collect();
     views.sort();
     let ranges = RangeId::split_evenly(node.router.ranges());
     let mut builder = DigestBuilder::default();

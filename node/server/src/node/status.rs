@@ -109,6 +109,7 @@ pub struct NodeStatus {
     pub scanned_evicted: u64,
     /// How many times reads have merged the collections of a closed tile.
     pub merged_tiles: u64,
+    pub unmatched_retractions: u64,
     /// Bytes at which reading pauses.
     pub memory_budget: u64,
     pub memory: MemoryStatus,
@@ -175,7 +176,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         .map(|view| {
             let counters = totals.views.get(&view.id).copied().unwrap_or_default();
             let of_shards = || shards.iter().filter_map(|shard| shard.rows.get(&view.id));
-            let first_load = first_loads.get(&view.source).copied().unwrap_or(0);
+            let first_load = first_loads.get(&view.source).filter(|_| view.table.is_some()).copied().unwrap_or(0);
             ViewStatus {
                 name: view.name.clone(),
                 rows: counters.rows + first_load,
@@ -200,6 +201,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         bytes: shards.iter().map(|shard| shard.bytes as u64).sum(),
         reloaded: shards.iter().map(|shard| shard.reloaded).sum(),
         scanned_evicted: shards.iter().map(|shard| shard.scanned_evicted).sum(),
+        unmatched_retractions: shards.iter().map(|shard| shard.unmatched_retractions).sum(),
         merged_tiles: shards.iter().map(|shard| shard.merged_tiles).sum(),
         evicted_bytes: shards.iter().map(|shard| shard.evicted_bytes).sum(),
         memory_budget: node.memory_budget as u64,

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use featuregrid_actors::host::{AnswerCharge, OwnedPage, RangePages};
 use featuregrid_actors::shard::{
-    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, HotKey, PackedAnswers, ResultSelection, StoredKey,
-    TableSection,
+    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, HotKey, PackedAnswers, RecordQuery, ResultSelection,
+    StoredKey, StoredRow, TableSection,
 };
 use featuregrid_actors::window::AsOf;
 use featuregrid_admission::ReadClass;
@@ -76,6 +76,8 @@ pub enum RemoteRequest {
         index: ControlIndex,
         query: ExplainQuery,
     },
+    /// From format level 4 on.
+    TableRecords(RecordQuery),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -94,6 +96,7 @@ pub enum RemoteReply {
     Explanation(Box<EntityExplanation>),
     /// Takes the place of `Readings` at format level 4.
     Packed(PackedAnswers),
+    TableRecords(Vec<StoredRow>),
 }
 
 impl StoredRecord for RemoteRequest {
@@ -197,6 +200,9 @@ impl ReadRouter {
             RemoteRequest::Busy => Ok(RemoteReply::Busy(self.busy_local().await)),
             RemoteRequest::TableKeys { view, range, end, skip } => {
                 self.some_keys(TableSection { view, range, end }, skip).await
+            }
+            RemoteRequest::TableRecords(query) => {
+                self.local_records(query).await.map(RemoteReply::TableRecords).ok_or(ReadError::Behind)
             }
             // The router has no loaders.
             RemoteRequest::Table(_) => Ok(RemoteReply::Table(super::TableReply::Unable)),

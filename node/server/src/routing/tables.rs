@@ -1,15 +1,17 @@
 //! The requests between nodes that concern tables, and what a read of a table must wait for.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::shard::{StoredKey, TableSection};
+use featuregrid_actors::shard::{RecordQuery, StoredKey, StoredRow, TableSection};
 use featuregrid_actors::tables::{LoadError, LoadMode};
 use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, ViewId};
+use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::remote_reads::{holders, send_request};
@@ -84,11 +86,14 @@ impl ReadRouter {
             plan.follow_parent(view.source, &mut read.at_least);
         }
         let mut behind = None;
-        for table in read.selections.iter().filter_map(|it| plan.views.get(it.view)).filter(|view| view.table.is_some())
+        for table in
+            read.selections.iter().filter_map(|it| plan.views.get(it.view)).filter(|it| plan.is_table(it.source))
         {
             let partition = PartitionId::of_table(table.source);
-            let loading =
-                || ReadError::Loading { table: table.name.clone(), records: self.progress.log_end(partition) };
+            let loading = || ReadError::Loading {
+                table: plan.source_of(table).name.clone(),
+                records: self.progress.log_end(partition),
+            };
             let end = self.progress.first_loads.read().get(&table.source).copied().ok_or_else(loading)?;
             let next = read.at_least.0.entry(partition).or_default();
             *next = end.max(*next);
@@ -115,6 +120,34 @@ impl ReadRouter {
         }
     }
 
+    /// With one request for each node. `None` if a replica that was asked is behind.
+    pub async fn stored_records(&self, query: RecordQuery) -> Option<Vec<StoredRow>> {
+        let Some(remote) = &self.remote_reads else { return self.local_records(query).await };
+        let replicas = self.replicas.view();
+        let parts = split(&query, |hash| holders(&replicas, remote, replicas.range_of(hash)));
+        let replies = parts.into_iter().map(|(holders, query)| async move {
+            if holders.is_empty() {
+                return self.local_records(query).await;
+            }
+            let request = Arc::new(RemoteRequest::TableRecords(query));
+            match send_request(Arc::clone(remote), holders, request, Instant::now() + KEYS_TIMEOUT).await {
+                Ok(RemoteReply::TableRecords(rows)) => Some(rows),
+                _ => None,
+            }
+        });
+        concatenate(join_all(replies).await)
+    }
+
+    pub(super) async fn local_records(&self, query: RecordQuery) -> Option<Vec<StoredRow>> {
+        let replicas = self.replicas.view();
+        let parts = split(&query, |hash| self.assignment.shard_of(replicas.range_of(hash)));
+        let replies = parts.into_iter().map(|(shard, query)| {
+            let shard = self.shards[shard].read().clone();
+            async move { shard.stored_records(query).await.ok()? }
+        });
+        concatenate(join_all(replies).await)
+    }
+
     /// The rows of one reply. The others wait for the next request, so that a section is read only once.
     pub(super) async fn some_keys(&self, section: TableSection, skip: usize) -> Result<RemoteReply, ReadError> {
         let unsent = self.unsent_keys.lock().remove(&section.view);
@@ -136,4 +169,16 @@ impl ReadRouter {
         self.unsent_keys.lock().extend(has_more.then_some((section.view, unsent)));
         Ok(RemoteReply::TableKeys(keys, has_more))
     }
+}
+
+fn split<P: Ord>(query: &RecordQuery, place: impl Fn(KeyHash) -> P) -> BTreeMap<P, RecordQuery> {
+    let mut parts = BTreeMap::new();
+    for hash in &query.hashes {
+        parts.entry(place(*hash)).or_insert(RecordQuery { hashes: Vec::new(), ..*query }).hashes.push(*hash);
+    }
+    parts
+}
+
+fn concatenate(replies: Vec<Option<Vec<StoredRow>>>) -> Option<Vec<StoredRow>> {
+    Some(replies.into_iter().collect::<Option<Vec<_>>>()?.into_iter().flatten().collect())
 }

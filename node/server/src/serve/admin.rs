@@ -364,6 +364,11 @@ impl Admin for AdminService {
             .iter()
             .try_for_each(|source| source.require_own_events())
             .map_err(|why| Status::failed_precondition(format!("{why}. {advice}")))?;
+        if let Some(name) = source.filter(|source| source.row_key().is_some()).map(|source| &source.name) {
+            return Err(Status::failed_precondition(format!(
+                "the records of a source with `row_key` are not replayed, because newer ones may exist; write the rows again, or correct the definitions and run `featuregrid tables sync {name} --compare`"
+            )));
+        }
         if source.is_some_and(|source| source.table.is_some()) {
             return Err(Status::failed_precondition(
                 "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",

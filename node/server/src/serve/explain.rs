@@ -81,10 +81,13 @@ fn require_view(caller: &CallerIdentity, plan: &Plan, name: &str) -> Result<(), 
     joins.try_for_each(|join| reading.require(ObjectKind::View, &plan.views[join.view].name))
 }
 
-/// Lookups are fields of the source, of which a view may show only some.
+/// Lookups and row keys are fields of the source, of which a view may show only some.
 fn restrict_lookups(caller: &CallerIdentity, plan: &Plan, mut reply: v1::ExplainResponse) -> v1::ExplainResponse {
     if !CallerRights::new(caller, plan, &[AccessRole::Operate]).covers(ObjectKind::Source, &reply.source) {
-        reply.events.iter_mut().for_each(|event| event.lookups.clear());
+        for event in &mut reply.events {
+            event.lookups.clear();
+            event.row_key.clear();
+        }
     }
     reply
 }

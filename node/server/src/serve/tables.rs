@@ -5,7 +5,7 @@ use std::sync::Arc;
 use featuregrid_access::AccessRole;
 use featuregrid_actors::backfill::fills;
 use featuregrid_actors::tables::LoadMode;
-use featuregrid_protocol::plan::ObjectKind;
+use featuregrid_protocol::plan::{ObjectKind, Plan};
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::tables_server::Tables;
 use futures_util::TryFutureExt as _;
@@ -27,7 +27,7 @@ impl Tables for TableService {
         let mut tables = self.0.tables.summarize(quotation_policy(&request)).await;
         let plan = self.0.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, SEEING);
-        tables.retain(|table| rights.covers(ObjectKind::View, &table.name));
+        tables.retain(|table| rights.covers(kind_of(&plan, &table.name), &table.name));
         for mut derived in
             self.0.derived.summarize().await.into_iter().filter(|it| rights.covers(ObjectKind::Source, &it.name))
         {
@@ -43,9 +43,10 @@ impl Tables for TableService {
         let roles = if compare || accept || prune { &[AccessRole::Define] } else { SEEING };
         let plan = self.0.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, roles);
-        rights.require(ObjectKind::View, table)?;
+        let kind = kind_of(&plan, table);
+        rights.require(kind, table)?;
         // The usual error lists all tables.
-        if rights.is_limited() && !plan.has_table(table) {
+        if rights.is_limited() && plan.source_id(table).and_then(|source| plan.table_of(source)).is_none() {
             return Err(Status::not_found(format!("`{table}` is no table")));
         }
         let deadline = deadline(&request);
@@ -61,5 +62,14 @@ impl Tables for TableService {
             synced.warnings.extend(fills::advice_after_load(&plan, table).filter(|_| !rights.is_limited()));
         }
         Ok(Response::new(synced))
+    }
+}
+
+/// A view of another owner may have the name of a source with `row_key`.
+fn kind_of(plan: &Plan, table: &str) -> ObjectKind {
+    if plan.source_id(table).is_some_and(|source| plan.has_row_key(source)) {
+        ObjectKind::Source
+    } else {
+        ObjectKind::View
     }
 }

@@ -56,7 +56,7 @@ impl TableWaits {
         read: usize,
         events: &OffsetVector,
     ) -> Result<OffsetVector, LookupError> {
-        let follows_topic = |view: &&ViewPlan| view.table.is_some() && plan.source_of(view).files().is_none();
+        let follows_topic = |view: &&ViewPlan| plan.is_table(view.source) && plan.source_of(view).files().is_none();
         let tables: Vec<&ViewPlan> = plan.stored_views(read).filter(follows_topic).collect();
         let mut offsets = OffsetVector::default();
         for table in tables {

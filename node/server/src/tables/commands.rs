@@ -68,7 +68,7 @@ impl NodeTables {
             let source = plan.source_of(table);
             let log = self.services.table_logs.of(table.source);
             let last = log.last();
-            let loader = statuses.iter().find(|(_, status)| status.table == table.name);
+            let loader = statuses.iter().find(|(_, status)| status.table == source.name);
             let halted = self.halted(table.source);
             let obstacle = log.obstacle().map(|it| it.to_string());
             let (state, reason) = match (&halted, &obstacle, loader) {
@@ -78,7 +78,7 @@ impl NodeTables {
                 (None, None, None) => ("waiting", "no node runs its loader now".into()),
             };
             v1::TableSummary {
-                name: table.name.clone(),
+                name: source.name.clone(),
                 state: state.to_owned(),
                 reason: reason.text_for(policy),
                 source: source.origin(),
@@ -211,9 +211,9 @@ fn find(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
             format!("it follows `{}` by itself, and `featuregrid tables` shows how far it is", derived.parent_name);
         return Err(ClassifiedError::refused(format!("`{name}` is a derived source, and no table; {advice}")));
     }
-    let found = plan.loaded_tables().find(|(_, table)| table.name == name);
+    let found = plan.loaded_tables().find(|(plan, table)| plan.source_of(table).name == name);
     found.map(|(_, table)| table.source).ok_or_else(|| {
-        let names: Vec<&str> = plan.loaded_tables().map(|(_, table)| table.name.as_str()).collect();
+        let names: Vec<&str> = plan.loaded_tables().map(|(plan, table)| plan.source_of(table).name.as_str()).collect();
         let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         ClassifiedError::not_found(format!("there is no table `{name}`; available: {known}"))
     })

@@ -64,11 +64,12 @@ impl RunningLoader {
         table: &ViewPlan,
         staging: Option<TableStaging>,
     ) -> Option<Self> {
-        let files = plan.source_of(table).files();
+        let source = plan.source_of(table);
+        let files = source.files();
         let rows = staging.map_or(table.id, |staging| staging.rows);
         let shared = Arc::new(SharedLoader {
-            grant: LoaderGrant::new(services, &table.name, index)?,
-            table: table.name.clone(),
+            grant: LoaderGrant::new(services, &source.name, index)?,
+            table: source.name.clone(),
             staging,
             check: Duration::from_micros(files.map_or(0, |files| files.check.0.unsigned_abs())),
             state: Mutex::new(LoaderState { requests: Vec::new(), outcome: None, at_end: Instant::now() }),
@@ -163,7 +164,7 @@ impl SharedLoader {
             };
             if cleaned.elapsed() >= CLEANUP_INTERVAL {
                 cleaned = Instant::now();
-                background::handle().block_on(old_segments::delete(ports.services, ports.log, &table.name));
+                background::handle().block_on(old_segments::delete(ports.services, ports.log, &self.table));
             }
             let least = pause.min(if ports.log.end() == end { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
             self.wait_for_request(LoadMode::Requested, least);

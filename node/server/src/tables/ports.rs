@@ -11,7 +11,7 @@ use featuregrid_actors::listing::{FolderListing, SourceFile};
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::ports::write::WriteVerdict;
 use featuregrid_actors::schemas::NeededSchema;
-use featuregrid_actors::shard::StoredKey;
+use featuregrid_actors::shard::{RecordQuery, StoredKey, StoredRow};
 use featuregrid_actors::tables::{FileShape, LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::{background, clock};
@@ -30,6 +30,7 @@ use featuregrid_tables::sources::{FileSource, TopicSource, waiting};
 use parking_lot::Mutex;
 
 use super::logged_rows::LoggedRows;
+use crate::routing::ReadRouter;
 use crate::services::NodeServices;
 
 /// Bounds the time in which a waiting loader misses the end of its grant.
@@ -117,6 +118,16 @@ impl<'a> NodePorts<'a> {
         result
     }
 
+    /// Connections to other nodes belong to the runtime of the node.
+    fn ask<T: Send + 'static, F>(&self, request: impl FnOnce(Arc<ReadRouter>) -> F) -> Option<T>
+    where
+        F: Future<Output = Option<T>> + Send + 'static,
+    {
+        #[expect(clippy::disallowed_methods, reason = "one request, which the loader awaits")]
+        let task = self.services.runtime.spawn(request(Arc::clone(&self.services.router)));
+        background::handle().block_on(task).ok().flatten()
+    }
+
     fn with_topic<T>(&self, call: impl FnOnce(&mut TopicSource) -> Result<T, LoadError>) -> Result<T, LoadError> {
         let open = || TopicSource::open(&self.services.table_sources, self.plan, self.source);
         let mut topic = self.topic.take().map_or_else(open, Ok)?;
@@ -156,6 +167,9 @@ impl LoaderPorts for NodePorts<'_> {
         let body: Arc<[u8]> = segment.encode(self.source_plan().level).map_err(waiting)?.into();
         let store = &*self.services.objects;
         let key = ObjectKey::Segment(self.source, segment.head.first);
+        if !segment.records.is_empty() {
+            crash::at(CrashPoint::BeforeSegment);
+        }
         // A write with an unknown outcome is repeated with the same bytes, and so recognizes its own segment.
         let verdict = self.retry(|| {
             if is_large && self.services.is_short_of_memory() {
@@ -181,12 +195,16 @@ impl LoaderPorts for NodePorts<'_> {
         crash::at(CrashPoint::InComparison);
         let rows = self.rows;
         self.retry(|| {
-            let router = Arc::clone(&self.services.router);
-            // Connections to other nodes belong to the runtime of the node.
-            #[expect(clippy::disallowed_methods, reason = "one request, which the loader awaits")]
-            let task = self.services.runtime.spawn(async move { router.stored_keys(rows, range, end).await });
-            let keys = background::handle().block_on(task).ok().flatten();
+            let keys = self.ask(async move |router| router.stored_keys(rows, range, end).await);
             keys.ok_or_else(|| format!("no replica of range {range} has reached the end of the table log"))
+        })
+    }
+
+    fn stored_records(&self, hashes: &[KeyHash], end: Offset) -> Result<Vec<StoredRow>, LoadError> {
+        self.retry(|| {
+            let query = RecordQuery { view: self.rows, end, hashes: hashes.to_vec() };
+            let rows = self.ask(async move |router| router.stored_records(query).await);
+            rows.ok_or_else(|| "the replicas of some rows have not reached the end of the table log".to_owned())
         })
     }
 

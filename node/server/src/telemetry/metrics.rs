@@ -162,6 +162,7 @@ pub(crate) struct SampledMetrics {
     pub(crate) lease: IntGauge,
     pub(crate) lease_questions: IntCounter,
     pub(crate) merged_tiles: IntCounter,
+    pub(crate) unmatched_retractions: IntCounter,
     pub(crate) reloaded: IntCounter,
     pub(crate) scanned_evicted: IntCounter,
     pub(crate) control_index: IntGauge,
@@ -233,6 +234,8 @@ impl NodeMetrics {
         register(to, &names::DEAD_LETTER_ENTRIES, dead_letter_entries.clone());
         let merged_tiles = IntCounter::default();
         register(to, &names::MERGED_TILES, merged_tiles.clone());
+        let unmatched_retractions = IntCounter::default();
+        register(to, &names::UNMATCHED_RETRACTIONS, unmatched_retractions.clone());
         let lease_questions = IntCounter::default();
         register(to, &names::LEASE_ASKED, lease_questions.clone());
         let unverified_starts = IntCounter::default();
@@ -270,6 +273,7 @@ impl NodeMetrics {
             refused_effects,
             lease_questions,
             merged_tiles,
+            unmatched_retractions,
             reloaded,
             scanned_evicted,
             epoch: gauge(to, &names::RANGE_EPOCH, &[]),

@@ -329,6 +329,11 @@ pub const MERGED_TILES: MetricDescriptor = counter(
     &[],
     "Closed tiles whose sketches or lists a read had to merge, because the result was not cached",
 );
+pub const UNMATCHED_RETRACTIONS: MetricDescriptor = counter(
+    "featuregrid_retractions_unmatched_total",
+    &[],
+    "Changed rows whose earlier version was not in a view; above 0, that view is wrong",
+);
 pub const LOG_UNVERIFIED: MetricDescriptor = counter(
     "featuregrid_log_unverified_total",
     &[],
@@ -634,6 +639,7 @@ pub const ALL: &[&MetricDescriptor] = &[
     &RELOADED,
     &SCANNED_EVICTED,
     &MERGED_TILES,
+    &UNMATCHED_RETRACTIONS,
     &CONTROL_INDEX,
     &STORE_REQUESTS,
     &STORE_BYTES,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use featuregrid_base::remark;
+use featuregrid_training::UnversionedRows;
 use featuregrid_training::completeness::IncompleteRows;
 use featuregrid_training::progress::TrainingProgress;
 use featuregrid_training::spine::SpineTooLarge;
@@ -72,6 +73,9 @@ fn print_progress(progress: &Weak<TrainingProgress>) {
 pub(super) fn error_report(error: &anyhow::Error) -> Json {
     let message = format!("{error:#}");
     match error.downcast_ref::<IncompleteRows>() {
+        None if let Some(rows) = error.downcast_ref::<UnversionedRows>() => json!({"error": {
+            "code": "incomplete_history", "message": message, "rows": rows.count(), "complete_until": null,
+        }}),
         None if error.is::<SpineTooLarge>() => {
             json!({"error": {"code": "failed", "reason": "spine_too_large", "message": message}})
         }

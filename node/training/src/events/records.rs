@@ -67,7 +67,7 @@ pub fn read_records(
 }
 
 fn decoder_of(plan: &Arc<Plan>, source: SourceId) -> RecordDecoder {
-    RecordDecoder::new(Arc::clone(plan), PartitionId::of_table(source), PartitionPosition::start(0))
+    RecordDecoder::new(Arc::clone(plan), PartitionId::of_table(source), PartitionPosition::start(0)).without_row_view()
 }
 
 struct RecordSampler<'a> {

@@ -141,6 +141,14 @@ impl<'a> EventSink<'a> {
     }
 
     pub(crate) fn finish(mut self) -> anyhow::Result<(RowBuckets, EventTotals)> {
+        for (source, count) in self.history.reordered_changes() {
+            let warning = format!(
+                "{count} changes are dated before the previous one of their row, and count from the time of that; if the order of the files is not that of the changes, sort them by `log_timestamp`"
+            );
+            self.findings
+                .files
+                .insert(warning, format!("source `{}`", self.plan().sources[usize::from(source.0)].name));
+        }
         let (rows, mut facts) = self.history.finish()?;
         self.missing.into_iter().for_each(|(source, newest)| facts.add_missing(source, newest));
         facts.add_missing_of(&self.lookups.facts);

@@ -70,6 +70,7 @@ impl StepTask<'_> {
         outbox: &mut StepOutbox,
     ) -> anyhow::Result<()> {
         let mut groups = events::list(&past.apply(&self.plan), self.events, &scope, self.group_records)?;
+        self.check_changing_rows()?;
         groups.retain(|group| self.events[group.input].path(&self.plan) != Some(Path::new(FRAME)));
         outbox.send(("all", None), &StepMessage::Past(past, lookups_of))?;
         outbox.send(("decode", None), &StepMessage::Scope(scope))?;
@@ -78,6 +79,21 @@ impl StepTask<'_> {
                 ("decode", Some(number)),
                 &StepMessage::Group(GroupTask { number, files, starts: BTreeMap::new() }),
             )?;
+        }
+        Ok(())
+    }
+
+    /// One task must see all changes of a row, in their order.
+    fn check_changing_rows(&self) -> anyhow::Result<()> {
+        for source in self.plan.row_views.iter().map(|rows| rows.source) {
+            let own = self.events.iter().filter(|events| events.source(&self.plan) == Some(source));
+            let paths: Vec<&Path> = own.filter_map(|events| events.path(&self.plan)).collect();
+            if paths.len() > 1 || paths.contains(&Path::new(FRAME)) {
+                let name = &self.plan.sources[usize::from(source.0)].name;
+                bail!(
+                    "`{name}` has `row_key`, so its changes need an order; pass them as one file or folder, or use the event history"
+                );
+            }
         }
         Ok(())
     }

@@ -81,6 +81,14 @@ pub(super) fn table_id(
     ColumnId(xxh3_64(all.as_bytes()))
 }
 
+pub(super) fn row_key_id(
+    parts: &[(String, JoinKey)],
+    delete_if: Option<&Expression>,
+    fields: &FieldResolver<'_>,
+) -> ColumnId {
+    ColumnId(xxh3_64(format!("row key {} {}", rows("", parts, delete_if, fields), delete_if.is_some()).as_bytes()))
+}
+
 /// The id of the result of a lookup that has this `meaning`. `request` has the request values that the result needs.
 pub(super) fn lookup_id(
     lookup: &LookupPlan,

@@ -73,6 +73,9 @@ fn find_parent(
     };
     let problem = match sources[at]? {
         _ if parent.value == name => "is this source itself, which is a cycle; name the source of a topic",
+        it if it.row_key().is_some() => {
+            "has `row_key`, and so no events; name a source of events, and put its views under `with`"
+        }
         SourceDraft { table: Some(_), .. } => "is a table; name the source of a topic, and put the table under `with`",
         SourceDraft { derived: Some(_), .. } => "is derived itself; name its parent, and put its views under `with`",
         _ => return Some(SourceId(at as u16)),

@@ -7,7 +7,7 @@
 //!
 //! A backfill adds no column to an existing ladder: a new result that has no whole column gets a new ladder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::canonical::prepared_id;
 use super::ladder::{self, WindowRequirement};
@@ -16,6 +16,7 @@ use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
+use crate::mutations::{Mutation, enabled};
 use crate::plan::{
     AccumulatorSet, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, LadderPlan, LargestEntity, LargestPage,
     Measure, Plan, ViewBackfill, ViewPlan, Window, first_whole_time,
@@ -43,6 +44,10 @@ pub(super) fn plan(
     let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
     let before = namesake.filter(|before| rows(before) == view.measures.first().map(|measure| measure.id));
     let before = before.filter(|before| backfill.is_none_or(|it| !it.rebuild.contains(&before.name)));
+    // Each measure can reject a row, which must then not be retracted from any column (trace U8).
+    let retracts = previous.is_some_and(|plan| plan.has_row_key(view.source)) && !enabled(Mutation::U8KeepsColumns);
+    let ids = |measures: &[Measure]| BTreeSet::from_iter(measures.iter().map(|measure| measure.id));
+    let before = before.filter(|before| !retracts || ids(&before.measures) == ids(&view.measures));
     let mut candidates: Vec<CandidateLadder> = before.map_or(Vec::new(), CandidateLadder::all);
     let clock = backfill.map(|it| it.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock));
     let earlier = previous.zip(before).map(|(plan, view)| EarlierView { plan, view, clock });

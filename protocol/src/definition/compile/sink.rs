@@ -87,6 +87,10 @@ fn resolve(
         return reject(errors, at, format!("{name} is a table or a joined view, which has no events; {advice}"));
     };
     let source = plan.source_of(first);
+    if source.row_key().is_some() {
+        let why = "is of a source with `row_key`, whose changes trigger no sink; list a view of events first";
+        return reject(errors, at, format!("{} {why}", quoted(&first.name)));
+    }
     let wait_max = if enabled(Mutation::S18WaitWholeSlack) { source.slack } else { Span(source.slack.0 / 2) };
     let wait = record.wait.as_ref().map_or(source.allowed_lateness.min(wait_max), |wait| wait.value);
     let sink = SinkPlan {

@@ -7,12 +7,12 @@ use crate::definition::draft::table::TableDraft;
 use crate::definition::draft::{DeclaredType, DefinitionsDraft, FieldDraft, FieldOrigin, SourceDraft};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
-use crate::expression::{self, NameResolver, TypeClass};
+use crate::expression::NameResolver;
 use crate::ids::{ColumnId, ControlIndex, SourceId};
 use crate::limits::{EVALUATION_TIME_STEP, FEATURES_PER_VIEW_MAX, TABLE_ROW_BYTES_MAX};
 use crate::plan::{
     AccumulatorSet, ColumnPlan, FieldKind, JoinKey, LadderLevel, LadderPlan, Measure, MissingPolicy, Plan, SourcePast,
-    TableField, TableRow, TableValue, ViewBackfill, ViewPlan,
+    SourcePlan, TableField, TableRow, TableValue, ViewBackfill, ViewPlan,
 };
 use crate::time::Span;
 
@@ -39,10 +39,10 @@ pub(super) fn resolve(
     id: SourceId,
     source: &SourceDraft,
     fields: &mut FieldResolver<'_>,
-    PlanOrigin { previous, index, backfill }: PlanOrigin<'_>,
+    origin: PlanOrigin<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<ViewPlan> {
-    let TableDraft { entity, delete_if, plan } = source.table.as_ref()?;
+    let TableDraft { entity, delete_if, plan, .. } = source.table.as_ref()?;
     let name = &source.name.value;
     let entity = entity.as_ref()?;
     let keys = view::keys(file, &format!("table {}", quoted(name)), entity, fields, errors)?;
@@ -50,23 +50,50 @@ pub(super) fn resolve(
         let advice = "the rows of a table need a key, so use an entity that has one";
         return reject(errors, entity.at, format!("the entity {} has no join keys; {advice}", quoted(&entity.value)));
     }
-    let delete_if = match delete_if {
-        Some(tree) => Some(expression::check(tree, Some(TypeClass::Bool), fields, errors)?),
-        None => None,
-    };
+    let delete_if = view::optional_filter(delete_if.as_ref(), fields, errors)?;
     let row = TableRow { fields: results(source, &keys, fields, errors)?, delete_if };
     let rows = canonical::table_id(name, &keys, &row, plan, &source.event_timestamp.as_ref()?.value, fields);
 
-    let view_id = canonical::view_id(&file.project.as_ref()?.value, name, &entity.value);
-    let is_rebuilt = backfill.is_some_and(|backfill| backfill.rebuild.contains(name));
+    let table = ResolvedTable { name: name.clone(), entity: entity.value.clone(), source: id, keys, row, rows };
+    Some(plan_view(&file.project.as_ref()?.value, table, origin))
+}
+
+/// The row view of a source, if the definitions declare it with `row_key`.
+pub(super) fn row_view(project: &str, id: SourceId, source: &SourcePlan, origin: PlanOrigin<'_>) -> Option<ViewPlan> {
+    let key = source.row_key().filter(|_| !source.past.is_pending)?;
+    let row = TableRow { fields: Vec::new(), delete_if: None };
+    // No view of the definitions can have this name.
+    let name = format!("rows:{}", source.name);
+    let table = ResolvedTable { name, entity: String::new(), source: id, keys: key.parts.clone(), row, rows: key.id };
+    Some(plan_view(project, table, origin))
+}
+
+struct ResolvedTable {
+    name: String,
+    entity: String,
+    source: SourceId,
+    keys: Vec<(String, JoinKey)>,
+    row: TableRow,
+    /// Stands for all that its pages depend on.
+    rows: ColumnId,
+}
+
+fn plan_view(
+    project: &str,
+    table: ResolvedTable,
+    PlanOrigin { previous, index, backfill }: PlanOrigin<'_>,
+) -> ViewPlan {
+    let ResolvedTable { name, entity, source, keys, row, rows } = table;
+    let view_id = canonical::view_id(project, &name, &entity);
+    let is_rebuilt = backfill.is_some_and(|backfill| backfill.rebuild.contains(&name));
     let before =
-        previous.and_then(|plan| plan.view(name)).filter(|before| before.measures[0].id == rows && !is_rebuilt);
+        previous.and_then(|plan| plan.view(&name)).filter(|before| before.measures[0].id == rows && !is_rebuilt);
     let new = ViewBackfill { since: index, ids: canonical::prepared_id(view_id, index), intervals: Vec::new() };
-    Some(ViewPlan {
+    ViewPlan {
         id: view_id,
-        name: name.clone(),
-        entity: entity.value.clone(),
-        source: id,
+        name,
+        entity,
+        source,
         keys,
         filter: None,
         max_age: None,
@@ -78,7 +105,7 @@ pub(super) fn resolve(
         request: Vec::new(),
         backfilled: before.map_or(backfill.map(|_| new), |before| before.backfilled.clone()),
         table: Some(row),
-    })
+    }
 }
 
 /// The fields with a type or an expression, without the join keys.

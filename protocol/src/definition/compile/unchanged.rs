@@ -45,18 +45,23 @@ fn check_parent(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
 fn check_table(draft: &SourceDraft, before: &SourcePlan, previous: &Plan, errors: &mut ErrorCollector) {
     let entity = previous.view(&before.name).map(|view| &view.entity);
     let was = match (&draft.table, &before.table) {
+        _ if draft.row_key().is_some() && before.row_key().is_some() => return,
+        _ if before.row_key().is_some() => "a source with `row_key`".to_owned(),
+        (_, None) if draft.row_key().is_some() => "a source without `row_key`".to_owned(),
         (_, None) => "a source".to_owned(),
-        (None, _) => "a table".to_owned(),
+        _ if !draft.is_readable_table() => "a table".to_owned(),
         (Some(now), Some(was)) if now.plan.dated.is_some() != was.dated.is_some() => {
             format!("a table {} a `timestamp`", if was.dated.is_some() { "with" } else { "without" })
         }
         _ if draft.format.as_ref().is_some_and(|format| format.value.name() != before.format.name()) => {
             format!("a table in the format {}", before.format.name())
         }
-        (Some(now), _) => match now.entity.as_ref().zip(entity).filter(|(now, was)| now.value != **was) {
-            Some((_, was)) => format!("a table of the entity {}", quoted(was)),
-            None => return,
-        },
+        (now, _) => {
+            match now.as_ref().and_then(|it| it.entity.as_ref()).zip(entity).filter(|(now, was)| now.value != **was) {
+                Some((_, was)) => format!("a table of the entity {}", quoted(was)),
+                None => return,
+            }
+        }
     };
     refuse_other_kind(draft, &was, errors);
 }

@@ -128,7 +128,7 @@ pub(super) fn resolve(
         source,
         keys,
         filter,
-        max_age: view.max_age,
+        max_age: view.max_age.map(|age| age.value),
         missing: view.missing,
         ttl: view.ttl,
         measures: measures.list,
@@ -338,7 +338,7 @@ fn number(word: &LocatedText, domain: Option<NumericDomain>, errors: &mut ErrorC
 }
 
 /// `Some(None)` if there is no filter, `None` if it is invalid.
-fn optional_filter(
+pub(super) fn optional_filter(
     filter: Option<&SyntaxTree>,
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,

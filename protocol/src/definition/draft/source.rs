@@ -31,6 +31,8 @@ pub(super) const SOURCE: SectionKeys = SectionKeys {
         "lateness_clock",
         "late_policy",
         "undated",
+        "row_key",
+        "delete_if",
     ],
     unsupported: &[
         ("order_by", NOT_SUPPORTED),
@@ -62,7 +64,8 @@ pub(super) fn read(
     if let Some(reading) = &reading {
         errors.require_level(FormatLevel::TWO, reading.at, "`reading`");
     }
-    let reading = reading.unwrap_or(LocatedValue { at: name.at, value: ReadingVersion::One });
+    let usual = if section.get("row_key").is_some() { ReadingVersion::Two } else { ReadingVersion::One };
+    let reading = reading.unwrap_or(LocatedValue { at: name.at, value: usual });
     let fields = section.require("fields", "fields: { user_id: payload.user_id }", errors);
     let nulls = field::nulls(&section, errors).unwrap_or_default();
     let rules = FieldRules { nulls, ..FieldRules::of(reading.value) };
@@ -108,7 +111,7 @@ pub(super) fn read(
         errors.require_level(FormatLevel::TWO, undated.at, "`undated`");
     }
     let undated = undated.map_or(UndatedPolicy::default_of(reading.value), |policy| policy.value);
-    let source = SourceDraft {
+    let mut source = SourceDraft {
         name,
         topic,
         format,
@@ -127,6 +130,7 @@ pub(super) fn read(
         table: None,
         derived: None,
     };
+    super::row_key::read(&section, &mut source, text, errors);
     format::check_paths(&source, errors);
     Some(source)
 }

@@ -36,6 +36,7 @@ pub(super) const TABLE: SectionKeys = SectionKeys {
     unsupported: &[
         ("event_timestamp", "belongs to sources; a table of files can have a `timestamp`"),
         ("reading", "is always 2 in a table; remove it"),
+        ("row_key", "belongs to sources; the `entity` identifies the rows of a table"),
     ],
 };
 pub(super) const FILES: SectionKeys = SectionKeys { known: &["connection", "path", "check"], unsupported: &[] };
@@ -52,6 +53,8 @@ const MAX_SKEW: Span = Span::seconds(86_400);
 #[derive(Debug)]
 pub(in crate::definition) struct TableDraft {
     pub(in crate::definition) entity: Option<LocatedText>,
+    /// Takes the place of the entity in a source.
+    pub(in crate::definition) row_key: Option<Vec<LocatedText>>,
     pub(in crate::definition) delete_if: Option<SyntaxTree>,
     pub(in crate::definition) plan: TablePlan,
 }
@@ -125,8 +128,9 @@ pub(super) fn read(
         derived: None,
         table: Some(TableDraft {
             entity,
+            row_key: None,
             delete_if,
-            plan: TablePlan { files, dated, keep, max_missing, max_rejected },
+            plan: TablePlan { files, dated, keep, max_missing, max_rejected, row_key: None },
         }),
     };
     place_fields(&mut table, section.get("files").is_some(), dated.is_some(), errors);
@@ -147,7 +151,7 @@ fn share(section: &YamlSection<'_>, key: &str, errors: &mut ErrorCollector) -> R
     })
 }
 
-fn refuse_keys(section: &YamlSection<'_>, keys: &[&str], why: &str, errors: &mut ErrorCollector) {
+pub(super) fn refuse_keys(section: &YamlSection<'_>, keys: &[&str], why: &str, errors: &mut ErrorCollector) {
     for (key, node) in keys.iter().filter_map(|key| Some((key, section.get(key)?))) {
         errors.add(node.at, format!("{} {why}", section.label(key)));
     }
@@ -201,7 +205,7 @@ fn dated(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Dated
     Some(DatedRows { delay: span(section, "delay", errors).unwrap_or(Span(0)), ttl })
 }
 
-fn place_fields(table: &mut SourceDraft, has_files: bool, is_dated: bool, errors: &mut ErrorCollector) {
+pub(super) fn place_fields(table: &mut SourceDraft, has_files: bool, is_dated: bool, errors: &mut ErrorCollector) {
     let declared = table.fields.iter_mut().flatten().filter_map(|field| match &mut field.origin {
         FieldOrigin::Path(plan) => Some((field.name.at, plan)),
         FieldOrigin::Computed(_) => None,
@@ -213,7 +217,7 @@ fn place_fields(table: &mut SourceDraft, has_files: bool, is_dated: bool, errors
 /// Refuses the parts of a record that a table does not have, and spells columns as the loader does.
 fn place_field(at: TextLocation, field: &mut FieldPlan, has_files: bool, errors: &mut ErrorCollector) {
     if field.from == RecordPart::Record || has_files && field.from != RecordPart::Payload {
-        let rows = if has_files { "the rows of files" } else { "the rows of a table" };
+        let rows = if has_files { "the rows of files" } else { "the rows of a table or of a source with `row_key`" };
         let name = quoted(&field.name);
         errors.add(at, format!("{name}: {rows} have no `from: {}`; write a `path`", field.from.name()));
     }

@@ -193,9 +193,10 @@ fn with_default(
     (formula, section.text("default", errors))
 }
 
-fn max_age(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Span> {
+fn max_age(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<LocatedValue<Span>> {
     let word = section.text("max_age", errors)?;
-    nonzero_duration(&word, "a maximum age", "1h", &section.label("max_age"), errors)
+    let value = nonzero_duration(&word, "a maximum age", "1h", &section.label("max_age"), errors)?;
+    Some(LocatedValue { at: word.at, value })
 }
 
 fn ttl(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<LocatedValue<Span>> {

@@ -36,6 +36,7 @@ fn plan(index: u64) -> Arc<Plan> {
         services: Vec::new(),
         coverage: Vec::new(),
         sinks: Vec::new(),
+        row_views: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
         metadata: Default::default(),

@@ -133,7 +133,7 @@ impl SourceTail {
     }
 
     fn decoder(&self, partition: PartitionId, first: Offset) -> RecordDecoder {
-        RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(first))
+        RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(first)).without_row_view()
     }
 }
 

@@ -131,17 +131,17 @@ fn limited(mut tiles: Vec<v1::ExplainedTile>, window: Option<Window>) -> Vec<v1:
 }
 
 pub(super) fn events(listing: EventListing) -> Vec<v1::ExplainedEvent> {
-    let events =
-        listing.events.into_iter().map(|((time, partition, place), ListedEvent { outcome, value, lookups })| {
-            v1::ExplainedEvent {
-                event_micros: time.0,
-                partition: (!partition.is_import()).then(|| partition.number()),
-                offset: place.offset(),
-                outcome: outcome.name().to_owned(),
-                value: value.map(|value| value.to_string()).unwrap_or_default(),
-                lookups: lookups.into_iter().map(lookup).collect(),
-            }
-        });
+    let events = listing.events.into_iter().map(
+        |((time, partition, place), ListedEvent { outcome, value, lookups, row_key })| v1::ExplainedEvent {
+            event_micros: time.0,
+            partition: (!partition.is_import()).then(|| partition.number()),
+            offset: place.offset(),
+            outcome: outcome.name().to_owned(),
+            value: value.map(|value| value.to_string()).unwrap_or_default(),
+            lookups: lookups.into_iter().map(lookup).collect(),
+            row_key: key::parts(&row_key),
+        },
+    );
     events.collect()
 }
 

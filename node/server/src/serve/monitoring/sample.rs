@@ -99,6 +99,7 @@ impl SampledMetrics {
         self.reads_in_flight.set(admission.in_flight as u64);
         self.reply_bytes.set(admission.reply_bytes as u64);
         raise(&self.merged_tiles, state.merged_tiles);
+        raise(&self.unmatched_retractions, state.unmatched_retractions);
         self.budget.set(state.memory_budget);
         for (gauge, bytes) in self.memory.iter().zip(state.memory.uses) {
             gauge.set(bytes);

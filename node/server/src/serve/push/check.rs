@@ -61,7 +61,7 @@ pub(super) struct EventChecker(RecordDecoder);
 impl EventChecker {
     pub(super) fn new(plan: &Arc<Plan>, source: SourceId) -> Self {
         let partition = PartitionId::of(source, 0).unwrap_or_default();
-        Self(RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0)))
+        Self(RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0)).without_row_view())
     }
 
     fn as_raw<'r>(&self, new: &'r NewRecord) -> RawRecord<'r> {
@@ -113,7 +113,8 @@ impl EventChecker {
         }
         // A default key would become the value of the fields that read the key.
         if new.key.is_none() && !reads(decoder.source_plan(), RecordPart::Key) {
-            new.key = chunk.rows.iter().min_by_key(|row| row.key == key::KEYLESS).map(|row| producer_key(row.key));
+            let entity = || chunk.rows.iter().min_by_key(|row| row.key == key::KEYLESS).map(|row| row.key);
+            new.key = decoder.changed_row().map(|row| &row.key[..]).or_else(entity).map(producer_key);
         }
         let warnings = warning.into_iter().chain(rounding.lines(decoder.source_plan())).collect();
         Ok(CheckedEvent { chunk, times, warnings })

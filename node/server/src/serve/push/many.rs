@@ -106,7 +106,8 @@ async fn check(
     deadline: Instant,
 ) -> Result<CheckedBatch, Status> {
     if plan.is_table(source) {
-        return Err(Status::invalid_argument(format!("`{}` is a table; push its rows one by one", request.source)));
+        let kind = if plan.has_row_key(source) { "has `row_key`" } else { "is a table" };
+        return Err(Status::invalid_argument(format!("`{}` {kind}; push its rows one by one", request.source)));
     }
     let mut batch = CheckedBatch::default();
     batch.reply.deprecations = super::deprecations(plan, &request.source);

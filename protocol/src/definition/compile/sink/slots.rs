@@ -67,7 +67,8 @@ impl<'p> SlotResolver<'p> {
                 self.feature(view, feature.result, true);
             }
         }
-        let has_no_events = |view: &SinkView| self.plan.views.get(view.view).is_none_or(|view| view.table.is_some());
+        let has_no_events =
+            |view: &SinkView| self.plan.views.get(view.view).is_none_or(|it| self.plan.is_table(it.source));
         if self.has_events() && self.sink.views.iter().any(has_no_events) {
             self.sink.tokens = Some(self.push(SinkPlan::TOKENS, ResultType::Scalar(ValueType::Text)));
         }

@@ -230,7 +230,7 @@ fn lacks_an_owner(files: &DefinitionSet, active: &Plan) -> bool {
 fn needs_planner(files: &DefinitionSet, active: &Plan) -> Result<bool, OwnershipTaskError> {
     let request = BackfillRequest { definitions: files.text().to_owned(), ..BackfillRequest::default() };
     match files.plan_backfill(&request, active, FormatLevel::NEWEST) {
-        Ok(target) => Ok(target.needs_backfill(active)),
+        Ok(target) => Ok(target.needs_backfill(active) || !target.row_views.is_empty()),
         Err(_) if definition::compile_backfill(&request, "", active, ControlIndex(active.index.0 + 1)).is_ok() => {
             Ok(true)
         }

@@ -1,0 +1,239 @@
+//! Classifies the records of a source with `row_key` (PROTOCOLS U R3).
+//!
+//! A record of the table log is *linked*: its headers name its row and the version that it replaces. That version is
+//! decoded again as it was at its own load, so it is retracted exactly where it was added. A record of a topic or a file
+//! is not linked, and yields only its additions.
+
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::ROW_RECORD_BYTES_MAX;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::row::{RowHead, RowPlace, row_words};
+use featuregrid_protocol::table_log::RecordVersion;
+use featuregrid_protocol::time::Timestamp;
+
+use super::table::{checksum, undated_time};
+use super::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, source_of};
+use crate::decode::fault::FieldFaults;
+use crate::decode::project::{ProjectionInput, ProjectionOutcome, RowKeyProjector, UNAVAILABLE};
+use crate::decode::{DecodedField, RecordHeaders};
+
+/// The row that a record changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChangedRow {
+    /// Canonical key bytes.
+    pub key: Vec<u8>,
+    pub is_deleted: bool,
+    /// When the change was made; [`Timestamp::MIN`] if the record does not tell.
+    pub since: Timestamp,
+    /// Whether the rows of the record include its retractions.
+    pub is_linked: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct RowKeyDecoder {
+    projector: RowKeyProjector,
+    /// The index of the row view, if that gets rows.
+    pub(super) row_view: Option<u16>,
+}
+
+impl RowKeyDecoder {
+    pub(super) fn new(plan: &Plan, partition: PartitionId) -> Option<Box<Self>> {
+        let projector = RowKeyProjector::new(source_of(plan, partition).row_key()?);
+        let row_view = plan.served_views().position(|view| view.is_row_view() && view.source == partition.source());
+        Some(Box::new(Self { projector, row_view: row_view.map(|index| index as u16) }))
+    }
+}
+
+impl RawRecord<'_> {
+    /// The version that a linked record replaces.
+    pub(super) fn replaced(&self) -> Option<RecordVersion> {
+        RecordVersion::decode(self.headers.last(RecordHeaders::REPLACES)?).ok()
+    }
+
+    /// Its size without the headers of a loader.
+    pub(in crate::decode) fn own_bytes(&self) -> usize {
+        let mut bytes = [self.key, self.payload].into_iter().flatten().map(<[u8]>::len).sum();
+        self.headers.for_each(|name, value| {
+            bytes += if RecordHeaders::is_of_loader(name) { 0 } else { name.len() + value.map_or(0, <[u8]>::len) };
+        });
+        bytes
+    }
+}
+
+fn is_in_future(source: &SourcePlan, time: Timestamp, load_time: Timestamp) -> bool {
+    time - load_time > source.max_skew
+}
+
+impl RecordDecoder {
+    /// For a caller that has only [`Plan::views`].
+    #[must_use]
+    pub fn without_row_view(mut self) -> Self {
+        self.row_key.iter_mut().for_each(|it| it.row_view = None);
+        self
+    }
+
+    /// The row that the last record has replaced or deleted. A dead letter may have one too.
+    #[must_use]
+    pub fn changed_row(&self) -> Option<&ChangedRow> {
+        self.changed_row.as_ref()
+    }
+
+    /// Whether the history and backfills need the last record, which had this outcome.
+    pub(crate) fn is_archived(&self, outcome: RecordOutcome) -> bool {
+        outcome.is_accepted() || self.changed_row.is_some()
+    }
+
+    pub(super) fn classify_change(
+        &mut self,
+        record: &RawRecord<'_>,
+        inspect: &mut dyn FnMut(&ParsedRecord<'_>),
+    ) -> RecordOutcome {
+        self.changed_row = None;
+        let mut fields = Vec::new();
+        let extracted = self.extract_row(record, &mut fields);
+        let RawRecord { offset, log_timestamp, admit, .. } = *record;
+        let event =
+            ParsedRecord { offset, log_timestamp, admit, event_time: self.event_time(&fields), fields: &fields };
+        let outcome = match (record.headers.last(RecordHeaders::ROW_KEY), extracted) {
+            _ if self.is_unserved(record) => RecordOutcome::Unmatched,
+            (None | Some([]), Err(reason)) => RecordOutcome::Dead(reason),
+            (None, Ok(())) => self.classify_unlinked(&event, record.payload.is_none()),
+            (Some([]), Ok(())) => match self.find_row(&event, record.payload.is_none()) {
+                // Only later definitions can read it.
+                Some(_) => RecordOutcome::Unmatched,
+                None => RecordOutcome::Dead(DeadReason::Rejected),
+            },
+            (Some(key), _) => self.classify_linked(record, &event, key),
+        };
+        if self.is_archived(outcome) {
+            self.advance_clock(&event);
+            inspect(&ParsedRecord { event_time: event.event_time.or(Some(undated_time(log_timestamp))), ..event });
+        }
+        outcome
+    }
+
+    /// Like [`Self::classify_change`], for a record that was read from columns.
+    pub(super) fn classify_parsed_change(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
+        let mut fields = event.fields.to_vec();
+        self.extractor.rewrite(&mut fields);
+        invalidate_placeholders(&mut fields);
+        self.advance_clock(event);
+        self.classify_unlinked(&ParsedRecord { fields: &fields, ..*event }, false)
+    }
+
+    /// After an error, all fields are missing.
+    fn extract_row<'r>(&self, record: &RawRecord<'r>, fields: &mut Vec<DecodedField<'r>>) -> Result<(), DeadReason> {
+        let extracted = match record.payload {
+            _ if record.own_bytes() > ROW_RECORD_BYTES_MAX => Err(DeadReason::TooLarge),
+            Some(_) => self.extractor.payload(record, fields),
+            None => Ok(()),
+        };
+        if extracted.is_err() {
+            fields.clear();
+        }
+        fields.resize(self.source_plan().fields.len() + 1, DecodedField::Missing);
+        extracted?;
+        self.extractor.complete(record, fields);
+        invalidate_placeholders(fields);
+        Ok(())
+    }
+
+    /// T is the greatest load time or time of a row that counts.
+    fn advance_clock(&mut self, event: &ParsedRecord<'_>) {
+        let own = event.event_time.filter(|time| !is_in_future(self.source_plan(), *time, event.log_timestamp));
+        self.position.max = own.into_iter().fold(undated_time(event.log_timestamp), Ord::max).max(self.position.max);
+    }
+
+    /// `None` if the row key or an input of `delete_if` is unusable.
+    fn find_row(&mut self, event: &ParsedRecord<'_>, is_tombstone: bool) -> Option<ChangedRow> {
+        let projector = &self.row_key.as_ref()?.projector;
+        let input = ProjectionInput {
+            source: source_of(&self.plan, self.partition),
+            fields: event.fields,
+            ts: event.event_time.unwrap_or_default(),
+            place: RowPlace::of(event.offset),
+            id: Ok(None),
+        };
+        Some(ChangedRow {
+            key: projector.key(&input, &mut self.faults).ok()?,
+            is_deleted: is_tombstone || projector.deletes(&input, &mut self.faults).ok()?,
+            since: if event.log_timestamp == Timestamp::MAX { Timestamp::MIN } else { event.log_timestamp },
+            is_linked: false,
+        })
+    }
+
+    fn classify_unlinked(&mut self, event: &ParsedRecord<'_>, is_tombstone: bool) -> RecordOutcome {
+        self.changed_row = self.find_row(event, is_tombstone);
+        match &self.changed_row {
+            None => RecordOutcome::Dead(DeadReason::Rejected),
+            Some(row) if row.is_deleted => RecordOutcome::Tombstone,
+            Some(_) => self.add_row(event),
+        }
+    }
+
+    fn classify_linked(&mut self, record: &RawRecord<'_>, event: &ParsedRecord<'_>, key: &[u8]) -> RecordOutcome {
+        let rows_before = self.open.rows.len();
+        if !self.projectors.is_empty() {
+            record.replaced().inspect(|old| self.retract(old, event));
+        }
+        self.last_event_time = record.log_timestamp;
+        let added = record.payload.map(|_| self.add_row(event));
+        let since = record.headers.first_timestamp().unwrap_or(record.log_timestamp);
+        let row = ChangedRow { key: key.to_vec(), is_deleted: added.is_none(), since, is_linked: true };
+        self.store_record(record, &row);
+        self.changed_row = Some(row);
+        added.filter(|it| it.refusal().is_some()).unwrap_or(RecordOutcome::Routed(self.open.rows.len() - rows_before))
+    }
+
+    fn add_row(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
+        let Some(time) = event.event_time else { return self.without_time(event.fields) };
+        self.last_event_time = time;
+        if is_in_future(self.source_plan(), time, event.log_timestamp) {
+            return RecordOutcome::Dead(DeadReason::Future);
+        }
+        self.project(event, time, self.position.max, Some(RowPlace::ADDITION))
+    }
+
+    /// Whatever is wrong with the old version was reported when it was added.
+    fn retract(&mut self, old: &RecordVersion, new: &ParsedRecord<'_>) {
+        let source = source_of(&self.plan, self.partition);
+        let mut fields = Vec::new();
+        let time = self.extract_row(&(&old.record).into(), &mut fields).ok().and_then(|()| self.event_time(&fields));
+        let load_time = old.load_time.unwrap_or(new.log_timestamp);
+        let counts = |time: &Timestamp| !is_in_future(source, *time, load_time) || enabled(Mutation::U3RetractsFuture);
+        let Some(time) = time.filter(counts) else { return };
+        let ts = new.event_time.filter(|_| enabled(Mutation::U4RetractsAtNewTime)).unwrap_or(time);
+        let place = RowPlace::of_row(new.offset, RowPlace::RETRACTION);
+        let input = ProjectionInput { source, fields: &fields, ts, place, id: Ok(None) };
+        let faults = &mut FieldFaults::default();
+        for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
+            counters.rows +=
+                u64::from(projector.project(&input, &mut self.open.rows, faults) == ProjectionOutcome::Row);
+        }
+    }
+
+    /// Appends the row of the row view.
+    fn store_record(&mut self, record: &RawRecord<'_>, row: &ChangedRow) {
+        let Some(view) = self.row_key.as_ref().and_then(|it| it.row_view) else { return };
+        let ts = record.log_timestamp;
+        let mut words = Vec::new();
+        if !row.is_deleted {
+            let version =
+                RecordVersion { since: row.since, load_time: Some(ts), record: record.without_loader_headers() };
+            words.extend(row_words(checksum(record), &version.encode()));
+        }
+        let hash = KeyHash::of(&row.key);
+        let place = RowPlace::of_row(record.offset, RowPlace::ADDITION);
+        let head = RowHead { hash, ts, place, present: 1, bad: 0, view, key_len: 0, number_len: 0 };
+        self.open.rows.push(head, &row.key, &words);
+    }
+}
+
+/// The real value is unknown, so a filter must not take the placeholder for it.
+fn invalidate_placeholders(fields: &mut [DecodedField<'_>]) {
+    for field in fields.iter_mut().filter(|it| matches!(it, DecodedField::Text(text) if text == UNAVAILABLE)) {
+        *field = DecodedField::Invalid(UNAVAILABLE.into());
+    }
+}

@@ -1,0 +1,99 @@
+//! Adds and retracts the rows of a source with `row_key` (PROTOCOLS U R4).
+//!
+//! Such a page has no raw rows: which of them are tiled depends on when a replica has folded, and a retraction would
+//! make that visible (trace U5).
+
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::time::Timestamp;
+use smallvec::{SmallVec, smallvec};
+
+use super::cell;
+use super::page::{EntityPage, PageMemory};
+use super::raw::{self, IncomingRow, RawRows};
+use crate::aggregate::{CellForm, CellShape};
+use crate::window::LadderBounds;
+
+type WideCells = SmallVec<[u64; 32]>;
+
+/// A retraction has found no such row, which is a bug. The aggregates are unchanged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UnmatchedRetraction;
+
+impl<M: PageMemory> EntityPage<'_, M> {
+    /// `words` is a buffer.
+    pub(crate) fn apply_change(
+        &mut self,
+        bounds: &LadderBounds,
+        words: &mut Vec<u64>,
+        arrival: IncomingRow<'_>,
+    ) -> Result<(), UnmatchedRetraction> {
+        let head = arrival.row.head;
+        // Large numbers may cancel in a sum, so it does not bound those that remain (trace U7).
+        self.make_wide();
+        if !enabled(Mutation::U5UnfoldedTile) {
+            self.fold_tiles(bounds);
+        }
+        self.record_position(arrival.partition.0, head.place.word(), head.ts);
+        self.set_newest_tiled(self.newest_tiled().max(head.ts));
+        words.resize(self.shape.row_words(), 0);
+        raw::write(self.shape, arrival, words);
+        let row = RawRows::new(self.shape, words, 1);
+        if !head.place.is_retraction() {
+            self.tile_rows(bounds, row, &[]);
+            return Ok(());
+        }
+        let mut retracted: WideCells = smallvec![0; self.shape.cells.words(CellForm::Wide)];
+        row.add_to(CellForm::Wide, &mut retracted);
+        self.retract(bounds, head.ts, &retracted).ok_or(UnmatchedRetraction)
+    }
+
+    fn retract(&mut self, bounds: &LadderBounds, time: Timestamp, row: &[u64]) -> Option<()> {
+        let shape = self.shape;
+        let place = bounds.place(shape, time);
+        let lifetime = match shape.lifetime && place.is_none_or(|(level, _)| level > 0) {
+            true => Some(subtract(&shape.cells, self.lifetime(), row)?),
+            false => None,
+        };
+        if let Some((level, start)) = place {
+            let tiles = self.level_start(level)..self.level_start(level) + self.level_len(level);
+            let index = self.tiles().first_from(start, tiles.clone());
+            let (_, cells) = tiles.contains(&index).then(|| self.tile(index)).filter(|(found, _)| *found == start)?;
+            let rest = subtract(&shape.cells, cells, row)?;
+            if self.memory.heap().has_cache() {
+                self.memory.heap_mut().cache.invalidate(start);
+            }
+            match shape.cells.n(&rest, CellForm::Wide, 0) {
+                0 => self.remove_tile(level, index),
+                _ => self.tile_mut(index).copy_from_slice(&rest),
+            }
+        }
+        lifetime.inspect(|rest| self.lifetime_mut().copy_from_slice(rest));
+        Some(())
+    }
+
+    /// Tiles of changing rows have nothing on the heap.
+    fn remove_tile(&mut self, level: usize, index: usize) {
+        let words = self.tile_words();
+        let at = self.tiles_at() + index * words;
+        let end = self.tiles_end();
+        self.memory.words_mut().copy_within(at + words..end, at);
+        self.set_tiles_end(end - words);
+        self.set_level_len(level, self.level_len(level) - 1);
+    }
+}
+
+/// `None` if no set of rows has the difference, which would make a snapshot unreadable.
+fn subtract(shape: &CellShape, cells: &[u64], row: &[u64]) -> Option<WideCells> {
+    let mut rest: WideCells = smallvec![0; cells.len()];
+    let mut buffer = Vec::with_capacity(size_of_val(cells));
+    for column in 0..shape.columns() {
+        let [all, part] = [cells, row].map(|cells| shape.load(cells, CellForm::Wide, column));
+        let left = all.without(&part)?;
+        shape.store(&mut rest, CellForm::Wide, column, &left);
+        let has_rows = left.n + left.bad <= shape.n(&rest, CellForm::Wide, 0);
+        if !has_rows || !cell::is_possible(shape.cell_spec(column), &left, &mut buffer) {
+            return None;
+        }
+    }
+    Some(rest)
+}

@@ -1,0 +1,42 @@
+//! Finds the retractions for changes that no loader has linked, such as those of a file (PROTOCOLS U R7).
+
+use std::collections::BTreeMap;
+
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::row::{Row, RowBatch, RowHead, RowPlace};
+use featuregrid_protocol::time::Timestamp;
+
+use crate::decode::ChangedRow;
+
+/// What the current rows of one source have added to its views.
+#[derive(Debug, Default)]
+pub struct CurrentRows {
+    rows: BTreeMap<Vec<u8>, TimedRows>,
+    /// The changes that were dated before the previous one of their row.
+    pub reordered: u64,
+}
+
+#[derive(Debug)]
+pub struct TimedRows {
+    /// The time of their change, raised to that of the previous one.
+    pub since: Timestamp,
+    pub rows: RowBatch,
+}
+
+impl CurrentRows {
+    /// Takes the decoded `rows` of the record at `offset`, and returns them after its retractions.
+    pub fn replace(&mut self, changed: &ChangedRow, offset: Offset, rows: &RowBatch) -> TimedRows {
+        let mut change = TimedRows { since: changed.since, rows: RowBatch::default() };
+        if !changed.is_linked {
+            let absent = || TimedRows { since: Timestamp::MIN, rows: RowBatch::default() };
+            let current = self.rows.entry(changed.key.clone()).or_insert_with(absent);
+            self.reordered += u64::from(changed.since < current.since);
+            change.since = changed.since.max(current.since);
+            let place = RowPlace::of_row(offset, RowPlace::RETRACTION);
+            current.rows.iter().for_each(|row| change.rows.copy(&Row { head: &RowHead { place, ..*row.head }, ..row }));
+            *current = TimedRows { since: change.since, rows: rows.clone() };
+        }
+        rows.iter().for_each(|row| change.rows.copy(&row));
+        change
+    }
+}

@@ -1,0 +1,111 @@
+//! Links each record of a source with `row_key` to the version that it replaces (PROTOCOLS U R2).
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::table_log::{RecordVersion, SegmentHead, TableRecord};
+use featuregrid_protocol::time::Timestamp;
+
+use super::ports::{LoadError, LoaderPorts};
+use crate::decode::{RawRecord, RecordHeaders};
+
+/// The replicas may lack so many segments of a backlog before the loader waits for them.
+const SEGMENTS_AHEAD: usize = 2;
+
+/// By canonical key; `None` for a deletion.
+type LastVersions = BTreeMap<Vec<u8>, Option<RecordVersion>>;
+
+/// For one load. It knows the rows of its newest segments, and asks the replicas for all others.
+pub(super) struct RowLinker {
+    /// Those of the segment that is being filled.
+    open: LastVersions,
+    /// Newest first.
+    written: VecDeque<WrittenSegment>,
+    /// Where the oldest of all these segments begins.
+    known_from: Offset,
+}
+
+struct WrittenSegment {
+    end: Offset,
+    versions: LastVersions,
+}
+
+/// `None` for a dead letter that changes no row.
+fn row_key(record: &TableRecord) -> Option<&[u8]> {
+    RecordHeaders::new(&record.headers).last(RecordHeaders::ROW_KEY).filter(|key| !key.is_empty())
+}
+
+impl RowLinker {
+    /// The stored records of so many rows fit into a message between nodes.
+    pub(super) const BATCH_RECORDS: usize = 512;
+
+    /// `end` is that of the table log.
+    pub(super) fn new(end: Offset) -> Self {
+        Self { open: LastVersions::new(), written: VecDeque::new(), known_from: end }
+    }
+
+    /// For the next records of the open segment. It leaves out the deletions of absent rows.
+    pub(super) fn link(
+        &mut self,
+        ports: &impl LoaderPorts,
+        records: Vec<TableRecord>,
+    ) -> Result<Vec<TableRecord>, LoadError> {
+        let unknown = records.iter().filter_map(row_key).filter(|key| self.known(key).is_none());
+        let hashes = Vec::from_iter(BTreeSet::from_iter(unknown.map(KeyHash::of)));
+        let stored = if hashes.is_empty() { Vec::new() } else { ports.stored_records(&hashes, self.known_from)? };
+        let stored = BTreeMap::from_iter(stored.into_iter().map(|row| (row.key, row.version)));
+        let mut linked = Vec::with_capacity(records.len());
+        for record in records {
+            let Some(key) = row_key(&record).map(<[u8]>::to_vec) else {
+                linked.push(record);
+                continue;
+            };
+            let old = match self.known(&key) {
+                Some(known) => known.clone(),
+                None => stored.get(&key).map(|version| RecordVersion::decode(version)).transpose()?,
+            };
+            if old.is_some() || record.payload.is_some() {
+                linked.push(self.replace(key, old, record));
+            }
+        }
+        Ok(linked)
+    }
+
+    fn known(&self, key: &[u8]) -> Option<&Option<RecordVersion>> {
+        let mut all = [&self.open].into_iter().chain(self.written.iter().map(|segment| &segment.versions));
+        all.find_map(|versions| versions.get(key)).filter(|_| !enabled(Mutation::U2StaleRecord))
+    }
+
+    fn replace(&mut self, key: Vec<u8>, old: Option<RecordVersion>, mut record: TableRecord) -> TableRecord {
+        let raw = RawRecord::from(&record);
+        // Without one it counts from its load, which follows all other versions.
+        let own_time = raw.headers.first_timestamp();
+        let mut new = RecordVersion {
+            since: own_time.unwrap_or(Timestamp::MIN),
+            load_time: None,
+            record: raw.without_loader_headers(),
+        };
+        if let Some(old) = old.filter(|old| !(enabled(Mutation::U1TrustsRepeat) && old.record == new.record)) {
+            record.add_header(RecordHeaders::REPLACES, old.encode());
+            // Only within a partition of the topic do times never fall.
+            if own_time.is_some_and(|time| time < old.since) {
+                new.since = old.since;
+                record.add_header(RecordHeaders::FIRST_TIMESTAMP, old.since.to_string());
+            }
+        }
+        self.open.insert(key, record.payload.is_some().then_some(new));
+        record
+    }
+
+    /// Notes that the open segment was appended.
+    pub(super) fn close(&mut self, head: &SegmentHead) {
+        let mut versions = std::mem::take(&mut self.open);
+        versions.values_mut().flatten().for_each(|version| version.load_time = Some(head.load_time));
+        self.written.push_front(WrittenSegment { end: head.end, versions });
+        if let Some(oldest) = self.written.remove(SEGMENTS_AHEAD) {
+            self.known_from = oldest.end;
+        }
+    }
+}

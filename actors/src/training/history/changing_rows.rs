@@ -1,0 +1,33 @@
+//! Decides from when the additions and retractions of a change are visible (PROTOCOLS U R7).
+
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::time::Timestamp;
+
+use super::TrainingHistory;
+use crate::tables::TimedRows;
+use crate::training::TrainingMode;
+
+impl TrainingHistory {
+    /// Retains the rows of the record that was decoded last. As happened, the time of the change takes the place of
+    /// `applied_at`.
+    pub(super) fn retain_change(&mut self, id: PartitionId, offset: Offset, applied_at: Timestamp) {
+        let Some(partition) = self.partitions.get_mut(&id) else { return };
+        partition.open.clear();
+        let (Some(chunk), Some(changed)) = (partition.decoder.cut(), partition.decoder.changed_row()) else { return };
+        let TimedRows { since, rows } =
+            self.current_rows.entry(id.source()).or_default().replace(changed, offset, &chunk.rows);
+        let source = partition.decoder.source_plan();
+        let visible_from = match source.past.first_load_end.filter(|_| self.known == TrainingMode::AsKnown) {
+            None => since,
+            // No read has seen a part of the first load.
+            Some(end) if offset < end => applied_at.min(source.past.versions_from),
+            Some(_) => applied_at,
+        };
+        rows.iter().for_each(|row| self.retention.add(id, source, &row, visible_from, false));
+    }
+
+    /// For each source that has any, the changes that were dated before the previous one of their row.
+    pub fn reordered_changes(&self) -> impl Iterator<Item = (SourceId, u64)> {
+        self.current_rows.iter().map(|(source, rows)| (*source, rows.reordered)).filter(|(_, count)| *count > 0)
+    }
+}

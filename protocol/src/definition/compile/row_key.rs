@@ -1,0 +1,107 @@
+//! Resolves the row key of a source, and refuses what changing rows do not allow (PROTOCOLS U R5 and R6).
+
+use super::canonical;
+use super::fields::FieldResolver;
+use super::view::{self, ResolvedView};
+use crate::definition::draft::{SourceDraft, ViewDraft};
+use crate::diagnostics::errors::{ErrorCollector, quoted};
+use crate::diagnostics::location::TextLocation;
+use crate::plan::{BinaryFormat, MeasureType, Operator, RecordFormat, RowKeyPlan, SourcePlan, Window, WindowShift};
+
+const AS_EVENTS: &str = "or define it on a second source over the same topic, without `row_key`";
+
+/// `None` for other sources, and after an error.
+pub(super) fn resolve(
+    source: &SourceDraft,
+    fields: &mut FieldResolver<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<RowKeyPlan> {
+    let parts = source.row_key()?.iter().map(|name| {
+        if source.fields.is_some() && !fields.contains(&name.value) {
+            let known = source.fields.iter().flatten().map(|field| field.name.value.as_str());
+            let message = format!("`row_key`: the source has no field {}", quoted(&name.value));
+            errors.add_unknown(name.at, message, &name.value, known);
+            return None;
+        }
+        Some((name.value.clone(), fields.key(name, errors)?))
+    });
+    let parts: Vec<_> = parts.collect();
+    let delete_if = view::optional_filter(source.table.as_ref()?.delete_if.as_ref(), fields, errors)?;
+    let parts: Vec<_> = parts.into_iter().collect::<Option<_>>()?;
+    let id = canonical::row_key_id(&parts, delete_if.as_ref(), fields);
+    Some(RowKeyPlan { parts, delete_if, id })
+}
+
+/// For a view of a source with `row_key`.
+pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut ErrorCollector) {
+    let mut refuse = |at: TextLocation, what: &str, why: &str| {
+        errors.add(at, format!("{what} does not work with `row_key`, because {why}"));
+    };
+    let no_times = |remedy: &str| format!("the times of single rows are not stored; {remedy}");
+    if let Some(max_age) = draft.max_age {
+        refuse(max_age.at, "`max_age`", &no_times("remove it, and `count` the rows of such a window"));
+    }
+    let mut results = view.results.iter();
+    for feature in &draft.features {
+        let own: Vec<_> = results.by_ref().take(feature.result_names().count()).collect();
+        let Some(first) = own.first() else { continue };
+        let at = feature.name.at;
+        if !first.operator.is_retractable() {
+            let remedy = match first.operator {
+                Operator::Histogram | Operator::Any | Operator::All => "use `count` with `where`".to_owned(),
+                _ => format!("use count, rate, sum, mean, variance, stddev or a `decayed_` one, {AS_EVENTS}"),
+            };
+            refuse(at, &quoted(first.operator.name()), &format!("a changed row cannot be taken out of it; {remedy}"));
+        } else if let MeasureType::WideDecimals(scale) = view.measures[first.measure].items() {
+            let why =
+                format!("a changed row cannot be taken out of its totals; write decimal({scale}), which has 18 digits");
+            refuse(at, &format!("decimal(38, {scale})"), &why);
+        } else if first.named.shift == WindowShift::Current {
+            refuse(at, "`exclude_current`", &no_times("remove it"));
+        }
+        for named in own.iter().map(|result| &result.named) {
+            let what = match named.window {
+                Window::Session { .. } => "a session",
+                Window::LastN { .. } => "a window of the last events",
+                Window::Exact { .. } => "`hop: exact`",
+                _ => continue,
+            };
+            refuse(named.name.at, what, &no_times(&format!("use a rolling window with a hop, {AS_EVENTS}")));
+        }
+    }
+}
+
+/// A stored record must yield the same row when it is retracted as when it was added.
+pub(super) fn check_unchanged(draft: &SourceDraft, now: &SourcePlan, before: &SourcePlan, errors: &mut ErrorCollector) {
+    let Some((key, was)) = now.row_key().zip(before.row_key()) else { return };
+    // The records of a cancelled `apply` do not count.
+    if before.past.is_pending && !before.past.was_removed {
+        return;
+    }
+    let key_at = draft.row_key().and_then(<[_]>::first).map(|name| name.at);
+    let has_other_schemas = now.format.is_binary() && now.topic != before.topic;
+    let changes = [
+        (key_at.filter(|_| key.id != was.id), "`row_key`, `delete_if` and their fields"),
+        (
+            draft.format.as_ref().map(|it| it.at).filter(|_| !only_gains_schemas(&before.format, &now.format)),
+            "`format`",
+        ),
+        (draft.topic.as_ref().map(|it| it.at).filter(|_| has_other_schemas), "the `topic` of Avro or Protobuf"),
+        (
+            draft.event_timestamp.as_ref().map(|it| it.at).filter(|_| now.event_timestamp != before.event_timestamp),
+            "`event_timestamp`",
+        ),
+        ((now.max_skew != before.max_skew).then_some(draft.max_skew.at), "`max_skew`"),
+        ((now.slack != before.slack).then_some(draft.slack.at), "`slack`"),
+    ];
+    for (at, what) in changes.into_iter().filter_map(|(at, what)| Some((at?, what))) {
+        let why = "the stored rows of a source with `row_key` depend on that";
+        errors.add(at, format!("{what} cannot change, because {why}; rename the source, which loads its topic again"));
+    }
+}
+
+fn only_gains_schemas(before: &RecordFormat, now: &RecordFormat) -> bool {
+    let (RecordFormat::Binary(before), RecordFormat::Binary(now)) = (before, now) else { return before == now };
+    before.overrides.iter().all(|schema| now.overrides.contains(schema))
+        && *now == BinaryFormat { overrides: now.overrides.clone(), ..before.clone() }
+}

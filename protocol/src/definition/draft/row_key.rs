@@ -1,0 +1,56 @@
+//! Parses `row_key` and `delete_if`, which make a source a table whose rows are aggregated.
+
+use super::table::{self, TableDraft};
+use super::{SourceDraft, expression, words};
+use crate::definition::shape::YamlSection;
+use crate::diagnostics::errors::ErrorCollector;
+use crate::diagnostics::location::SourceText;
+use crate::format_level::FormatLevel;
+use crate::limits::JOIN_KEYS_MAX;
+use crate::plan::{ReadingVersion, RowShare, TablePlan};
+
+const NEVER_LATE: &str = "no row is late, however old it is";
+const REPLACES_ITSELF: &str = "a repeated record only replaces its row";
+/// Each with the reason.
+const REFUSED_KEYS: [(&str, &str); 7] = [
+    ("event_id", REPLACES_ITSELF),
+    ("dedup_window", REPLACES_ITSELF),
+    ("explode", "each record is one row"),
+    ("allowed_lateness", NEVER_LATE),
+    ("lateness_clock", NEVER_LATE),
+    ("late_policy", NEVER_LATE),
+    ("undated", "a row is judged at the time of its load"),
+];
+
+pub(super) fn read(
+    section: &YamlSection<'_>,
+    source: &mut SourceDraft,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) {
+    let Some(node) = section.get("row_key") else {
+        let why = "needs `row_key`; add the fields that identify a row, or select events with `where`";
+        return table::refuse_keys(section, &["delete_if"], why, errors);
+    };
+    errors.require_level(FormatLevel::FOUR, node.at, "`row_key`");
+    for (key, why) in REFUSED_KEYS {
+        table::refuse_keys(section, &[key], &format!("does not work with `row_key`, because {why}; remove it"), errors);
+    }
+    if source.reading.value == ReadingVersion::One {
+        table::refuse_keys(section, &["reading"], "must be 2 with `row_key`; write `reading: 2`", errors);
+    }
+    table::place_fields(source, false, true, errors);
+    source.table = Some(TableDraft {
+        entity: None,
+        row_key: Some(words(node, &section.label("row_key"), "[order_id]", JOIN_KEYS_MAX, errors).unwrap_or_default()),
+        delete_if: section.get("delete_if").and_then(|it| expression(it, &section.label("delete_if"), text, errors)),
+        plan: TablePlan {
+            files: None,
+            dated: None,
+            keep: source.slack.value,
+            max_missing: RowShare::HALF,
+            max_rejected: RowShare::HALF,
+            row_key: None,
+        },
+    });
+}

@@ -1,0 +1,52 @@
+//! Sources with `row_key`, whose records replace rows (PROTOCOLS U).
+//!
+//! Such a source is an undated table. The view of that table, its *row view*, has the newest record of each row, and
+//! only the loader reads it. Its feature views aggregate the current rows.
+
+use super::{JoinKey, Operator, Plan, SourcePlan, ViewPlan};
+use crate::expression::Expression;
+use crate::ids::{ColumnId, SourceId};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowKeyPlan {
+    pub parts: Vec<(String, JoinKey)>,
+    pub delete_if: Option<Expression>,
+    /// Stands for both, with their fields.
+    pub id: ColumnId,
+}
+
+impl SourcePlan {
+    #[must_use]
+    pub fn row_key(&self) -> Option<&RowKeyPlan> {
+        self.table.as_ref()?.row_key.as_ref()
+    }
+}
+
+impl ViewPlan {
+    #[must_use]
+    pub fn is_row_view(&self) -> bool {
+        self.table.as_ref().is_some_and(|row| row.fields.is_empty())
+    }
+}
+
+impl Plan {
+    #[must_use]
+    pub fn has_row_key(&self, source: SourceId) -> bool {
+        self.source(source).is_some_and(|source| source.row_key().is_some())
+    }
+
+    /// [`Self::views`], and then [`Self::row_views`].
+    pub fn served_views(&self) -> impl Iterator<Item = &ViewPlan> + Clone {
+        self.views.iter().chain(&self.row_views)
+    }
+}
+
+impl Operator {
+    /// Whether a row can be subtracted from its accumulators (PROTOCOLS U R5).
+    #[must_use]
+    pub fn is_retractable(self) -> bool {
+        use Operator::*;
+        matches!(self, Count | Rate | Sum | Mean | Variance(_) | Stddev(_))
+            || matches!(self, DecayedCount | DecayedSum | DecayedMean | DecayedVariance | DecayedStddev)
+    }
+}

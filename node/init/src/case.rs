@@ -7,7 +7,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::column::{ColumnType, TypedColumn, text};
 use crate::names::scalar;
-use crate::roles::{InferredField, InferredSource, SourceKind};
+use crate::roles::{InferredField, InferredSource};
 
 const EVENTS_MAX: usize = 3;
 /// A record may turn out to be unusable, so there are drafts with others.
@@ -33,7 +33,8 @@ pub(crate) fn drafts(source: &InferredSource, name: &str, view: &str) -> Vec<Str
     let complete: Vec<_> = (0..source.rows).filter_map(|number| complete_row(source, number)).collect();
     let draft = |first: usize| {
         let CompleteRow { keys, time, .. } = &complete[first];
-        let (section, count) = if time.is_some() { ("events", EVENTS_MAX) } else { ("rows", 1) };
+        let section = if source.kind.op().is_some() { "rows" } else { "events" };
+        let count = if time.is_some() { EVENTS_MAX } else { 1 };
         let mut rows: Vec<_> = complete[first..].iter().filter(|row| row.keys == *keys).take(count).collect();
         rows.sort_by_key(|row| row.time);
         let after = |time: Timestamp| (time.floor(Span::seconds(1)) + Span::seconds(1)).to_string();
@@ -65,9 +66,9 @@ fn key_fields(source: &InferredSource) -> impl Iterator<Item = &InferredField> {
 }
 
 fn complete_row(source: &InferredSource, number: usize) -> Option<CompleteRow> {
-    let time = match &source.kind {
-        SourceKind::Events(time) => Some(time.notation.read(time.column.sampled.values.get(number)?)?),
-        SourceKind::Table(_) => None,
+    let time = match source.kind.time() {
+        Some(time) => Some(time.notation.read(time.column.sampled.values.get(number)?)?),
+        None => None,
     };
     let keys = key_fields(source)
         .map(|key| Some(NestedValue { path: vec![&key.name], ..value(source, &key.column, number)? }));
@@ -75,16 +76,16 @@ fn complete_row(source: &InferredSource, number: usize) -> Option<CompleteRow> {
 }
 
 fn record(source: &InferredSource, row: usize) -> String {
-    let mut values: Vec<_> = match &source.kind {
-        SourceKind::Events(time) => {
-            let columns = key_fields(source).chain(source.measures()).map(|field| &field.column);
-            columns.chain([&time.column]).filter_map(|column| value(source, column, row)).collect()
+    let columns: Vec<_> = match source.kind.time() {
+        Some(time) => {
+            let keys = source.fields.iter().filter(|field| field.is_key || field.is_row_key);
+            keys.chain(source.measures()).map(|field| &field.column).chain([&time.column]).collect()
         }
-        SourceKind::Table(op) => {
-            let creation = NestedValue { path: op.iter().map(String::as_str).collect(), text: "c".to_owned() };
-            source.fields.iter().filter_map(|field| value(source, &field.column, row)).chain([creation]).collect()
-        }
+        None => source.fields.iter().map(|field| &field.column).collect(),
     };
+    let creation =
+        source.kind.op().map(|op| NestedValue { path: op.iter().map(String::as_str).collect(), text: "c".to_owned() });
+    let mut values: Vec<_> = columns.into_iter().filter_map(|it| value(source, it, row)).chain(creation).collect();
     values.sort_by(|one, other| one.path.cmp(&other.path));
     nest(&values, 0)
 }

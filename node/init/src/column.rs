@@ -239,6 +239,12 @@ impl TypedColumn {
         amounts.clone().next().filter(|_| self.of == ColumnType::Text && 2 * amounts.count() >= values.count())
     }
 
+    /// Whether its field is a number that can be taken out of a sum again, which `decimal(38, s)` cannot.
+    pub(crate) fn is_subtractable(&self) -> bool {
+        let settings = self.settings(false);
+        settings == "type: int" || settings.starts_with("type: decimal(")
+    }
+
     pub(crate) fn is_rounded(&self) -> bool {
         matches!(self.of, ColumnType::Number(_, scale) if scale > SCALE_INFERRED_MAX)
     }

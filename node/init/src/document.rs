@@ -10,8 +10,10 @@ use crate::names::{self, identifier, scalar};
 use crate::roles::{InferredField, InferredSource, InferredTime, SourceKind};
 use crate::sample::SampledColumn;
 
-const SKEW_DEFAULT: Span = Span::seconds(300);
+pub(crate) const SKEW_DEFAULT: Span = Span::seconds(300);
 const WINDOWS: &str = "[24h, 30d]";
+/// The rows of a database are often much older than the events of a topic.
+const WINDOWS_OF_ROWS: &str = "[24h, 30d, lifetime]";
 /// Comments of shorter lines begin in one column.
 const COMMENT_COLUMN_MAX: usize = 72;
 
@@ -28,11 +30,20 @@ pub struct InferredDefinitions {
     pub(crate) draft_cases: Vec<String>,
 }
 
+/// What the records are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InferredKind {
+    Events,
+    Table,
+    /// Those of a source with `row_key`.
+    ChangingRows,
+}
+
 /// The feature view or the table.
 #[derive(Debug)]
 pub struct InferredView {
     pub name: String,
-    pub is_table: bool,
+    pub kind: InferredKind,
     /// Each join key with a value of the sample.
     pub keys: Vec<(String, String)>,
     /// The column of the times, if the events can be their own spine.
@@ -67,7 +78,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     let keys: Vec<&InferredField> = source.fields.iter().filter(|field| field.is_key).collect();
     let entity = keys.iter().map(|key| entity_name(key, name)).collect::<Vec<_>>().join("_");
     let entity = identifier(&entity).unwrap_or_else(|| "entity".to_owned());
-    let time = if let SourceKind::Events(time) = &source.kind { Some(time) } else { None };
+    let time = source.kind.time();
     let view =
         if time.is_some() { identifier(&format!("{entity}_{name}")).unwrap_or_default() } else { name.to_owned() };
     let mut warnings = source.warnings.clone();
@@ -95,26 +106,30 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     if time.is_some() {
         lines.add("    reading: 2");
     }
-    write_fields(source, &mut lines, &mut warnings);
-    match &source.kind {
-        SourceKind::Events(time) => {
-            write_time(time, source, &mut lines);
-            lines.add("feature_views:");
-            lines.add(format!("  {}:", scalar(&view)));
-            lines.add(format!("    entity: {}", scalar(&entity)));
-            lines.add(format!("    source: {}", scalar(name)));
-            write_features(source, &mut lines);
-        }
-        SourceKind::Table(op) => {
-            lines.add_commented(format!("      op: {}", names::path(op)), "Debezium's operation");
-            lines.add("    delete_if: op == \"d\"");
-        }
+    if source.kind.has_row_key() {
+        let row_key: Vec<String> = source.fields.iter().filter(|it| it.is_row_key).map(|it| scalar(&it.name)).collect();
+        lines
+            .add_commented(format!("    row_key: [{}]", row_key.join(", ")), "a record replaces the row with this key");
     }
-    if let Some(time) = time.filter(|time| time.missing > 0) {
+    write_fields(source, &mut lines, &mut warnings);
+    if let Some(op) = source.kind.op() {
+        lines.add_commented(format!("      op: {}", names::path(op)), "Debezium's operation");
+        lines.add("    delete_if: op == \"d\"");
+    }
+    if let Some(time) = time {
+        write_time(time, source, &mut lines);
+        lines.add("feature_views:");
+        lines.add(format!("  {}:", scalar(&view)));
+        lines.add(format!("    entity: {}", scalar(&entity)));
+        lines.add(format!("    source: {}", scalar(name)));
+        write_features(source, &mut lines);
+    }
+    if let Some(time) = time.filter(|time| time.present < source.expected_rows()) {
         let label = time.column.sampled.label();
         warnings.push(format!(
             "{} of {} records have no time in `{label}`, and will be dead letters",
-            time.missing, source.rows
+            source.expected_rows() - time.present,
+            source.rows
         ));
     }
     let example = |key: &&InferredField| {
@@ -127,7 +142,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     let as_of_column = time.filter(|time| {
         let rules = &time.notation.rules;
         let is_plain = rules.pattern.is_none() && !matches!(rules.unit, Some(TimeUnit::Days | TimeUnit::Excel));
-        has_keys && is_plain && time.missing == 0 && is_column(&time.column.sampled) && !source.has_records
+        has_keys && is_plain && time.present == source.rows && is_column(&time.column.sampled) && !source.has_records
     });
     InferredDefinitions {
         text: lines.finish(),
@@ -136,7 +151,11 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         draft_cases: case::drafts(source, name, &view),
         view: InferredView {
             name: view,
-            is_table: time.is_none(),
+            kind: match source.kind {
+                SourceKind::Events(_) => InferredKind::Events,
+                SourceKind::Table { .. } => InferredKind::Table,
+                SourceKind::ChangingRows { .. } => InferredKind::ChangingRows,
+            },
             keys: keys.iter().map(example).collect(),
             as_of_column: as_of_column.map(|time| time.column.sampled.label()),
         },
@@ -162,7 +181,7 @@ fn place(column: &SampledColumn) -> String {
 }
 
 fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &mut Vec<String>) {
-    let is_table = matches!(source.kind, SourceKind::Table(_));
+    let is_table = matches!(source.kind, SourceKind::Table { .. });
     if !source.nulls.is_empty() {
         let nulls: Vec<String> = source.nulls.iter().map(|null| scalar(null)).collect();
         lines.add_commented(
@@ -173,9 +192,10 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
     let left_out: Vec<String> = source.left_out.iter().take(10).map(|label| scalar(label)).collect();
     let comment = (!left_out.is_empty()).then(|| format!("without the lists and bytes of {}", left_out.join(", ")));
     lines.add_commented("    fields:", comment.unwrap_or_default());
-    for InferredField { name, column, is_key } in &source.fields {
+    for InferredField { name, column, is_key, is_row_key } in &source.fields {
+        let is_key = *is_key || *is_row_key;
         let line = format!("      {}: {{ {}, {} }}", scalar(name), place(&column.sampled), column.settings(is_table));
-        lines.add_commented(line, column.describe(source.rows, &source.nulls));
+        lines.add_commented(line, column.describe(source.expected_rows(), &source.nulls));
         if column.is_rounded() && !is_table {
             warnings.push(format!(
                 "`{}` has more than 6 digits after the point, which are rounded; to keep them, raise its scale",
@@ -203,8 +223,12 @@ fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut Commente
         ([], RecordPart::Payload) => names::path(&sampled.path),
         (settings, _) => format!("{{ {} }}", [&[place(sampled)], settings].concat().join(", ")),
     };
-    lines.add_commented(format!("    event_timestamp: {value}"), time.column.describe(source.rows, &source.nulls));
-    if let Some(limit) = limit_for(time.disorder, Span::seconds(60)) {
+    lines.add_commented(
+        format!("    event_timestamp: {value}"),
+        time.column.describe(source.expected_rows(), &source.nulls),
+    );
+    let can_be_late = !source.kind.has_row_key();
+    if can_be_late && let Some(limit) = limit_for(time.disorder, Span::seconds(60)) {
         lines.add_commented(
             format!("    allowed_lateness: {limit}"),
             format!("an event is {} behind an earlier one", whole_seconds(time.disorder)),
@@ -213,14 +237,14 @@ fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut Commente
     if let Some((limit, why)) = limit_for(time.skew, SKEW_DEFAULT).zip(skew_of(source)) {
         lines.add_commented(format!("    max_skew: {limit}"), why);
     }
-    if time.has_undated {
+    if can_be_late && time.has_undated {
         lines.add_commented("    undated: accept", "some records have no timestamp");
     }
 }
 
 /// Why the source needs more than the default `max_skew`, if it does.
 pub(crate) fn skew_of(source: &InferredSource) -> Option<String> {
-    let SourceKind::Events(time) = &source.kind else { return None };
+    let time = source.kind.time()?;
     limit_for(time.skew, SKEW_DEFAULT)?;
     Some(format!("an event is {} ahead of its record; check the zone", whole_seconds(time.skew)))
 }
@@ -239,7 +263,7 @@ fn whole_seconds(span: Span) -> Span {
 
 fn write_features(source: &InferredSource, lines: &mut CommentedLines) {
     let keys = source.fields.iter().filter(|field| field.is_key);
-    let nullable = keys.filter(|key| key.column.sampled.present(&source.nulls).count() < source.rows);
+    let nullable = keys.filter(|key| key.column.sampled.present(&source.nulls).count() < source.expected_rows());
     let conditions: Vec<String> = nullable.map(|key| format!("!is_null({})", key.name)).collect();
     if !conditions.is_empty() {
         lines.add_commented(
@@ -247,10 +271,11 @@ fn write_features(source: &InferredSource, lines: &mut CommentedLines) {
             "an event without a key would be a dead letter",
         );
     }
-    lines.add_commented("    missing: empty", "without events, a count is 0 and not NOT_FOUND");
+    let (counted, windows) = if source.kind.has_row_key() { ("rows", WINDOWS_OF_ROWS) } else { ("events", WINDOWS) };
+    lines.add_commented("    missing: empty", format!("without {counted}, a count is 0 and not NOT_FOUND"));
     lines.add("    features:");
-    lines.add(format!("      events: {{ count: true, windows: {WINDOWS} }}"));
+    lines.add(format!("      {counted}: {{ count: true, windows: {windows} }}"));
     for InferredField { name, .. } in source.measures() {
-        lines.add(format!("      {name}_mean: {{ mean: {}, windows: {WINDOWS} }}", scalar(name)));
+        lines.add(format!("      {name}_mean: {{ mean: {}, windows: {windows} }}", scalar(name)));
     }
 }

@@ -26,7 +26,7 @@ use featuregrid_kafka::{KafkaCluster, read_newest};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::ControlIndex;
 
-pub use self::document::{InferredDefinitions, InferredView};
+pub use self::document::{InferredDefinitions, InferredKind, InferredView};
 pub use self::newest::{NewestEvent, newest_event};
 use self::records::SampledRecord;
 use self::sample::EventSample;
@@ -40,6 +40,8 @@ pub struct InferenceOptions {
     pub keys: Vec<String>,
     /// The column of the event time.
     pub time: Option<String>,
+    /// Whether the changes of Debezium become a table even if they could be aggregated.
+    pub wants_table: bool,
     /// The most records to read.
     pub records: usize,
     pub notation: TableNotation,

@@ -1,4 +1,7 @@
-//! Decides what each column of a sample is for: the key, the time, or a field. Debezium's envelope makes it a table.
+//! Decides what each column of a sample is for: the key, the time, or a field. Debezium's envelope makes it a table,
+//! or a source with `row_key`; `changes` chooses between these.
+
+mod changes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,24 +12,27 @@ use featuregrid_protocol::number::SCALE_MAX;
 use featuregrid_protocol::plan::{FieldRules, NULL_SPELLINGS, RecordPart};
 use featuregrid_protocol::time::{Span, Timestamp};
 
+use self::changes::RowRoles;
 use crate::InferenceOptions;
 use crate::column::{ColumnType, TimeNotation, TypedColumn};
 use crate::names::identifier;
 use crate::sample::{EventSample, SampledColumn};
 
 const MEANS_MAX: usize = 5;
+const AGGREGATES_OR_TABLE: &str = "cannot aggregate these changes of Debezium (for a table, omit `--key` and `--time`)";
 
 pub(crate) struct InferredField {
     pub(crate) name: String,
     pub(crate) column: TypedColumn,
     pub(crate) is_key: bool,
+    pub(crate) is_row_key: bool,
 }
 
 pub(crate) struct InferredTime {
     pub(crate) column: TypedColumn,
     pub(crate) notation: TimeNotation,
-    /// The rows without one.
-    pub(crate) missing: usize,
+    /// The rows that have one.
+    pub(crate) present: usize,
     /// How far an event is behind an earlier one of its partition.
     pub(crate) disorder: Span,
     /// How far an event is ahead of the timestamp of its record.
@@ -37,8 +43,36 @@ pub(crate) struct InferredTime {
 
 pub(crate) enum SourceKind {
     Events(Box<InferredTime>),
-    /// With the path of Debezium's `op`.
-    Table(Vec<String>),
+    Table {
+        op: Vec<String>,
+    },
+    ChangingRows {
+        op: Vec<String>,
+        time: Box<InferredTime>,
+        /// The records without a row.
+        rowless: usize,
+    },
+}
+
+impl SourceKind {
+    pub(crate) fn time(&self) -> Option<&InferredTime> {
+        match self {
+            Self::Events(time) | Self::ChangingRows { time, .. } => Some(time),
+            Self::Table { .. } => None,
+        }
+    }
+
+    /// The path of Debezium's operation.
+    pub(crate) fn op(&self) -> Option<&[String]> {
+        match self {
+            Self::Table { op } | Self::ChangingRows { op, .. } => Some(op),
+            Self::Events(_) => None,
+        }
+    }
+
+    pub(crate) fn has_row_key(&self) -> bool {
+        matches!(self, Self::ChangingRows { .. })
+    }
 }
 
 pub(crate) struct InferredSource {
@@ -54,12 +88,24 @@ pub(crate) struct InferredSource {
 }
 
 impl InferredSource {
+    /// The number of records that should have a key and a time.
+    pub(crate) fn expected_rows(&self) -> usize {
+        match &self.kind {
+            SourceKind::ChangingRows { time, rowless, .. } => time.present.max(self.rows - rowless),
+            SourceKind::Events(_) | SourceKind::Table { .. } => self.rows,
+        }
+    }
+
     /// The fields of which the view has a mean.
     pub(crate) fn measures(&self) -> impl Iterator<Item = &InferredField> {
-        let is_measure = |InferredField { name, column, is_key }: &&InferredField| {
+        let is_measure = |InferredField { name, column, is_key, is_row_key }: &&InferredField| {
             // pandas writes its index as a first column without a name.
             let is_index = ["column_1", "unnamed_0", "index", "__index_level_0__"].contains(&name.as_str());
-            matches!(column.of, ColumnType::Number(..)) && !is_key && !is_index && column.sampled.last_word() != "id"
+            let is_number = match self.kind.has_row_key() {
+                true => column.is_subtractable(),
+                false => matches!(column.of, ColumnType::Number(..)),
+            };
+            is_number && !is_key && !is_row_key && !is_index && column.sampled.last_word() != "id"
         };
         self.fields.iter().filter(is_measure).take(MEANS_MAX)
     }
@@ -77,7 +123,10 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         [RecordPart::Payload, RecordPart::Key].map(|from| has(from, &["schema", "type"]) && has(from, &["payload"]));
     let root = if payload { vec!["payload"] } else { Vec::new() };
     let in_root = |name| has(RecordPart::Payload, &[&root[..], &[name]].concat());
-    let is_table = in_root("op") && in_root("source") && (in_root("after") || in_root("before"));
+    let is_debezium = in_root("op") && in_root("source") && (in_root("after") || in_root("before"));
+    let op: Vec<String> = root.iter().chain(&["op"]).map(|&name| name.to_owned()).collect();
+    let rowless =
+        all.iter().find(|it| it.from == RecordPart::Payload && it.path == op).map_or(0, changes::count_rowless);
     let zone = options.notation.zone.as_deref();
     let mut columns = Vec::new();
     for sampled in all {
@@ -85,7 +134,7 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
             if sampled.from == RecordPart::Key { key } else { payload && sampled.from == RecordPart::Payload };
         let mut own = &sampled.path[usize::from(is_wrapped).min(sampled.path.len())..];
         let mut is_used = !is_wrapped || sampled.path.first().is_some_and(|first| first == "payload");
-        if is_table && sampled.from == RecordPart::Payload {
+        if is_debezium && sampled.from == RecordPart::Payload {
             is_used &= own.len() > 1 && own[0] == "after";
             own = own.get(1..).unwrap_or_default();
         }
@@ -94,15 +143,19 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
             columns.push((name, TypedColumn { of: sampled.infer(zone, false), sampled }));
         }
     }
-    let (kind, keys) = if is_table {
-        let keys: Vec<usize> = (0..columns.len()).filter(|at| columns[*at].1.sampled.from == RecordPart::Key).collect();
-        ensure!(!keys.is_empty(), "its records are changes of Debezium without a key; add a primary key to the table");
+    let row_key: Vec<usize> =
+        (0..columns.len()).filter(|at| is_debezium && columns[*at].1.sampled.from == RecordPart::Key).collect();
+    let (kind, keys) = if is_debezium {
         ensure!(
-            options.keys.is_empty() && options.time.is_none(),
-            "its records are changes of Debezium, whose table has the key of the records and no time; omit `--key` and `--time`"
+            !row_key.is_empty(),
+            "its records are changes of Debezium without a key; add a primary key to the table"
         );
-        (SourceKind::Table(root.iter().chain(&["op"]).map(|&name| name.to_owned()).collect()), keys)
+        match changes::choose(&columns, &row_key, &sample, options).context(AGGREGATES_OR_TABLE)? {
+            Some(RowRoles { time, keys }) => (SourceKind::ChangingRows { op, time: Box::new(time), rowless }, keys),
+            None => (SourceKind::Table { op }, row_key.clone()),
+        }
     } else {
+        ensure!(!options.wants_table, "its records are no changes of Debezium; omit `--table`");
         match (take_time(&mut columns, &sample, options), choose_keys(&columns, options)) {
             (Ok(time), Ok(keys)) => (SourceKind::Events(Box::new(time)), keys),
             (time, keys) => {
@@ -112,7 +165,7 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         }
     };
     ensure!(sample.questions.is_empty(), sample.questions.join("\n"));
-    let key_names: Vec<String> = keys.iter().map(|at| columns[*at].0.clone()).collect();
+    let row_key_names: Vec<String> = row_key.iter().map(|at| columns[*at].0.clone()).collect();
     let mut source = InferredSource {
         kind,
         format: std::mem::take(&mut sample.format),
@@ -127,9 +180,11 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         columns.into_iter().enumerate().map(|(at, column)| (keys.iter().position(|key| *key == at), column)).collect();
     columns.sort_by_key(|(key, _)| key.unwrap_or(usize::MAX));
     for (key, (name, column)) in columns {
-        let is_copy_of_key = is_table && key_names.contains(&name);
-        if key.is_some() || column.sampled.from == RecordPart::Payload && !is_copy_of_key {
-            source.add(&name, column, key.is_some());
+        let SampledColumn { from, path, .. } = &column.sampled;
+        let is_row_key = is_debezium && *from == RecordPart::Key;
+        let is_time = is_debezium && source.kind.time().is_some_and(|time| time.column.sampled.path == *path);
+        if key.is_some() || is_row_key || *from == RecordPart::Payload && !is_time && !row_key_names.contains(&name) {
+            source.add(InferredField { name, column, is_key: key.is_some(), is_row_key });
         }
     }
     source.nulls = NULL_SPELLINGS.into_iter().filter(|null| source.nulls.contains(null)).collect();
@@ -137,7 +192,7 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
 }
 
 impl InferredSource {
-    fn add(&mut self, name: &str, mut column: TypedColumn, is_key: bool) {
+    fn add(&mut self, InferredField { name, mut column, is_key, is_row_key }: InferredField) {
         if column.of == ColumnType::Unsupported {
             return self.left_out.push(column.sampled.label());
         }
@@ -145,13 +200,13 @@ impl InferredSource {
         if is_key || column.of != ColumnType::Text {
             self.nulls.extend(column.sampled.null_spellings());
         }
-        if is_key && !matches!(column.of, ColumnType::Number(whole, 0) if whole <= SCALE_MAX.into()) {
+        if (is_key || is_row_key) && !matches!(column.of, ColumnType::Number(whole, 0) if whole <= SCALE_MAX.into()) {
             column.of = ColumnType::Text;
         }
-        let base = identifier(name).unwrap_or_else(|| format!("column_{}", self.fields.len() + 1));
+        let base = identifier(&name).unwrap_or_else(|| format!("column_{}", self.fields.len() + 1));
         let is_taken = |name: &String| {
             self.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name))
-                || name == "op" && matches!(self.kind, SourceKind::Table(_))
+                || name == "op" && self.kind.op().is_some()
         };
         let mut name = base.clone();
         for number in 2.. {
@@ -160,7 +215,7 @@ impl InferredSource {
             }
             name = format!("{base}_{number}");
         }
-        self.fields.push(InferredField { name, column, is_key });
+        self.fields.push(InferredField { name, column, is_key, is_row_key });
     }
 }
 
@@ -195,14 +250,15 @@ fn only(
     }
 }
 
+fn is_named_like_key(name: &str, column: &TypedColumn) -> bool {
+    column.sampled.last_word() == "id" && name.len() > "id".len() && column.of != ColumnType::Unsupported
+}
+
 fn choose_keys(columns: &[(String, TypedColumn)], options: &InferenceOptions) -> anyhow::Result<Vec<usize>> {
     if options.keys.is_empty() {
         let is_candidate = |name: &str, column: &TypedColumn| {
             let repeats = column.sampled.distinct(&NULL_SPELLINGS) < column.sampled.present(&NULL_SPELLINGS).count();
-            column.sampled.last_word() == "id"
-                && name.len() > "id".len()
-                && repeats
-                && column.of != ColumnType::Unsupported
+            is_named_like_key(name, column) && repeats
         };
         return Ok(vec![only(
             columns,
@@ -237,18 +293,28 @@ fn take_time(
     sample: &EventSample,
     options: &InferenceOptions,
 ) -> anyhow::Result<InferredTime> {
-    let zone = options.notation.zone.as_deref();
-
     let at = match &options.time {
         Some(wanted) => named(columns, "--time", wanted)?,
         None => only(columns, ["time", "--time", "has times"], |_, column| matches!(column.of, ColumnType::Time(_)))
             .map_err(|choice| with_zone_advice(choice, columns))?,
     };
+    let time = read_time(columns, at, sample, options);
+    columns.remove(at);
+    time
+}
+
+fn read_time(
+    columns: &[(String, TypedColumn)],
+    at: usize,
+    sample: &EventSample,
+    options: &InferenceOptions,
+) -> anyhow::Result<InferredTime> {
+    let zone = options.notation.zone.as_deref();
     let logged = columns
         .iter()
         .find(|(_, column)| column.sampled.from == RecordPart::Record)
         .map(|(_, it)| it.sampled.values.clone());
-    let sampled: SampledColumn = columns.remove(at).1.sampled;
+    let sampled = columns[at].1.sampled.clone();
     let label = sampled.label();
     let example = || sampled.present(&NULL_SPELLINGS).next().and_then(|value| value.text()).unwrap_or_default();
     let of = sampled.infer(zone, true);
@@ -264,7 +330,7 @@ fn take_time(
         example()
     );
     let mut time = InferredTime {
-        missing: sample.rows(),
+        present: 0,
         disorder: Span(0),
         skew: Span(0),
         has_undated: false,
@@ -274,7 +340,7 @@ fn take_time(
     let mut newest: BTreeMap<u32, Timestamp> = BTreeMap::new();
     for (row, value) in time.column.sampled.values.iter().enumerate() {
         let Some(at) = time.notation.read(value) else { continue };
-        time.missing -= 1;
+        time.present += 1;
         let before = newest.entry(sample.partitions[row]).or_insert(at);
         *before = at.max(*before);
         if sample.is_log {

@@ -10,7 +10,7 @@ use featuregrid_protocol::plan::{RecordPart, TimeUnit};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::value::RawValue;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SampledColumn {
     pub(crate) from: RecordPart,
     pub(crate) path: Vec<String>,

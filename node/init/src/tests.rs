@@ -1,5 +1,7 @@
 //! Infers definitions from samples in memory.
 
+mod changes;
+
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_files::input::cell::TableCell;
 use featuregrid_protocol::plan::RecordPart;
@@ -20,12 +22,20 @@ fn of_rows(rows: &[String], options: &InferenceOptions) -> anyhow::Result<Inferr
 
 /// Each payload is a record of one partition, with this key. All were appended at [`NOON`].
 fn of_topic(key: &str, payloads: &[String], options: &InferenceOptions) -> anyhow::Result<InferredDefinitions> {
+    of_records(payloads.iter().map(|payload| (key.to_owned(), payload.clone())), options)
+}
+
+/// Each has a key and a payload.
+fn of_records(
+    records: impl Iterator<Item = (String, String)>,
+    options: &InferenceOptions,
+) -> anyhow::Result<InferredDefinitions> {
     let log_timestamp = Timestamp::parse(NOON).unwrap();
-    let record = |payload: &String| {
+    let record = |(key, payload): (String, String)| {
         let payload = Some(payload.as_bytes());
         SampledRecord::of(0, &RawRecord { log_timestamp, key: Some(key.as_bytes()), payload, ..RawRecord::default() })
     };
-    let records: Vec<SampledRecord> = payloads.iter().map(record).collect();
+    let records: Vec<SampledRecord> = records.map(record).collect();
     infer(records::read(&records, "payments", options)?, "payments", Some("payments"), options)
 }
 
@@ -158,7 +168,7 @@ fn changes_of_debezium_become_a_table() {
     let changes =
         [r#"{"before": null, "after": {"id": 7, "tier": "gold"}, "source": {"db": "a"}, "op": "c"}"#.to_owned()];
     let inferred = of_topic(r#"{"id": 7}"#, &changes, &InferenceOptions::default()).unwrap();
-    assert!(inferred.view.is_table);
+    assert_eq!(inferred.view.kind, InferredKind::Table);
     assert_eq!(setting(&inferred, "id"), Some("{ from: key, path: id, type: int }"));
     assert_eq!(setting(&inferred, "tier"), Some("{ path: after.tier, type: text }"));
     assert_eq!(setting(&inferred, "delete_if"), Some("op == \"d\""));

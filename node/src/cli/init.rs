@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use featuregrid_base::terminal::escaped;
 use featuregrid_base::{clock, remark, say, text_file};
-use featuregrid_init::{InferenceOptions, InferredDefinitions, InferredView, NewestEvent};
+use featuregrid_init::{InferenceOptions, InferredDefinitions, InferredKind, InferredView, NewestEvent};
 use featuregrid_kafka::{KafkaCluster, KafkaSettings};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlScalar, YamlStyle, YamlValue};
@@ -43,6 +43,9 @@ pub(super) struct InitArguments {
     /// The timestamp of a Kafka record is record.timestamp.
     #[arg(long, value_name = "COLUMN")]
     time: Option<String>,
+    /// For changes from Debezium, write a table even if their rows have a key and a time for aggregates.
+    #[arg(long, conflicts_with_all = ["key", "time"])]
+    table: bool,
     /// Name of the project and the source [default: that of the file or topic].
     #[arg(long)]
     name: Option<String>,
@@ -82,6 +85,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         name: arguments.name.clone(),
         keys: arguments.key.clone(),
         time: arguments.time.clone(),
+        wants_table: arguments.table,
         records: arguments.sample as usize,
         notation: arguments.format.notation(),
         registry: arguments.format.any_registry()?,
@@ -99,7 +103,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             ensure!(path.exists(), "{input}: there is no such file; if it is a topic, add `--brokers HOST:PORT`");
             let mut inferred = featuregrid_init::from_file(&path, &options)?;
             files.restore_urls(&mut inferred.warnings);
-            if *report == ReportFormat::Text && !to_stdout && !inferred.view.is_table {
+            if *report == ReportFormat::Text && !to_stdout && inferred.view.kind == InferredKind::Events {
                 newest = Some(featuregrid_init::newest_event(&path, &inferred, &options));
             }
             Ok(inferred)
@@ -120,11 +124,20 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         }
         ReportFormat::Text if to_stdout => say!("{}", inferred.text.trim_end()),
         ReportFormat::Text => {
-            let InferredView { name, is_table, .. } = &inferred.view;
-            let kind = if *is_table { "table" } else { "feature view" };
+            let InferredView { name, kind, .. } = &inferred.view;
+            let kind = if *kind == InferredKind::Table { "table" } else { "feature view" };
             say!("wrote {} with the {kind} {name}, from {} records; next:", output.display(), inferred.records);
             for command in next_commands(arguments, &inferred, newest.as_ref().and_then(|found| found.as_ref().ok())) {
                 say!("  featuregrid {}", escaped(&command));
+            }
+            match inferred.view.kind {
+                InferredKind::Table if !arguments.table => {
+                    remark!(
+                        "for counts and sums over the rows instead, name their entity with --key and their time with --time"
+                    );
+                }
+                InferredKind::ChangingRows => remark!("to read each row by its own key instead, use --table"),
+                InferredKind::Table | InferredKind::Events => {}
             }
             if let Some(Err(why)) = newest {
                 remark!(
@@ -169,7 +182,8 @@ fn next_commands(
     let get = get_command(view, newest, clock::wall());
     if let Some(brokers) = &arguments.brokers {
         serve += &flags([("brokers", brokers.clone())].into_iter().chain(arguments.format.registry_flag()).collect());
-        return vec![format!("{serve} &"), get];
+        let sync = (view.kind == InferredKind::ChangingRows).then(|| format!("tables sync {source}"));
+        return [format!("{serve} &")].into_iter().chain(sync).chain([get]).collect();
     }
     let notation = flags(arguments.format.flags());
     let spine = view
@@ -179,7 +193,7 @@ fn next_commands(
     let training = format!(
         "training-set {definitions} --known as-happened --events {input} --spine {spine}{notation} -o table.parquet"
     );
-    if view.is_table {
+    if view.kind != InferredKind::Events {
         return vec![training];
     }
     vec![

@@ -1,0 +1,92 @@
+//! Decides whether the changes of Debezium are aggregated. Their rows then need a time, and the key of an entity.
+
+use std::collections::BTreeSet;
+
+use anyhow::ensure;
+use featuregrid_protocol::plan::{NULL_SPELLINGS, RecordPart};
+
+use super::{InferredTime, choose_keys, is_named_like_key, named, only, read_time};
+use crate::InferenceOptions;
+use crate::column::{ColumnType, TypedColumn, text};
+use crate::document::SKEW_DEFAULT;
+use crate::sample::{EventSample, SampledColumn};
+
+const CREATION_WORDS: [&str; 5] = ["creat", "insert", "placed", "ordered", "opened"];
+/// With such a time, a row would move between windows when it changes.
+const CHANGE_WORDS: [&str; 5] = ["update", "modif", "change", "delete", "last"];
+
+pub(super) struct RowRoles {
+    pub(super) time: InferredTime,
+    /// The columns of the join keys.
+    pub(super) keys: Vec<usize>,
+}
+
+/// The records that have no row, such as deletions.
+pub(super) fn count_rowless(op: &SampledColumn) -> usize {
+    op.values.iter().filter_map(text).filter(|op| !["c", "r", "u"].contains(&&**op)).count()
+}
+
+/// `None` for a table, which is also the choice if no flag says otherwise and the sample leaves a doubt.
+pub(super) fn choose(
+    columns: &[(String, TypedColumn)],
+    row_key: &[usize],
+    sample: &EventSample,
+    options: &InferenceOptions,
+) -> anyhow::Result<Option<RowRoles>> {
+    let roles = choose_time(columns, sample, options)
+        .and_then(|time| Ok(RowRoles { time, keys: choose_entity(columns, row_key, options)? }));
+    if !options.keys.is_empty() || options.time.is_some() {
+        return roles.map(Some);
+    }
+    // No row is created after its record.
+    Ok(roles.ok().filter(|roles| !options.wants_table && roles.time.skew <= SKEW_DEFAULT))
+}
+
+fn choose_time(
+    columns: &[(String, TypedColumn)],
+    sample: &EventSample,
+    options: &InferenceOptions,
+) -> anyhow::Result<InferredTime> {
+    let role = ["time at which a row was created", "--time", "has times that stay when the row changes"];
+    let has_word = |name: &str, words: [&str; 5]| words.iter().any(|word| name.to_lowercase().contains(word));
+    let at = match &options.time {
+        Some(wanted) => named(columns, "--time", wanted)?,
+        None => only(columns, role, |name, column| has_times(column) && has_word(name, CREATION_WORDS))
+            .or_else(|_| only(columns, role, |name, column| has_times(column) && !has_word(name, CHANGE_WORDS)))?,
+    };
+    ensure!(
+        columns[at].1.sampled.from != RecordPart::Record,
+        "`--time`: a record has the time of a change or a snapshot; name the column with the time at which the row was created"
+    );
+    read_time(columns, at, sample, options)
+}
+
+fn has_times(column: &TypedColumn) -> bool {
+    matches!(column.of, ColumnType::Time(_)) || column.settings(false).starts_with("type: timestamp")
+}
+
+fn choose_entity(
+    columns: &[(String, TypedColumn)],
+    row_key: &[usize],
+    options: &InferenceOptions,
+) -> anyhow::Result<Vec<usize>> {
+    let keys = if options.keys.is_empty() {
+        let row_key: Vec<_> = row_key.iter().map(|at| &columns[*at].1.sampled).collect();
+        let role = ["key", "--key", "is named like `user_id` and has a value that several rows share"];
+        vec![only(columns, role, |name, it| is_named_like_key(name, it) && is_shared(&it.sampled, &row_key))?]
+    } else {
+        choose_keys(columns, options)?
+    };
+    // The payload repeats the columns of the row key, and these copies get no field.
+    let original = |at: usize| row_key.iter().copied().find(|own| columns[*own].0 == columns[at].0).unwrap_or(at);
+    Ok(keys.into_iter().map(original).collect())
+}
+
+/// Whether several rows have the same value. The versions of one row repeat even its unique values.
+fn is_shared(column: &SampledColumn, row_key: &[&SampledColumn]) -> bool {
+    let pairs = column.values.iter().enumerate().filter_map(|(record, value)| {
+        let value = text(value).filter(|it| !it.is_empty() && !NULL_SPELLINGS.contains(&&**it))?;
+        Some((value, Vec::from_iter(row_key.iter().map(|part| part.values.get(record).and_then(text)))))
+    });
+    BTreeSet::from_iter(pairs).len() > column.distinct(&NULL_SPELLINGS)
+}

@@ -61,7 +61,8 @@ fn of_entity(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) ->
     };
     let unlisted = records.len().saturating_sub(LISTED_MAX);
     if records.is_empty() {
-        lines.push(format!("no accepted record of `{}` has this key", replay.plan.source_of(view).name));
+        let kind = if replay.plan.has_row_key(view.source) { "current row" } else { "accepted record" };
+        lines.push(format!("no {kind} of `{}` has this key", replay.plan.source_of(view).name));
     } else if unlisted > 0 {
         lines.push("earlier records are left out".to_owned());
     }
@@ -95,8 +96,8 @@ fn events(
     let (_, listing) = explain(replay, entity, result, |_| true);
     let lines: BTreeMap<_, _> =
         replay.records_of(entity.view).map(|it| ((it.partition, it.raw.offset), it.written.at.line)).collect();
-    let described =
-        listing.events.into_iter().map(|((time, partition, place), ListedEvent { outcome, value, lookups })| {
+    let described = listing.events.into_iter().map(
+        |((time, partition, place), ListedEvent { outcome, value, lookups, row_key })| {
             let is_outside = !windows.is_empty() && !windows.iter().any(|window| window.contains(&time));
             let outcome = match outcome {
                 EventOutcome::Counted if time >= entity.as_of => "not before as_of",
@@ -105,8 +106,11 @@ fn events(
             };
             let value = value.map(|value| format!(", {value}")).unwrap_or_default();
             let lookups: String = lookups.iter().map(|it| format!("; {} is {}", it.name, it.value)).collect();
-            format!("line {}: {time}{value}, {outcome}{lookups}", lines[&(partition, place.offset())])
-        });
+            let row =
+                if row_key.is_empty() { String::new() } else { format!("row {}, ", key::parts(&row_key).join(" ")) };
+            format!("line {}: {row}{time}{value}, {outcome}{lookups}", lines[&(partition, place.offset())])
+        },
+    );
     described.collect()
 }
 
@@ -126,7 +130,7 @@ fn explain(
     };
     let mut events = EntityReplay::new(replay.plan, &query, Timestamp::MIN..Timestamp::MAX, true);
     let mut decoders = BTreeMap::new();
-    for record in replay.records_of(entity.view).filter(|record| is_included(record)) {
+    for record in replay.records_until(entity.view, entity.as_of).filter(|record| is_included(record)) {
         let new_decoder = || events.decoder_of_events(replay.plan, record.partition, LogCursor::start(0));
         let decoder = decoders.entry(record.partition).or_insert_with(new_decoder);
         record.prepare(decoder);

@@ -64,3 +64,6 @@ pub fn update(plan: &Arc<Plan>, text: &str) -> Result<UpdatedCases, CaseMistake>
     })?;
     Ok(UpdatedCases { text, cases })
 }
+
+#[cfg(test)]
+mod tests;

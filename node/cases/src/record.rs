@@ -33,7 +33,8 @@ impl CaseRecord {
             let source = SourceId(list.position_in("source or table", &names)? as u16);
             plan.sources[usize::from(source.0)].require_own_events().map_err(|why| list.mistake(why))?;
             let (kind, home) = if plan.is_table(source) { ("table", "rows") } else { ("source", "events") };
-            if section.name != home {
+            // A source with `row_key` has rows, but stands among the sources, so both sections fit.
+            if section.name != home && !plan.has_row_key(source) {
                 return Err(list.mistake(format!("`{}` is a {kind}; move it to `{home}`", list.name)));
             }
             for item in list.items()? {
@@ -78,6 +79,9 @@ fn payload_of(source: &SourcePlan, members: &[CaseEntry<'_>]) -> TableCell<'stat
 }
 
 fn partition_number(source: &SourcePlan, entry: CaseEntry<'_>) -> Result<u32, CaseMistake> {
+    if source.row_key().is_some() {
+        return Err(entry.mistake("the changes of a source with `row_key` have one order; remove `$partition`"));
+    }
     if source.table.is_some() {
         return Err(entry.mistake("the rows of a table have one order; remove `$partition`"));
     }

@@ -8,9 +8,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{RawRecord, RecordDecoder};
+use featuregrid_actors::decode::{ChangedRow, RawRecord, RecordDecoder};
 use featuregrid_actors::expression::EvaluationTally;
 use featuregrid_actors::joins::{JoinedEvaluator, JoinedRow};
+use featuregrid_actors::tables::CurrentRows;
 use featuregrid_actors::training::{
     QueryHandler, ResultBatch, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries, VisibilityCutoff,
 };
@@ -44,6 +45,8 @@ pub(crate) struct ReplayedRecord<'c> {
     /// What is wrong with it.
     pub(crate) problem: Option<String>,
     pub(crate) rows: RowBatch,
+    /// In a source with `row_key`, the row that it replaces or deletes.
+    changed: Option<ChangedRow>,
     /// In a derived source, its encoded lookups.
     lookups: Option<Vec<u8>>,
 }
@@ -56,14 +59,23 @@ impl<'c> ReplayedRecord<'c> {
         lookups: Option<Vec<u8>>,
     ) -> Self {
         let partition = decoder.partition();
-        let record =
-            Self { written, partition, raw, outcome: ACCEPTED, problem: None, rows: RowBatch::default(), lookups };
+        let record = Self {
+            written,
+            partition,
+            raw,
+            outcome: ACCEPTED,
+            problem: None,
+            rows: RowBatch::default(),
+            changed: None,
+            lookups,
+        };
         record.prepare(decoder);
         let Some(outcome) = decoder.record(&record.raw) else { unreachable!("the record has the next offset") };
         Self {
             problem: decoder.explain(&record.raw, outcome).map(|quotation| quotation.reveal()),
             outcome: outcome.refusal().unwrap_or(if decoder.faults().is_empty() { ACCEPTED } else { PARTLY_USED }),
             rows: decoder.cut().map(|chunk| chunk.rows).unwrap_or_default(),
+            changed: decoder.changed_row().cloned(),
             ..record
         }
     }
@@ -129,6 +141,14 @@ impl<'c> CaseReplay<'c> {
     pub(crate) fn records_of(&self, view: usize) -> impl Iterator<Item = &ReplayedRecord<'c>> {
         let source = self.plan.views[view].source;
         self.records.iter().chain(&self.derived).filter(move |record| record.partition.source() == source)
+    }
+
+    /// Like [`Self::records_of`], without the changes of rows that were made after `as_of`.
+    pub(crate) fn records_until(&self, view: usize, as_of: Timestamp) -> impl Iterator<Item = &ReplayedRecord<'c>> {
+        let mut current = CurrentRows::default();
+        self.records_of(view).filter(move |ReplayedRecord { changed, raw, rows, .. }| {
+            changed.as_ref().is_none_or(|row| current.replace(row, raw.offset, rows).since <= as_of)
+        })
     }
 
     /// `view` is a read index.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use featuregrid_base::clock;
 use featuregrid_base::convert::encode;
 use featuregrid_base::log::{EventLog as _, NewRecord};
 use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics};
@@ -171,6 +172,12 @@ impl ChaosLoad {
         Timestamp(self.sample.records[self.appended().saturating_sub(1)].newest.0 + 1)
     }
 
+    /// The state of changing rows advances with the time of their load, so a read long before it is out of range.
+    fn time_in_range(&self, view: usize, wanted: Timestamp) -> Timestamp {
+        let has_changing_rows = self.plan.stored_views(view).any(|it| self.plan.has_row_key(it.source));
+        if has_changing_rows { wanted.max(clock::wall()) } else { wanted }
+    }
+
     /// Sends `rate` reads a second, until `stop` completes. Then waits for their replies.
     pub(super) async fn read(
         self: &Arc<Self>,
@@ -218,7 +225,7 @@ impl ChaosLoad {
         let mut random = RandomStream::new(seed);
         let mut at_least = None;
         loop {
-            let as_of = Timestamp(self.newest().0 + random.between(0, 1_000_000));
+            let as_of = Timestamp(self.time_in_range(entity.view, self.newest()).0 + random.between(0, 1_000_000));
             let request = self.request(entity.view, std::slice::from_ref(&entity.keys), as_of, at_least.as_ref());
             let Some(reply) = logged_read(&client, request, due, &self.reads).await else { return };
             let mut log = self.reads.lock();
@@ -289,6 +296,7 @@ impl ChaosLoad {
     ) -> anyhow::Result<Vec<ServedRow>> {
         let mut served = Vec::new();
         for entities in Vec::from_iter(entities).chunks(FINAL_READ_ENTITIES) {
+            let as_of = self.time_in_range(view, as_of);
             let reply = client.get_features(self.request(view, entities, as_of, Some(ends))).await;
             let reply = reply.map_err(|status| anyhow::anyhow!("a final read failed: {}", status.message()))?;
             let elapsed = self.reads.lock().began.elapsed();

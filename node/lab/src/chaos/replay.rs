@@ -132,6 +132,9 @@ impl ChaosReplay<'_> {
     /// The offsets of a table are those of its log in the store, so `replies` are compared with that log. `table_rows`,
     /// which were read after the last record, are compared with the sample. Lookups depend on the order of arrival,
     /// so replies from derived sources are compared with the event history.
+    ///
+    /// So are those from changing rows. Their history has the versions that the loader has replaced, so only
+    /// `table_rows` show whether these were the right ones.
     pub(super) fn compare(&self, replies: &[ServedRow], table_rows: &[ServedRow]) -> anyhow::Result<ReplayOutcome> {
         let plan = self.plan;
         let reader = HistoryReader::open(self.store)?;
@@ -158,11 +161,11 @@ impl ChaosReplay<'_> {
         }
         let history = [EventInput::History(reader)];
         let served_plan = Arc::new(StoredPast::read(plan, &history)?.apply(plan));
-        let is_derived =
-            |row: &&ServedRow| plan.stored_views(row.entity.view).any(|it| plan.derived(it.source).is_some());
-        let (derived, others): (Vec<_>, Vec<_>) = replies.iter().partition(is_derived);
+        let needs_history = |view: &ViewPlan| plan.derived(view.source).is_some() || plan.has_row_key(view.source);
+        let (of_history, others): (Vec<_>, Vec<_>) =
+            replies.iter().partition(|row| plan.stored_views(row.entity.view).any(needs_history));
         let mut outcome = ReplayOutcome::default();
-        self.compare_rows(&served_plan, &derived, &history, TrainingMode::AsKnown, &mut outcome)?;
+        self.compare_rows(&served_plan, &of_history, &history, TrainingMode::AsKnown, &mut outcome)?;
         self.compare_rows(&served_plan, &others, &logged, TrainingMode::AsKnown, &mut outcome)?;
         self.compare_rows(plan, &Vec::from_iter(table_rows), &sampled, TrainingMode::AsHappened, &mut outcome)?;
         Ok(outcome)

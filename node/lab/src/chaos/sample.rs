@@ -8,6 +8,7 @@ use anyhow::{Context, bail, ensure};
 use arrow_array::builder::{BinaryBuilder, ListBuilder, StringBuilder, StructBuilder};
 use arrow_array::{ArrayRef, BinaryArray, BooleanArray, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow_schema::{DataType, Field};
+use featuregrid_actors::decode::RecordHeaders;
 use featuregrid_base::log::NewRecord;
 use featuregrid_base::{clock, output_file};
 use featuregrid_files::schemas::RegistryClient;
@@ -30,6 +31,7 @@ const RECORD_OVERHEAD: usize = 90;
 const HEADER_OVERHEAD: usize = 6;
 /// librdkafka takes the timestamp 0 for the current time.
 const EARLIEST: Timestamp = Timestamp(1_000);
+const RECENT_ROW_AGE_MAX: Span = Span::seconds(3600);
 
 pub struct PlacedRecord {
     pub(super) record: NewRecord,
@@ -70,7 +72,7 @@ impl ChaosSample {
     ) -> anyhow::Result<Self> {
         let mut records = Vec::new();
         let mut left = memory_budget(None) / 4;
-        let warnings = read_records(plan, events, registry, &mut |sampled| {
+        let mut warnings = read_records(plan, events, registry, &mut |sampled| {
             left = left
                 .checked_sub(stored_bytes(&sampled.record))
                 .context("the events do not fit into memory; take a sample of them")?;
@@ -88,6 +90,10 @@ impl ChaosSample {
                     source.name
                 );
                 bail!([warnings, vec![advice]].concat().join("\n"));
+            }
+            if source.row_key().is_some() {
+                let newest = records.iter().filter(|it| it.record.source == id).filter_map(|it| it.event_time).max();
+                warnings.extend(newest.map(|newest| check_row_time(source, newest)).transpose()?.flatten());
             }
         }
         Self::arrange(plan, records, partitions, warnings)
@@ -150,13 +156,23 @@ impl ChaosSample {
         records.sort_by(|one, other| one.0.total_cmp(&other.0));
 
         let time_of = |it: &AppendableRecord| it.event_time.filter(|_| !plan.is_table(it.record.source));
-        let mut newest = records.iter().find_map(|(_, it)| time_of(it)).unwrap_or_else(clock::wall);
+        let now = clock::wall();
+        let mut newest = records.iter().find_map(|(_, it)| time_of(it)).unwrap_or(now);
         let mut ends = OffsetVector::default();
         let mut placed = Vec::with_capacity(records.len());
         for (_, sampled) in records {
             newest = newest.max(time_of(&sampled).unwrap_or(newest));
             let AppendableRecord { mut record, rows, .. } = sampled;
-            let number = record.partition(partitions_of(&plan.sources[usize::from(record.source.0)], partitions));
+            let source = &plan.sources[usize::from(record.source.0)];
+            if source.row_key().is_some() {
+                // The replay takes this for the load time, against which `max_skew` holds.
+                record.timestamp = now.floor(Span::millis(1));
+                // In files of the history, they are the decisions of another loader.
+                record
+                    .headers
+                    .retain(|(name, _)| ![RecordHeaders::ROW_KEY, RecordHeaders::REPLACES].contains(&&**name));
+            }
+            let number = record.partition(partitions_of(source, partitions));
             record.partition = Some(number);
             let partition = PartitionId::of(record.source, number).context("there are too many partitions")?;
             let end = ends.0.entry(partition).or_default();
@@ -186,6 +202,18 @@ impl ChaosSample {
     pub(super) fn of_source(&self, source: SourceId) -> Vec<&PlacedRecord> {
         self.records.iter().filter(|it| it.record.source == source).collect()
     }
+}
+
+/// Changing rows are read at the present time. Returns a warning if the newest one is too old for usual windows.
+fn check_row_time(SourcePlan { name, .. }: &SourcePlan, newest: Timestamp) -> anyhow::Result<Option<String>> {
+    let now = clock::wall();
+    ensure!(
+        newest < now,
+        "a row of `{name}` has the future time {newest}, so its effect would depend on the length of the run; remove it from --events"
+    );
+    Ok((now - newest > RECENT_ROW_AGE_MAX).then(|| {
+        format!("the newest row of `{name}` is from {newest}, and its views are read at the present time; to check short windows too, take newer --events")
+    }))
 }
 
 fn stored_bytes(record: &NewRecord) -> usize {

@@ -119,6 +119,9 @@ impl LoadTest {
         {
             bail!("{}", status.message());
         }
+        if self.settings.verify {
+            self.require_events().await?;
+        }
         let mut owner_changes = 0;
         let report = tokio::select! {
             report = self.measure(stop) => report?,
@@ -126,6 +129,21 @@ impl LoadTest {
         };
         let has_passed = report.failed == 0 && report.differing.unwrap_or(0) == 0;
         Ok(CheckOutcome { report: serde_json::to_value(LoadReport { owner_changes, ..report })?, has_passed })
+    }
+
+    /// The offsets in replies over changing rows are not those of the topic, which the comparison reads.
+    async fn require_events(&self) -> anyhow::Result<()> {
+        // The nodes may be down at the start, which the test measures.
+        let Ok(history) = definitions::fetch(&self.settings.dial, &self.settings.addresses).await else {
+            return Ok(());
+        };
+        let plan = &history.latest().plan;
+        for view in self.settings.workload.request(std::iter::empty()).views {
+            if plan.view(&view).is_some_and(|view| plan.has_row_key(view.source)) {
+                bail!("the source of `{view}` has `row_key`, and --verify needs events; use `featuregrid chaos`");
+            }
+        }
+        Ok(())
     }
 
     async fn measure(&self, stop: impl Future<Output = ()>) -> anyhow::Result<LoadReport> {

@@ -112,6 +112,10 @@ async fn check_status(name: &str, address: &str) -> anyhow::Result<()> {
 async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<ProbeRead> {
     let has_name = |source: &&SourcePlan| source.name == name;
     plan.sources.iter().filter(has_name).try_for_each(SourcePlan::require_own_events).map_err(anyhow::Error::msg)?;
+    ensure!(
+        plan.sources.iter().filter(has_name).all(|source| source.row_key().is_none()),
+        "`{name}` has `row_key`, so a test record could replace a real row; name a source of events, or omit --push"
+    );
     let Some(source) = plan.event_sources().find(has_name) else {
         bail!("the cluster has no source `{name}`; available: {}", plan.source_names());
     };

@@ -93,8 +93,9 @@ enum CliCommand {
     /// Write first definitions for a file of events or a topic.
     ///
     /// Finds the format, the key, the time and the type of each field in a sample, and adds a feature view with a count
-    /// and some means. For the changes that Debezium captures, it writes a table. The same sample gives the same file.
-    /// A first case for `featuregrid test` is written beside it.
+    /// and some means. For the changes that Debezium captures, the source has `row_key`. If their rows have no clear
+    /// entity or time, it writes a table. The same sample gives the same file. A first case for `featuregrid test` is
+    /// written beside it.
     Init(init::InitArguments),
     /// Check a definitions file.
     ///
@@ -147,6 +148,8 @@ enum CliCommand {
     /// are spread over the last two days. With one of them, records are appended at that rate with the current time.
     Produce(produce::ProduceArguments),
     /// Append one event and show the features before and after it, or append files of events.
+    ///
+    /// A row of a table, or of a source with `row_key`, is only appended. `tables sync` waits until it is served.
     Push(push::PushArguments),
     /// Read the features of one entity.
     Get(get::GetArguments),
@@ -215,7 +218,8 @@ enum CliCommand {
     Sinks(sinks::SinksArguments),
     /// Show the state of the tables, or wait until one has what its source has.
     ///
-    /// Without a command: source, state and lag of each table, and why its loader waits or refuses.
+    /// Without a command: source, state and lag of each table, and why its loader waits or refuses. Sources with
+    /// `row_key` and derived sources have loaders too, and are listed.
     Tables(tables::TablesArguments),
     /// Make API tokens, check an access file, or show your roles.
     #[command(subcommand)]

@@ -143,6 +143,15 @@ sinks:
     }
 
     #[test]
+    fn a_source_with_a_row_key_is_drawn_as_a_source() {
+        let text = DEFINITIONS.split("sinks:").next().unwrap().replace("format: json", "format: json, row_key: [id]");
+        let definitions = CurrentDefinitions::compile(text, false, None).unwrap();
+        let graph = LineageGraph::of(&definitions);
+        assert_eq!(edges(&graph), "pay>a pay>b a>v1");
+        assert!(graph.boxes.iter().all(|it| it.kind != DefinitionKind::Table));
+    }
+
+    #[test]
     fn sinks_follow_what_they_name() {
         let definitions = CurrentDefinitions::compile(DEFINITIONS.to_owned(), false, None).unwrap();
         assert_eq!(edges(&LineageGraph::of(&definitions)), "pay>a pay>b a>v1 b>scores v1>scores scores>alerts");

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::errors::at;
 use super::output::{OutputFormat, print_warnings, table};
-use super::sinks;
+use super::{definitions, sinks};
 
 /// Maximum number of records in table output.
 const TABLE_ROWS: u64 = 1000;
@@ -34,7 +34,8 @@ pub(super) enum DlqCommand {
     Show(DlqArguments),
     /// Append dead-letter records to their topics again.
     ///
-    /// Replayed records are not checked for lateness. Each record is replayed once.
+    /// Replayed records are not checked for lateness. Each record is replayed once. Those of tables and of sources with
+    /// `row_key` are left out, because newer versions of their rows may exist.
     Replay {
         #[command(flatten)]
         arguments: DlqArguments,
@@ -44,7 +45,7 @@ pub(super) enum DlqCommand {
     },
 }
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(super) struct DlqArguments {
     /// Only records of this source.
     #[arg(long)]
@@ -190,6 +191,13 @@ async fn replay(arguments: &DlqArguments, dry_run: bool) -> anyhow::Result<ExitC
         let request = ReplayDeadLettersRequest { filter: Some(arguments.filter()), dry_run };
         let reply = client.replay_dead_letters(request).await.map_err(at(&arguments.address))?.into_inner();
         print_warnings(&reply.warnings);
+        if let Some(source) = changing_source_with_matches(arguments).await {
+            let why = format!(
+                "the dead letters of `{source}` are not replayed, because it has `row_key` and newer versions of its rows may exist; write the rows again, or correct the definitions and run `featuregrid tables sync {source} --compare`"
+            );
+            anyhow::ensure!(reply.matched > 0, "there is nothing to replay: {why}");
+            print_warnings(&[why]);
+        }
         (reply.matched, reply.replayed)
     };
     match (arguments.output, dry_run) {
@@ -199,6 +207,23 @@ async fn replay(arguments: &DlqArguments, dry_run: bool) -> anyhow::Result<ExitC
         (OutputFormat::Table, false) => say!("{replayed} records were replayed"),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// A source with `row_key` whose dead letters a replay of all sources has left out. That replay is done, so it is no
+/// error if the caller may not see the definitions or a source.
+async fn changing_source_with_matches(arguments: &DlqArguments) -> Option<String> {
+    if arguments.source.is_some() {
+        return None;
+    }
+    let (plan, _) = definitions::running(&arguments.address).await.ok()?;
+    for source in plan.sources.iter().filter(|source| source.row_key().is_some()) {
+        let own = DlqArguments { source: Some(source.name.clone()), ..arguments.clone() };
+        let mut has_match = false;
+        if for_each_dead_letter(&own, 1, |_| has_match = true).await.is_ok() && has_match {
+            return own.source;
+        }
+    }
+    None
 }
 
 async fn for_each_dead_letter(

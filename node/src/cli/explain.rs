@@ -38,7 +38,7 @@ pub(super) struct ExplainArguments {
     /// Evaluation time (RFC 3339) [default: now].
     #[arg(long, value_name = "TIME", value_parser = Timestamp::parse, conflicts_with = "reply")]
     as_of: Option<Timestamp>,
-    /// List the events of the window, and check the value against them.
+    /// List the events or current rows of the window, and check the value against them.
     #[arg(long)]
     events: bool,
     /// List only the events of the tile that contains this time.

@@ -30,7 +30,7 @@ const STARTUP_WAIT: Duration = Duration::from_secs(5);
 /// `featuregrid push`
 #[derive(Debug, clap::Args)]
 pub(super) struct PushArguments {
-    /// Source of the event or table of the row, as in the definitions.
+    /// Source or table, as in the definitions.
     source: String,
     /// The event in the format of the source; `-` reads it from standard input.
     #[arg(required_unless_present_any = ["file", "delete", "events"])]
@@ -38,7 +38,7 @@ pub(super) struct PushArguments {
     /// File whose bytes are the event.
     #[arg(long, conflicts_with = "event")]
     file: Option<PathBuf>,
-    /// Delete the row of a table with a tombstone for --key.
+    /// Delete a row of a table, or of a source with `row_key`, by a tombstone for --key.
     #[arg(long, requires = "key", conflicts_with_all = ["event", "file"])]
     delete: bool,
     /// Feature views to show.
@@ -50,7 +50,9 @@ pub(super) struct PushArguments {
     /// Request value for on-demand features; may be repeated.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
-    /// Key of the record [default: the first join key].
+    /// Key of the record [default: the row key, or the first join key].
+    ///
+    /// All changes of a row need the same key, so that they stay in order.
     #[arg(long)]
     key: Option<String>,
     /// Header of the record; may be repeated.

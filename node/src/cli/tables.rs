@@ -43,12 +43,14 @@ enum TablesCommand {
     ///
     /// Exit code 1 if the source is refused, and 3 if the wait ends first. The load continues then.
     Sync {
-        /// Name of the table.
+        /// Name of the table, or of a source with `row_key`.
         name: String,
         /// Compare the whole source with the table.
         #[arg(long)]
         compare: bool,
         /// Compare, and load the source in spite of `max_missing`, `max_rejected` and a last line without an end.
+        ///
+        /// A source with `row_key` needs this if the comparison would delete more than half of its rows.
         #[arg(long)]
         accept: bool,
         /// Withdraw the stale rows: those whose file is gone, or whose new row is rejected.

@@ -55,14 +55,17 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     Ok(ConsolePage::new("Catalog", content).refreshed_every(5))
 }
 
-/// `select` has the id of a box, and `view` the name of any kind of view.
+/// `select` has the id of a box, and `view` the name of any kind of view. The overview lists sources with `row_key`
+/// among the tables, so `view` may also name a source.
 fn selection<'p>(
     definitions: &'p CurrentDefinitions,
     graph: &LineageGraph<'p>,
     query: &PageQuery,
 ) -> Result<Option<LineageBox<'p>>, PageError> {
     let Some(id) = query.get("select") else {
-        return query.get("view").map(|name| definitions.view(name).map(LineageBox::of_view)).transpose();
+        let Some(name) = query.get("view") else { return Ok(None) };
+        let source = graph.boxes.iter().find(|it| it.kind == DefinitionKind::Source && it.name == name).copied();
+        return definitions.view(name).map(LineageBox::of_view).or_else(|unknown| source.ok_or(unknown)).map(Some);
     };
     let name = id.rsplit('.').next().unwrap_or(id);
     let found = graph.boxes.iter().find(|it| it.id() == id).copied();

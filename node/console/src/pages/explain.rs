@@ -137,15 +137,22 @@ fn check(query: &PageQuery, check: &ExplainCheck, tile: Option<&v1::ExplainedTil
 }
 
 fn events(query: &PageQuery, reply: &ExplainResponse) -> Markup {
-    let columns = [Left("Time"), Right("Partition"), Right("Offset"), Right("Value"), Left("Outcome")];
+    // The log of changing rows has one partition, so their keys take that column.
+    let has_rows = reply.events.iter().any(|it| !it.row_key.is_empty());
+    let origin = if has_rows { Left("Row key") } else { Right("Partition") };
+    let columns = [Left("Time"), origin, Right("Offset"), Right("Value"), Left("Outcome")];
     let rows = table(query, "listed-events", columns, &Vec::from_iter(reply.events.iter().rev()), |it| {
-        let partition = it.partition.map_or_else(|| text("import"), text);
+        let origin = match has_rows {
+            true => separated(it.row_key.iter().map(code)),
+            false => it.partition.map_or_else(|| text("import"), text),
+        };
         let outcome = html! { (badge(&it.outcome)) @for it in &it.lookups { " " (lookup(it)) } };
-        [text(format::time(it.event_micros)), partition, text(it.offset), value(&it.value), outcome]
+        [text(format::time(it.event_micros)), origin, text(it.offset), value(&it.value), outcome]
     });
     let is_cut = reply.check.as_ref().is_some_and(|it| it.events > reply.events.len() as u64);
-    let title = if query.get("tile").is_some() { "Events of the tile" } else { "Events" };
-    card(title, if is_cut { "Only the newest are listed; all are checked." } else { "Newest first" }, rows)
+    let listed = if has_rows { "Current rows" } else { "Events" };
+    let title = if query.get("tile").is_some() { format!("{listed} of the tile") } else { listed.to_owned() };
+    card(&title, if is_cut { "Only the newest are listed; all are checked." } else { "Newest first" }, rows)
 }
 
 fn lookup(v1::ExplainedLookup { name, value, mark }: &v1::ExplainedLookup) -> Markup {

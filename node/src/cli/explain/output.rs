@@ -59,6 +59,7 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
         vec![input.name.clone(), input.value.clone(), status.to_owned(), next]
     });
     section(&["input", "value", "status", "explain"], inputs);
+    let has_rows = reply.events.iter().any(|event| !event.row_key.is_empty());
     let events = reply.events.iter().map(|event| {
         let partition = event.partition.map_or_else(|| "import".to_owned(), |partition| partition.to_string());
         let mut cells = vec![
@@ -67,6 +68,7 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
             event.value.clone(),
             event.outcome.clone(),
         ];
+        cells.extend(has_rows.then(|| event.row_key.join(", ")));
         cells.extend(event.lookups.iter().map(|lookup| match lookup.mark.as_str() {
             "" => lookup.value.clone(),
             mark => format!("{} ({mark})", lookup.value),
@@ -74,14 +76,20 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
         cells
     });
     let lookups = reply.events.iter().take(1).flat_map(|event| &event.lookups).map(|lookup| lookup.name.as_str());
-    section(&Vec::from_iter(["event", "partition/offset", "value", "outcome"].into_iter().chain(lookups)), events);
+    let heading = ["event", "partition/offset", "value", "outcome"].into_iter().chain(has_rows.then_some("row_key"));
+    section(&Vec::from_iter(heading.chain(lookups)), events);
     let Some(check) = &reply.check else { return };
     let listed = if check.events > reply.events.len() as u64 {
         format!(", the newest {} listed", reply.events.len())
     } else {
         String::new()
     };
-    say!("\n{} records read, {} events of this entity{listed}", thousands(check.records_read), thousands(check.events));
+    let counted = if has_rows { "current rows" } else { "events" };
+    say!(
+        "\n{} records read, {} {counted} of this entity{listed}",
+        thousands(check.records_read),
+        thousands(check.events)
+    );
     match check.verdict.as_str() {
         "equal" => say!("check: equal; the events yield the same value"),
         "replayed" => say!("check: replayed; there is no served value to compare with"),
@@ -105,9 +113,12 @@ fn with_value(object: &Json, value: &str) -> serde_json::Result<BTreeMap<String,
 }
 
 fn event_json(event: &v1::ExplainedEvent) -> serde_json::Result<BTreeMap<String, Box<RawValue>>> {
-    let v1::ExplainedEvent { event_micros, partition, offset, outcome, value, lookups } = event;
+    let v1::ExplainedEvent { event_micros, partition, offset, outcome, value, lookups, row_key } = event;
     let head = json!({ "time": time(*event_micros), "partition": partition, "offset": offset, "outcome": outcome });
     let mut object = with_value(&head, value)?;
+    if !row_key.is_empty() {
+        object.insert("row_key".to_owned(), to_raw_value(row_key)?);
+    }
     if !lookups.is_empty() {
         let lookups = lookups.iter().map(|it| {
             let mark = Some(&it.mark).filter(|mark| !mark.is_empty());

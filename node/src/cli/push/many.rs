@@ -107,6 +107,10 @@ async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
 async fn prepare(PushArguments { source: name, address, many, .. }: &PushArguments) -> anyhow::Result<PreparedPush> {
     let (plan, _) = definitions::running(address).await?;
     ensure!(
+        !plan.source_id(name).is_some_and(|source| plan.has_row_key(source)),
+        "`{name}` has `row_key`; push its changes one by one, or produce them to its topic"
+    );
+    ensure!(
         !plan.source_id(name).is_some_and(|source| plan.is_table(source)),
         "`{name}` is a table; push its rows one by one, or let it read files"
     );

@@ -53,6 +53,14 @@ class Source:
     """Empty unless it is derived."""
     looked_up: list[str]
     """The names of views and tables."""
+    row_key: list[str]
+    """Empty unless its rows change."""
+
+    def require_events(self) -> None:
+        if self.row_key:
+            raise InvalidRequest(
+                f"`{self.name}` has `row_key`, and gets its rows from its topic; `push` and `delete_row` change one row"
+            )
 
 
 @dataclass(frozen=True, eq=False)
@@ -205,7 +213,17 @@ def _source(source: Message) -> Source:
     event_id = _field("event_id", source.event_id) if source.HasField("event_id") else None
     timestamp = _field("event_timestamp", source.event_timestamp)
     looked_up = [lookup.view for lookup in source.lookups]
-    return Source(source.name, source.id, fields, timestamp, event_id, source.is_table, source.parent, looked_up)
+    return Source(
+        source.name,
+        source.id,
+        fields,
+        timestamp,
+        event_id,
+        source.is_table,
+        source.parent,
+        looked_up,
+        list(source.row_key),
+    )
 
 
 def _field(name: str, field: Message) -> Field:

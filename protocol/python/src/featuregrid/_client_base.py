@@ -138,6 +138,7 @@ class ClientBase:
 
     def _push_many(self, source: str, events: Any, progress: bool | None, options: PushManyOptions) -> PushCounts:
         catalog = run_blocking(self._backend.fetch_catalog, self._timeout)
+        catalog.source(source).require_events()
         with progress_bar(progress, "reading the events", "events") as show:
             return self._backend.push_many(catalog, source, events, options, show)
 
@@ -156,6 +157,7 @@ class ClientBase:
             if (time := values.pop(name, None)) is not None:
                 values[flag] = from_micros(to_micros(plain(time), name, zone)).isoformat()
         catalog = run_blocking(self._backend.fetch_catalog, seconds)
+        catalog.source(source).require_events()
         with scratch_folder() as folder, progress_bar(progress, "reading the events", "records") as show:
             paths = import_paths(
                 events, catalog.input_source(source), catalog, zone, folder, show, options.get("skip_invalid", False)

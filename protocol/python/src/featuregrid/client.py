@@ -90,7 +90,8 @@ class Client(ClientBase):
 
         A push is retried only if its JSON has the `event_id` of its source. After an error, `Error.outcome` tells
         whether the event may have been appended. `key` selects the partition; the default is the join key.
-        `service` is as in `get`.
+        `service` is as in `get`. A row of a table, or of a source with `row_key`, is only appended; `sync_table`
+        waits until it is served.
         """
         push = PushRequest(source, event, requested(features, service), request, key, headers)
         return run_blocking(partial(self._backend.push, push), self._seconds(timeout))
@@ -112,7 +113,7 @@ class Client(ClientBase):
         return self._push_many(source, events, progress, options)
 
     def delete_row(self, table: str, key: str | bytes, *, timeout: Duration | None = None) -> None:
-        """Appends a tombstone with this record key to the topic of a table. `push` appends a row."""
+        """Appends a tombstone with this record key to a table or a source with `row_key`. `push` appends a row."""
         run_blocking(
             partial(self._backend.push, PushRequest(table, b"", key=key, deletes=True)), self._seconds(timeout)
         )
@@ -125,7 +126,7 @@ class Client(ClientBase):
         Raises `Error` if the source is refused, and `DeadlineExceeded` if the load goes on.
 
         Args:
-            table: Its name.
+            table: Its name, or that of a source with `row_key`.
             compare: Whether to compare the whole source with the table.
             accept: Whether to compare, and to load a source that is refused as cut off or wrong.
             prune: Whether to withdraw the rows whose file is gone or whose new row is rejected.
@@ -217,7 +218,8 @@ class Client(ClientBase):
             feature: VIEW:FEATURE, also of a table or a joined view.
             entity: The join keys by name.
             request, as_of: As in `get`.
-            events: Whether to list the events. `check` then tells whether they give the same value.
+            events: Whether to list the events. `check` then tells whether they give the same value. Of a source
+                with `row_key`, these are the current rows, each with its `row_key` as a list of texts.
             tile: List only the events of the tile that contains this time.
             scan: The most records to read. Default: 5 million.
             reply: A file with the output of `featuregrid get -o json`. Its value is explained, not the present one.

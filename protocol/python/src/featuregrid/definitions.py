@@ -30,6 +30,7 @@ def infer(
     *,
     key: str | Sequence[str] | None = None,
     time: str | None = None,
+    table: bool = False,
     name: str | None = None,
     sample: int = 10_000,
     zone: str | None = None,
@@ -42,6 +43,7 @@ def infer(
         events: A frame, a list of dicts, an Arrow stream, a file or a folder.
         key: The columns of the join keys. Default: the only one that is named like `user_id` and whose values repeat.
         time: The column of the event time. Default: the only one with times.
+        table: Whether changes from Debezium become a table even if they could be aggregated.
         name: That of the project and the source. Default: that of the file, or `events`.
         sample: The number of rows to read.
         zone, decimal_mark, date_order: As in `training_set`.
@@ -53,7 +55,7 @@ def infer(
 
             events = write_table(events, "events", zone, folder)
         keys = key if key is None or isinstance(key, str) else ",".join(key)
-        options = flags(key=keys, time=time, name=name, sample=sample)
+        options = flags(key=keys, time=time, table=table, name=name, sample=sample)
         options += flags(zone=zone, decimal_mark=decimal_mark, date_order=date_order)
         report = run_program("init", *options, "--output=-", "--report=json", "--", os.fspath(events))
     inferred: DefinitionsDict = report["definitions"]

@@ -57,6 +57,8 @@ def convert_events(table: InputTable, source: Source, catalog: Catalog, as_known
     """The rows keep their order."""
     if has_records(table):
         return _records(table)
+    if source.row_key:
+        return _changes(table, source, catalog)
     return _all_columns(table) if source.is_table else _fields(table, source, catalog, as_known)
 
 
@@ -120,7 +122,7 @@ def _for_training(
     tables = (convert_events(chunk, source, catalog, as_known) for chunk in chain([first], chunks))
     if has_records(first):
         return sort_tables(tables, ["offset"], folder)
-    if source.is_table or not as_known:
+    if source.is_table or source.row_key or not as_known:
         return tables
     _check_arrival_is_known(first, spine)
     # As known, the program reads rows as a log, in which events that are out of order are late.
@@ -174,9 +176,17 @@ def _records(table: InputTable) -> Any:
     return pa.table({name: field_array(table, name) for name in _RECORD_COLUMNS if name in table.names})
 
 
+def _changes(table: InputTable, source: Source, catalog: Catalog) -> Any:
+    """The fields, and when each change was made. A deletion needs no event time."""
+    converted = _fields(table, source, catalog, as_known=False, skips_invalid=True)
+    if "log_timestamp" in table.names and "log_timestamp" not in converted.column_names:
+        return converted.append_column("log_timestamp", time_array(table, "log_timestamp", nullable=True))
+    return converted
+
+
 def _fields(table: InputTable, source: Source, catalog: Catalog, as_known: bool, skips_invalid: bool = False) -> Any:
     """The columns that the source reads. Plain keys and times are converted as in reads; the program reads the rest."""
-    keys = catalog.keys_of(source)
+    keys = {*catalog.keys_of(source), *source.row_key}
     is_by_name = _is_by_name(table, source)
     columns = {}
     for field in _fields_of(source):

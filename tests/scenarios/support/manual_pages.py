@@ -12,7 +12,7 @@ case " $1 " in " get ") set -- "$@" {deadline} ;; esac
 case " $* " in
   *" --address "*) ;;
   " get "* | " push "* | " status "* | " dlq "* | " snapshot "*) set -- "$@" --address {address} ;;
-  " apply "* | " plan "* | " import "* | " usage "*) set -- "$@" --address {address} ;;
+  " apply "* | " plan "* | " import "* | " usage "* | " tables "*) set -- "$@" --address {address} ;;
 esac
 exec {program} "$@"
 """

@@ -14,8 +14,9 @@ import duckdb
 import pyarrow as pa
 import pytest
 
-from lakehouses import install, start_postgres
+from lakehouses import install
 from manual_pages import section
+from postgres_server import Postgres
 from python_package import import_package
 from servers import PROGRAM, WAIT, featuregrid, run
 from shop_tables import column, day
@@ -152,7 +153,7 @@ def test_duckdb_gives_its_current_rows(reader):
 
 
 def test_postgres_gives_its_current_rows(reader, servers):
-    os.environ["DATABASE_URL"] = url = start_postgres(servers)
+    os.environ["DATABASE_URL"] = url = Postgres(servers).url
     with import_module("adbc_driver_postgresql.dbapi").connect(url, autocommit=True) as shop, shop.cursor() as cursor:
         change_users(cursor.execute)
     reader.run(*blocks("PostgreSQL"))

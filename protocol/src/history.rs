@@ -133,7 +133,8 @@ impl HistoryLink {
     }
 }
 
-/// Metadata of a file. Invariant: records = events + late + dead_lettered + tombstones.
+/// Metadata of a file. Invariant: records = events + late + dead_lettered + tombstones. With `row_key`, a dead letter
+/// that changes its row is among the events too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryFileMetadata {
     /// The control entry that defined the file's columns and the rules for accepting records.

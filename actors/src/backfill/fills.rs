@@ -75,10 +75,10 @@ pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
 #[must_use]
 pub fn replacing_table<'p>(served: &Plan, target: &'p Plan) -> Option<&'p ViewPlan> {
     served.derived_sources().into_iter().filter(|id| target.derived_sources().contains(id)).find_map(|id| {
-        served
-            .looked_up(id)
-            .find(|it| it.table.is_some() && target.looked_up(id).all(|other| other.name != it.name))?;
-        target.looked_up(id).find(|view| is_undated(target, view) && served.view(&view.name).is_none())
+        let is_dropped = |it: &&ViewPlan| target.looked_up(id).all(|other| other.source != it.source);
+        served.looked_up(id).filter(is_dropped).find(|it| served.is_table(it.source))?;
+        let lacks_past = |view: &&ViewPlan| is_undated(target, view) || target.has_row_key(view.source);
+        target.looked_up(id).filter(lacks_past).find(|view| served.table_of(view.source).is_none())
     })
 }
 
@@ -106,10 +106,12 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
         let name = &target.sources[usize::from(id.0)].name;
         let is_new = !served.derived_sources().contains(&id);
 
-        let added = target.looked_up(id).filter(|view| is_new || served.looked_up(id).all(|it| it.id != view.id));
+        let added = target
+            .looked_up(id)
+            .filter(|view| is_new || served.looked_up(id).all(|it| it.id != view.id || it.source != view.source));
         let (changing, added): (Vec<_>, Vec<_>) = added.partition(|view| target.has_row_key(view.source));
         lines.extend(changing.iter().map(|view| format!(
-"the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged, and a new one can see a change that came just after its event", view.name)));
+"the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged; a new one can see a change that came just after its event, and needs a repair if a row is not older than that", view.name)));
         lines.extend(added.iter().filter(|view| is_undated(target, view)).map(|table| format!(
             "table `{}` has no `timestamp`, so the events of `{name}` from before its first load get the rows of that load",
             table.name

@@ -1,4 +1,4 @@
-//! Finds the retractions for changes that no loader has linked, such as those of a file (PROTOCOLS U R7).
+//! Finds the retractions for the changes in files (PROTOCOLS U R7).
 
 use std::collections::BTreeMap;
 
@@ -24,19 +24,21 @@ pub struct TimedRows {
 }
 
 impl CurrentRows {
-    /// Takes the decoded `rows` of the record at `offset`, and returns them after its retractions.
+    /// Takes the decoded `rows` of the record at `offset`, and returns its additions after its retractions. Those of a
+    /// linked record are replaced, because a copy of the history may lack the records that they refer to.
     pub fn replace(&mut self, changed: &ChangedRow, offset: Offset, rows: &RowBatch) -> TimedRows {
-        let mut change = TimedRows { since: changed.since, rows: RowBatch::default() };
-        if !changed.is_linked {
-            let absent = || TimedRows { since: Timestamp::MIN, rows: RowBatch::default() };
-            let current = self.rows.entry(changed.key.clone()).or_insert_with(absent);
-            self.reordered += u64::from(changed.since < current.since);
-            change.since = changed.since.max(current.since);
-            let place = RowPlace::of_row(offset, RowPlace::RETRACTION);
-            current.rows.iter().for_each(|row| change.rows.copy(&Row { head: &RowHead { place, ..*row.head }, ..row }));
-            *current = TimedRows { since: change.since, rows: rows.clone() };
+        let absent = || TimedRows { since: Timestamp::MIN, rows: RowBatch::default() };
+        let current = self.rows.entry(changed.key.clone()).or_insert_with(absent);
+        self.reordered += u64::from(changed.since < current.since);
+        current.since = changed.since.max(current.since);
+        let mut change = TimedRows { since: current.since, rows: RowBatch::default() };
+        let place = RowPlace::of_row(offset, RowPlace::RETRACTION);
+        current.rows.iter().for_each(|row| change.rows.copy(&Row { head: &RowHead { place, ..*row.head }, ..row }));
+        current.rows.clear();
+        for row in rows.iter().filter(|row| !row.head.place.is_retraction()) {
+            current.rows.copy(&row);
+            change.rows.copy(&row);
         }
-        rows.iter().for_each(|row| change.rows.copy(&row));
         change
     }
 }

@@ -125,6 +125,12 @@ impl TableLoader {
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
         if decoder.is_some() {
             report.loaded = report.changed + report.deleted;
+            // The rejected rows of a stage become dead letters only after its switch.
+            let ledger = &writer.cursor.ledger;
+            if let Some(staged) = ledger.report.filter(|report| ledger.stage.is_some() && report.rejected > 0) {
+                report.loaded += staged.loaded;
+                report.rejected += staged.rejected;
+            }
             writer.cursor.ledger.report = Some(report);
             writer.cursor.ledger.warnings = warnings(&report);
         }
@@ -169,12 +175,13 @@ impl TableLoader {
             next = ends;
         }
         let mut comparison = self.compare(ports, rows, None, self.starts_over())?;
-        let LoadReport { loaded, rejected, .. } = comparison.report;
+        let LoadReport { loaded, changed, rejected, .. } = comparison.report;
+        let is_new = self.is_awaited() && !self.source_plan().past.was_removed;
         let allowed = table_of(self.source_plan()).max_rejected;
         // Only `apply` checks `max_rejected` for a topic. Rejected records stay in it, and would block every comparison.
         let is_change = self.is_awaited() && self.staging.is_some_and(|staging| staging.is_served);
         let problem = match self.source_plan().row_key() {
-Some(_) => (self.is_awaited() && loaded == 0 && rejected > 0).then(|| format!("none of its {rejected} rows can be used; correct the definitions")),
+Some(_) => (is_new && changed == 0 && rejected > 0).then(|| format!("none of its {rejected} rows can be used; correct the definitions")),
 None => (is_change && !allowed.allows(rejected, loaded + rejected)).then(|| format!(
 "{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share", loaded + rejected)),
 };
@@ -183,7 +190,11 @@ None => (is_change && !allowed.allows(rejected, loaded + rejected)).then(|| form
             return Err(LoadError::Refused(QuotingMessage::new(&why, &first).context(self.source_plan().origin())));
         }
         let deletes_all = mode == LoadMode::Accept || self.starts_over() || enabled(Mutation::T17RetentionDeletes);
-        let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));
+        let retained_rows = match deletes_all {
+            // Unlike an absent row of a table, one that a sum lacks shows nowhere else.
+            true => (has_lost_records && self.source_plan().row_key().is_some()).then_some(0),
+            false => has_lost_records.then(|| std::mem::take(&mut comparison.missing)),
+        };
         let warnings = warnings(&comparison.report);
         comparison.since = followed.map(|from| self.version_clock(from, at_end).newest());
         let mut writer = self.write_comparison(ports, comparison, mode)?;

@@ -22,20 +22,27 @@ pub(crate) struct TableLoads(BTreeMap<SourceId, LoaderCursor>);
 impl TableLoads {
     pub(crate) fn read(plan: &Plan, reader: &HistoryReader, replaced: &[SourceId]) -> anyhow::Result<Self> {
         let mut cursors = BTreeMap::new();
-        let mut tables = plan.tables().filter(|table| !replaced.contains(&table.source)).peekable();
-        let served = if tables.peek().is_some() { reader.served_plan()? } else { None };
+        let served = reader.served_plan()?;
         let (store, runtime) = reader.store();
-        for table in tables {
+        for (own, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(id, _)| !replaced.contains(id)) {
+            let name = &source.name;
             // The cluster may have added its sources in another order.
-            if let Some(id) = served.and_then(|served| served.source_id(&plan.source_of(table).name)) {
-                let [own, logged] = [Some(plan.source_of(table)), served.and_then(|it| it.source(id))]
-                    .map(|it| Some(it?.row_key()?.id));
-                let name = &plan.source_of(table).name;
+            let Some((served, id)) = served.and_then(|served| Some((served, served.source_id(name)?))) else {
+                let lacks_control_log = served.is_none() && source.row_key().is_some();
                 ensure!(
-                    own == logged,
-                    "the history of `{name}` was written with another `row_key` or `delete_if`; use those of the cluster, or add --events {name}=PATH"
+                    !lacks_control_log,
+                    "{} has no control log, which the history of `{name}` needs; pass its folder as --events {name}=PATH",
+                    reader.place()
                 );
-                cursors.insert(table.source, runtime.block_on(TableLog::new(Arc::clone(store), id).refresh())?.cursor);
+                continue;
+            };
+            let [declared, logged] = [Some(source), served.source(id)].map(|it| Some(it?.row_key()?.id));
+            ensure!(
+                declared == logged,
+                "the history of `{name}` was written with another `row_key` or `delete_if`; use those of the cluster, or add --events {name}=PATH"
+            );
+            if plan.table_of(own).is_some() {
+                cursors.insert(own, runtime.block_on(TableLog::new(Arc::clone(store), id).refresh())?.cursor);
             }
         }
         Ok(Self(cursors))

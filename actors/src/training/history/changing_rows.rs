@@ -14,9 +14,11 @@ impl TrainingHistory {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         partition.open.clear();
         let (Some(chunk), Some(changed)) = (partition.decoder.cut(), partition.decoder.changed_row()) else { return };
-        let TimedRows { since, rows } =
-            self.current_rows.entry(id.source()).or_default().replace(changed, offset, &chunk.rows);
         let source = partition.decoder.source_plan();
+        let TimedRows { since, rows } = match source.past.first_load_end.filter(|_| changed.is_linked) {
+            Some(_) => TimedRows { since: changed.since, rows: chunk.rows },
+            None => self.current_rows.entry(id.source()).or_default().replace(changed, offset, &chunk.rows),
+        };
         let visible_from = match source.past.first_load_end.filter(|_| self.known == TrainingMode::AsKnown) {
             None => since,
             // No read has seen a part of the first load.

@@ -483,9 +483,12 @@ impl BackfillDraft<'_> {
             return Ok(());
         }
         let clock = |source| self.request.sources.get(&source).map_or(Timestamp::MIN, |source| source.clock);
-        if let Some(ViewPlan { name, .. }) = fills::replacing_table(self.served, target) {
+        if let Some(source) = fills::replacing_table(self.served, target).map(|view| target.source_of(view)) {
+            let kind = source.noun();
+            let name = &source.name;
+            let lack = if source.row_key().is_some() { "earlier versions" } else { "`timestamp`" };
             return Err(ClassifiedError::refused(format!(
-                "table `{name}` is new and has no `timestamp`, so all past events would lose the rows that they have looked up, and get today's; keep the name of the earlier table, or add --allow-gap"
+                "{kind} `{name}` is new and has no {lack}, so all past events would lose the rows that they have looked up, and get today's; keep the name of the earlier {kind}, or add --allow-gap"
             )));
         }
         let is_unasked = |name: &&String| !self.change.fill.repair.is_empty() || !self.change.rebuild.contains(*name);

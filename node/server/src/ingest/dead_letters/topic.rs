@@ -221,7 +221,9 @@ pub fn explain(reason: &str) -> (&'static str, &'static str) {
         "future" => ("LATE", "the event time is more than `max_skew` ahead of the timestamp of the record"),
         "before_import" => ("LATE", "the event arrived after an import, and lies before the import's `--until`"),
         "undated" => ("LATE", "the record has no timestamp in the log, and its source has `undated: reject`"),
-        "too_large" => ("DESERIALIZE", "the record is larger than 10 MiB, or has too many rows"),
+        "too_large" => {
+            ("DESERIALIZE", "the record is larger than 10 MiB (64 KiB with `row_key`), or has too many rows")
+        }
         "unknown_schema" => ("DESERIALIZE", "the schema registry does not have the schema id of the record"),
         "undecodable" => ("DESERIALIZE", "the payload is not valid in the format of its source"),
         "no_timestamp" => ("DESERIALIZE", "the event timestamp is missing or invalid"),

@@ -5,7 +5,8 @@
 //! `survey` reads them, `verdict` refuses some, and `ties` decides between their rows. `compare`
 //! finds the differences between a source and an undated table, and `dated` those of a dated one. `writer` appends
 //! segments, also for the `staging` of a change. [`SourceCheck`] applies the same rules to the files of a training set.
-//! For a source with `row_key`, the `linker` finds what each record replaces, and [`CurrentRows`] does that for files.
+//! For a source with `row_key`, `time_order` merges the partitions, and the `linker` finds what each record replaces.
+//! [`CurrentRows`] does that for files.
 
 mod check;
 mod compare;
@@ -18,6 +19,7 @@ mod spool;
 mod staging;
 mod survey;
 mod ties;
+mod time_order;
 mod topic;
 mod trial;
 mod verdict;

@@ -116,6 +116,14 @@ impl RecordDecoder {
                 "{}: the lookup has found no value, so the join key is null; a default with coalesce(...) also counts this event, and a new row only later ones",
                 field.name
             ),
+            DecodedField::Missing
+                if field.from == RecordPart::Key && record.key.is_none() && self.source_plan().row_key().is_some() =>
+            {
+                format!(
+                    "{}: the key of the record is missing; `push` takes it as --key, and a file as `key` of a log record or as a column of CSV or Parquet",
+                    field.name
+                )
+            }
             DecodedField::Missing => {
                 format!("{}: {} is missing{}", field.name, field.location(), self.path_advice(field, record))
             }

@@ -13,7 +13,9 @@ use crate::decode::ChangedRow;
 pub struct CurrentRows {
     rows: BTreeMap<Vec<u8>, TimedRows>,
     /// The changes that were dated before the previous one of their row.
-    pub reordered: u64,
+    reordered: u64,
+    /// Those that have replaced a row, and had no time.
+    undated: u64,
 }
 
 #[derive(Debug)]
@@ -29,7 +31,10 @@ impl CurrentRows {
     pub fn replace(&mut self, changed: &ChangedRow, offset: Offset, rows: &RowBatch) -> TimedRows {
         let absent = || TimedRows { since: Timestamp::MIN, rows: RowBatch::default() };
         let current = self.rows.entry(changed.key.clone()).or_insert_with(absent);
-        self.reordered += u64::from(changed.since < current.since);
+        match changed.since {
+            Timestamp::MIN => self.undated += u64::from(!current.rows.is_empty()),
+            since => self.reordered += u64::from(since < current.since),
+        }
         current.since = changed.since.max(current.since);
         let mut change = TimedRows { since: current.since, rows: RowBatch::default() };
         let place = RowPlace::of_row(offset, RowPlace::RETRACTION);
@@ -40,5 +45,13 @@ impl CurrentRows {
             change.rows.copy(&row);
         }
         change
+    }
+
+    /// About the changes that may count at another time than they were made.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let Self { reordered, undated, .. } = *self;
+        let reordered = (reordered > 0).then(|| format!("{reordered} changes are dated before the previous one of their row, and count from the time of that; if the order of the files is not that of the changes, sort them by `log_timestamp`"));
+        let undated = (undated > 0).then(|| format!("{undated} changes have no `log_timestamp`, so they also replace their rows in the past; for the rows as they were, add the time of each change under that name"));
+        reordered.into_iter().chain(undated)
     }
 }

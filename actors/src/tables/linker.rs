@@ -6,7 +6,6 @@ use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::table_log::{RecordVersion, SegmentHead, TableRecord};
-use featuregrid_protocol::time::Timestamp;
 
 use super::ports::{LoadError, LoaderPorts};
 use crate::decode::{RawRecord, RecordHeaders};
@@ -79,21 +78,9 @@ impl RowLinker {
     }
 
     fn replace(&mut self, key: Vec<u8>, old: Option<RecordVersion>, mut record: TableRecord) -> TableRecord {
-        let raw = RawRecord::from(&record);
-        // Without one it counts from its load, which follows all other versions.
-        let own_time = raw.headers.first_timestamp();
-        let mut new = RecordVersion {
-            since: own_time.unwrap_or(Timestamp::MIN),
-            load_time: None,
-            record: raw.without_loader_headers(),
-        };
+        let new = RecordVersion { load_time: None, record: RawRecord::from(&record).without_loader_headers() };
         if let Some(old) = old.filter(|old| !(enabled(Mutation::U1TrustsRepeat) && old.record == new.record)) {
             record.add_header(RecordHeaders::REPLACES, old.encode());
-            // Only within a partition of the topic do times never fall.
-            if own_time.is_some_and(|time| time < old.since) {
-                new.since = old.since;
-                record.add_header(RecordHeaders::FIRST_TIMESTAMP, old.since.to_string());
-            }
         }
         self.open.insert(key, record.payload.is_some().then_some(new));
         record

@@ -9,11 +9,12 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::ports::{LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 use super::spool::{RowEffect, SpooledRecord};
+use super::time_order::PartitionMerge;
 use super::trial::VersionDecoder;
 use super::version_clock::VersionClock;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of};
-use crate::decode::RecordHeaders;
+use crate::decode::{RawRecord, RecordHeaders};
 
 /// With a shorter `delete.retention.ms`, a running loader would do nothing but compare.
 const ABSENCE_ALLOWED: Span = Span::seconds(60);
@@ -100,7 +101,8 @@ impl TableLoader {
         // A new partition is read from its beginning.
         let next: TopicOffsets = ends.keys().map(|number| (*number, from.get(number).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
-        ports.read_topic(&next, &last.clone(), ends, &mut |number, record| {
+        let last_before = last.clone();
+        let mut take = |number: u32, record: &RawRecord<'_>| {
             let mut copy = record.without_loader_headers();
             if is_undated {
                 copy.add_header(RecordHeaders::FIRST_TIMESTAMP, clock.time(number, record.log_timestamp).to_string());
@@ -121,7 +123,14 @@ impl TableLoader {
                 last.extend(read);
             }
             Ok(())
-        })?;
+        };
+        if plan.has_row_key(source) && ends.iter().filter(|(number, end)| next[number] < **end).count() > 1 {
+            let mut merge = PartitionMerge::new(ports.sort()?);
+            ports.read_topic(&next, &last_before, ends, &mut |number, record| merge.push(number, record))?;
+            merge.finish(take)?;
+        } else {
+            ports.read_topic(&next, &last_before, ends, &mut take)?;
+        }
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
         if decoder.is_some() {
             report.loaded = report.changed + report.deleted;
@@ -189,12 +198,10 @@ None => (is_change && !allowed.allows(rejected, loaded + rejected)).then(|| form
             let first = decoder.first_problem.unwrap_or_default().after("; the first: ");
             return Err(LoadError::Refused(QuotingMessage::new(&why, &first).context(self.source_plan().origin())));
         }
-        let deletes_all = mode == LoadMode::Accept || self.starts_over() || enabled(Mutation::T17RetentionDeletes);
-        let retained_rows = match deletes_all {
-            // Unlike an absent row of a table, one that a sum lacks shows nowhere else.
-            true => (has_lost_records && self.source_plan().row_key().is_some()).then_some(0),
-            false => has_lost_records.then(|| std::mem::take(&mut comparison.missing)),
-        };
+        // A source with `row_key` that is added again keeps the rows that only its history has.
+        let drops_rows = self.starts_over() && self.source_plan().row_key().is_none();
+        let deletes_all = mode == LoadMode::Accept || drops_rows || enabled(Mutation::T17RetentionDeletes);
+        let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));
         let warnings = warnings(&comparison.report);
         comparison.since = followed.map(|from| self.version_clock(from, at_end).newest());
         let mut writer = self.write_comparison(ports, comparison, mode)?;

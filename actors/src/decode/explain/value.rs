@@ -14,18 +14,23 @@ use super::one_line;
 use crate::decode::encoding::bytes_of;
 use crate::decode::fault::{FaultKind, FieldFault};
 use crate::decode::field::DecodedField;
+use crate::decode::project::UNAVAILABLE;
+
+const UNAVAILABLE_ADVICE: &str = "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL";
 
 pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
     let value = &fault.value;
     let declared = || field.kind.map_or_else(String::new, |kind| ResultType::from(kind).to_string());
     let problem = match (fault.kind, value) {
         (_, DecodedField::Invalid(text)) => match field.rules.encoding {
+            _ if text == UNAVAILABLE => UNAVAILABLE_ADVICE.to_owned(),
             Some(FieldEncoding::Uuid) => "is not the 16 bytes of a UUID".to_owned(),
             _ if fault.may_be_uuid => "is not UTF-8; the 16 bytes of a UUID need type: text, encoding: uuid".to_owned(),
             _ if text.contains(char::REPLACEMENT_CHARACTER) => {
                 "is not UTF-8; a big-endian number needs type: int, encoding: binary".to_owned()
             }
             Some(encoding) => format!("is not valid {}", encoding.name()),
+            None if text.parse::<f64>().is_ok() => format!("is no JSON object, so {} cannot be read", field.location()),
             None => format!("is not valid JSON, so {} cannot be read", field.location()),
         },
         (FaultKind::Key, _) => {
@@ -57,7 +62,7 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
         }
         (FaultKind::LongText, _) => format!("is longer than {TABLE_TEXT_BYTES_MAX} bytes, the limit of a table"),
         (FaultKind::LargeRow, _) => format!("makes the row larger than {TABLE_ROW_BYTES_MAX} bytes, the limit"),
-        (FaultKind::Unavailable, _) => "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL".to_owned(),
+        (FaultKind::Unavailable, _) => UNAVAILABLE_ADVICE.to_owned(),
         (FaultKind::Rounded, _) => {
             format!("loses digits, because a number without a type is decimal(6){}", suffix(fitting_type(value)))
         }

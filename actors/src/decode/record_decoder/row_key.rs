@@ -220,8 +220,7 @@ impl RecordDecoder {
         let ts = record.log_timestamp;
         let mut words = Vec::new();
         if !row.is_deleted {
-            let version =
-                RecordVersion { since: row.since, load_time: Some(ts), record: record.without_loader_headers() };
+            let version = RecordVersion { load_time: Some(ts), record: record.without_loader_headers() };
             words.extend(row_words(checksum(record), &version.encode()));
         }
         let hash = KeyHash::of(&row.key);

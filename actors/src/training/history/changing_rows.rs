@@ -28,8 +28,8 @@ impl TrainingHistory {
         rows.iter().for_each(|row| self.retention.add(id, source, &row, visible_from, false));
     }
 
-    /// For each source that has any, the changes that were dated before the previous one of their row.
-    pub fn reordered_changes(&self) -> impl Iterator<Item = (SourceId, u64)> {
-        self.current_rows.iter().map(|(source, rows)| (*source, rows.reordered)).filter(|(_, count)| *count > 0)
+    /// See [`CurrentRows::warnings`](crate::tables::CurrentRows::warnings).
+    pub fn warnings_about_changes(&self) -> impl Iterator<Item = (SourceId, String)> {
+        self.current_rows.iter().flat_map(|(source, rows)| rows.warnings().map(|warning| (*source, warning)))
     }
 }

@@ -121,11 +121,7 @@ impl JsonBlock<'_> {
             if restores_mark && line == 1 {
                 text.to_mut().insert(0, '\u{feff}');
             }
-            let record = if is_log {
-                log_record(&text, order)
-            } else {
-                Ok(FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() })
-            };
+            let record = if is_log { log_record(&text, order) } else { payload_record(&text, file) };
             record
                 .and_then(|record| {
                     visitor.record(file.id, &FileRecord { is_json, ..record }, RowOfBlock { index, at: &at })
@@ -154,6 +150,14 @@ pub(super) fn is_log_record(file: &EventFile<'_>, text: &str) -> bool {
     let is_of_kcat = ["topic", "partition", KCAT_TIMESTAMP].iter().all(|name| row.contains_key(*name));
     let has_others = row.keys().any(|name| LogColumn::ALL.iter().all(|column| column.name() != name));
     has_offset_and_payload(row) && (is_of_kcat || !has_others || !has_time)
+}
+
+/// A change of a row may have its time beside its fields, as in a table.
+fn payload_record<'t>(text: &'t str, file: &EventFile<'_>) -> anyhow::Result<FileRecord<'t>> {
+    let mut record = FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() };
+    let time = file.source.row_key().and_then(|_| member(&members(text).ok()?, LogColumn::LogTimestamp.name()));
+    time.map_or(Ok(()), |time| record.set(LogColumn::LogTimestamp, TableCell::of_json(time)))?;
+    Ok(record)
 }
 
 fn log_record(text: &str, order: EventOrder) -> anyhow::Result<FileRecord<'_>> {

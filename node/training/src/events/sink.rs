@@ -141,10 +141,7 @@ impl<'a> EventSink<'a> {
     }
 
     pub(crate) fn finish(mut self) -> anyhow::Result<(RowBuckets, EventTotals)> {
-        for (source, count) in self.history.reordered_changes() {
-            let warning = format!(
-                "{count} changes are dated before the previous one of their row, and count from the time of that; if the order of the files is not that of the changes, sort them by `log_timestamp`"
-            );
+        for (source, warning) in self.history.warnings_about_changes() {
             self.findings
                 .files
                 .insert(warning, format!("source `{}`", self.plan().sources[usize::from(source.0)].name));

@@ -95,7 +95,7 @@ pub(super) fn check_unchanged(draft: &SourceDraft, now: &SourcePlan, before: &So
         ((now.slack != before.slack).then_some(draft.slack.at), "`slack`"),
     ];
     for (at, what) in changes.into_iter().filter_map(|(at, what)| Some((at?, what))) {
-        let why = "the stored rows of a source with `row_key` depend on that";
+        let why = "the rows and the history of a source with `row_key` depend on that";
         errors.add(at, format!("{what} cannot change, because {why}; rename the source, which loads its topic again"));
     }
 }

@@ -7,6 +7,7 @@ world         a deployment and its model, and the faults that tell them apart
 checks        the comparisons after each step
 tables/       the same for tables: their files, model and comparisons
 lookups/      the same for a derived source
+orders/       the same for rows that change
 actions/      what a user does
 generator     the state machine that turns a seed into steps
 runner        runs steps, and shrinks those that fail

@@ -137,7 +137,7 @@ def train(world, known, spine, views=None):
     rows.write_text("".join(json.dumps(row) + "\n" for row in spine))
     files = [file, "--events", deployment.store, "--spine", rows, "-o", output]
     flags = ["--known", known, "--full-names", "--incomplete", "refuse", "--threads", 1, "--report", "json"]
-    if world.lookups:
+    if views or world.lookups:
         flags += ["--views", ",".join(views or world.model.definitions.views)]
     done = deployment.offline("training-set", *files, *flags, is_noted=False)
     if done.returncode:

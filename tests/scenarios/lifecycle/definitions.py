@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from .lookups.definitions import add_derived_source
+from .orders.definitions import add_orders
 from .tables.definitions import ENTITY, KEY
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400
@@ -141,6 +142,8 @@ class Definitions:
     sinks: dict = field(default_factory=dict)
     tables: dict = field(default_factory=dict)
     lookups: dict = field(default_factory=dict)
+    order_views: dict = field(default_factory=dict)
+    has_order_records: bool = False
 
     def columns(self):
         """By the full name of their features, VIEW__FEATURE."""
@@ -165,6 +168,7 @@ class Definitions:
             document["entities"][ENTITY] = {"join_keys": [KEY]}
             document["tables"] = {name: table.document(topic) for name, table in self.tables.items()}
         add_derived_source(document, self, SOURCE)
+        add_orders(document, self)
         sinks = {name: sink.document() for name, sink in self.sinks.items()}
         return json.dumps(document | ({"sinks": sinks} if sinks else {}), sort_keys=True)
 

@@ -74,6 +74,7 @@ class Deployment(contextlib.ExitStack):
         self.numbers = itertools.count(1)
         self.transcript = []
         self.nodes = []
+        self.seconds_ahead = 0
         self.exports = folder / CONNECTION
         self.exports.mkdir()
         self.panics = folder / "panics"
@@ -84,6 +85,10 @@ class Deployment(contextlib.ExitStack):
         self.settings = {REPAIR: "off"} if program_has("serve", REPAIR) else {}
         self.file = folder / "node.yaml"
         self.connections = self.enter_context(contextlib.ExitStack())
+
+    def now(self):
+        """The clock of the nodes."""
+        return time.time() + self.seconds_ahead
 
     def path(self, name):
         return self.folder / f"{next(self.numbers)}-{name}"
@@ -207,7 +212,8 @@ class OneNode(Deployment):
 
     def begin_day(self, midnight):
         self.today = midnight
-        self.clock.set_ahead(midnight + 12 * HOUR - int(time.time()))
+        self.seconds_ahead = midnight + 12 * HOUR - int(time.time())
+        self.clock.set_ahead(self.seconds_ahead)
 
     def new_store(self):
         return f"file://{self.path('store')}"

@@ -5,7 +5,7 @@ import tempfile
 from hypothesis import HealthCheck, Phase, configuration, seed, settings
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule, run_state_machine_as_test
 
-from .actions import ACTIONS, LOOKUP_ACTIONS, TABLE_ACTIONS, OnTime, SetLookup
+from .actions import ACTIONS, BESIDE_ORDERS, LOOKUP_ACTIONS, ORDER_ACTIONS, TABLE_ACTIONS, OnTime, SetLookup
 
 # Hypothesis begins with the simplest sequence, and leaves a random part of the rules out of each of the others. A seed
 # stands for the most varied one among these.
@@ -16,6 +16,8 @@ class LifeCycle(RuleBasedStateMachine):
     """Its subclasses have rules for each action. They only collect the steps, which the runner shrinks with far fewer starts."""
 
     first_steps = (OnTime(count=3),)
+    # If not, only the end of a sequence has the costly checks of the views of events.
+    checks_views = True
 
     def __init__(self, is_possible, sequences):
         super().__init__()
@@ -33,9 +35,15 @@ class MostlyTables(LifeCycle):
 
 
 class WithLookups(LifeCycle):
-    """All actions, with a derived source from the second step on, and more changes of it."""
+    """All actions but those on orders, with a derived source from the second step on, and more changes of it."""
 
     first_steps = (*LifeCycle.first_steps, SetLookup())
+
+
+class WithChanges(LifeCycle):
+    """About three of four steps are actions on orders, which are rows that change."""
+
+    checks_views = False
 
 
 def add_rule(machine_class, action, name):
@@ -53,7 +61,10 @@ for action in ACTIONS:
         Mixed: action.weight,
         MostlyTables: 2 * action.weight if action in TABLE_ACTIONS else min(action.weight, 1),
         WithLookups: 3 * action.weight if action in LOOKUP_ACTIONS else action.weight,
+        WithChanges: BESIDE_ORDERS.count(action),
     }
+    if action in ORDER_ACTIONS:
+        weights = {Mixed: 1, WithChanges: 2 * action.weight}
     for machine_class, weight in weights.items():
         for number in range(weight):
             add_rule(machine_class, action, f"{action.__name__}_{number}")

@@ -11,6 +11,7 @@ from .actions.action import Action
 from .checks import check_definitions, check_reads, view_checks
 from .definitions import MINUTE
 from .lookups.checks import check_derived_source
+from .orders.checks import order_checks
 from .tables.checks import check_table_reads, table_checks
 from .world import Fault, World
 
@@ -40,7 +41,7 @@ class Runner:
     deploy: object
     ignored: tuple = ()
 
-    def run(self, steps, checks_each_step=True):
+    def run(self, steps, checks_each_step=True, checks_views=True):
         """Without checks after each step, the last one gets all of them, for every feature and reply."""
         with self.deploy() as deployment:
             world, taken = World(deployment, self.ignored), []
@@ -51,10 +52,11 @@ class Runner:
                     taken.append(step)
                     take(world, step)
                     if checks_each_step:
-                        check(world, checks(world, turn, step.concerns_views, step.concerns_tables))
+                        of_views = checks_views and step.concerns_views
+                        check(world, checks(world, turn, of_views, step.concerns_tables, step.concerns_orders))
                     else:
                         is_last = turn == len(steps) - 1
-                        check(world, checks(world, None, is_last, is_last))
+                        check(world, checks(world, None, is_last, is_last, is_last))
                 restore(world)
                 check(world, checks(world, len(steps)))
             except Exception as error:
@@ -85,10 +87,11 @@ def take(world, step):
     world.await_completion()
 
 
-def checks(world, turn, of_views=True, of_tables=True):
+def checks(world, turn, of_views=True, of_tables=True, of_orders=True):
     views = [lambda: check_reads(world), *(view_checks(world, turn) if of_views else [])]
     views.append(lambda: check_derived_source(world, with_training=of_views))
-    return [lambda: check_table_reads(world), *(table_checks(world) if of_tables else []), *views]
+    tables = [lambda: check_table_reads(world), *(table_checks(world) if of_tables else [])]
+    return [*tables, *order_checks(world, with_history=of_orders), *views]
 
 
 def check(world, comparisons):

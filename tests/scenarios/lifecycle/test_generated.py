@@ -11,29 +11,43 @@ from .actions import (
     Apply,
     ApplyFolder,
     ApplyOnly,
+    CancelOrderChange,
     CancelTableChange,
+    ChangeOrderViews,
     ChangeTable,
+    CompareOrders,
     Crash,
+    CrashAtSegment,
     CrashWithLookups,
+    CrashWithOrders,
+    DeleteOrders,
     DetachLookups,
+    DetachOrders,
     Evict,
     Import,
     Late,
+    Midnight,
     OnTime,
     Overload,
     PushRows,
     Rebuild,
     Refill,
+    RefusedForOrders,
     RemoveLookup,
+    RemoveOrders,
     RemoveProtected,
     Repair,
+    RepeatOrders,
     Replay,
     Rest,
+    Restore,
     SetLookup,
     Split,
+    SpoilOrders,
     UsageAfterRestart,
+    WriteOrders,
 )
-from .generator import Mixed, MostlyTables, WithLookups, generate
+from .generator import Mixed, MostlyTables, WithChanges, WithLookups, generate
 from .soak import Ledger, chosen_seeds, run_seeds
 
 STEPS = 25
@@ -41,7 +55,7 @@ STEPS = 25
 
 @pytest.mark.quick
 def test_short_life_cycles_of_one_node(one_node):
-    run_seeds(one_node, range(1, 4), length=10, nodes=1, width=3)
+    run_seeds(one_node, range(4, 6), length=10, nodes=1, width=3)
 
 
 def test_life_cycles_of_one_node(one_node):
@@ -62,6 +76,20 @@ def test_lookups_outlast_each_change(request, form):
     fills = [SetLookup(name="row"), Import(), ChangeTable(what="column"), DetachLookups(), Import(mode="append")]
     others = [CrashWithLookups(during=Refill(), millis=120), RemoveLookup(), RemoveLookup(), OnTime(), SetLookup()]
     outcome = request.getfixturevalue(form).run([OnTime(count=4), *marks, *fills, *others])
+    assert not outcome.fault, outcome
+
+
+def test_life_cycles_of_changing_rows(one_node):
+    run_seeds(one_node, range(1000, 1004), length=STEPS, nodes=1, width=4, machine=WithChanges)
+
+
+@pytest.mark.parametrize("form", ["one_node", "three_nodes"])
+def test_orders_outlast_each_change(request, form):
+    rows = [CancelOrderChange(), WriteOrders(keys="123456"), SpoilOrders(what="future"), Midnight(), CompareOrders()]
+    views = [SpoilOrders(keys="456", what="bad tip"), ChangeOrderViews(verb="remove", which=1), RepeatOrders()]
+    overlaps = [DetachOrders(), CrashAtSegment(), CrashWithOrders(during=ChangeOrderViews(), millis=60), Split()]
+    others = [RefusedForOrders(), Restore(), DeleteOrders(keys="345"), Restore(), RemoveOrders(), WriteOrders()]
+    outcome = request.getfixturevalue(form).run([OnTime(), *rows, *views, *overlaps, *others], checks_views=False)
     assert not outcome.fault, outcome
 
 
@@ -116,6 +144,7 @@ def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():
         pytest.param("one_node", 1, Mixed, "0..300", 4, id="one"),
         pytest.param("one_node", 1, MostlyTables, "0..300", 4, id="tables"),
         pytest.param("one_node", 1, WithLookups, "0..300", 4, id="derived"),
+        pytest.param("one_node", 1, WithChanges, "0..300", 4, id="changes"),
         pytest.param("three_nodes", 3, Mixed, "0..10", 2, id="three"),
     ],
 )

@@ -5,11 +5,16 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
+import grpc
+
+from python_package import import_package
+
 from .definitions import HOUR
 from .deployment import FIRST_RANGES, REPAIR, until
 from .lookups.definitions import DERIVED
 from .lookups.model import Lookups
 from .model import Model
+from .orders.model import Orders
 from .tables.sources import TableSources
 
 
@@ -47,6 +52,7 @@ class World:
         self.model = Model(now=deployment.first_day + HOUR)
         self.tables = TableSources(deployment)
         self.lookups = Lookups()
+        self.orders = Orders()
         self.counts = Counter()
         self.replies = []
         self.backfill = None
@@ -79,6 +85,7 @@ class World:
     def activate(self, definitions, filled=0, is_refill=False, **options):
         self.model.apply(definitions, **options)
         self.tables.apply(definitions.tables)
+        self.orders.apply(definitions.order_views, self.deployment.now())
         if is_refill:
             self.lookups.clear()
         self.lookups.follow(self.model, self.tables, filled)
@@ -118,6 +125,26 @@ class World:
             done = self.deployment.command(*arguments)
         require("panicked" not in done.stderr, "panic", said(done))
         return done
+
+    def despite_crash(self, call):
+        """For a call that is safe to repeat."""
+        try:
+            return call()
+        except (grpc.RpcError, import_package().Error):
+            if not self.await_recovery:
+                raise
+        self.await_recovery()
+        return call()
+
+    def push_row(self, source, key, text):
+        """Without a text, it is a tombstone."""
+
+        def push():
+            client = self.deployment.client
+            client.push(source, text.encode(), key=key) if text else client.delete_row(source, key)
+
+        self.deployment.note("featuregrid", "push", source, text or "--delete", *(["--key", key] if key else []))
+        self.despite_crash(push)
 
     def catch_up(self):
         """Waits until the node has read what was produced to Kafka. A push has waited by itself."""

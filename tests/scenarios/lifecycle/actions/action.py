@@ -21,9 +21,10 @@ class Action:
 
     # How many rules of the state machine it gets.
     weight = 1
-    # Whether the costly checks of views, and those of tables, follow it. Reads of both always do.
+    # Whether the costly checks of views, of tables and of orders follow it. Reads always do.
     concerns_views = True
     concerns_tables = True
+    concerns_orders = False
 
     def __init_subclass__(cls):
         dataclasses.dataclass(cls, frozen=True, repr=False)

@@ -1,5 +1,7 @@
 """Changes of the definitions, and imports."""
 
+from dataclasses import replace
+
 from servers import json_lines
 
 from ..definitions import DAY, HOUR, MINUTE, SOURCE, pick
@@ -41,9 +43,11 @@ def apply(world, definitions, *flags, file=None, **effects):
 def edit(world, verb, subject, which):
     """Returns the edited definitions. To undo is to return to earlier ones, which adds again what was removed."""
     present = world.model.definitions
-    # Tables and lookups have actions of their own, which know when an `apply` is refused.
+    # Tables, lookups and orders have actions of their own, which know when an `apply` is refused.
     earlier = [
-        it for it in world.versions if it != present and (it.tables, it.lookups) == (present.tables, present.lookups)
+        it
+        for it in world.versions
+        if it != present and replace(it, views=present.views, sinks=present.sinks) == present
     ]
     if verb == "undo" and earlier:
         definitions, label = earlier[-1 - which % len(earlier)], "undo"

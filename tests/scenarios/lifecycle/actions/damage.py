@@ -8,6 +8,7 @@ from servers import WAIT
 
 from ..checks import check_as_happened, check_reads
 from ..deployment import until
+from ..orders.checks import check_orders_as_happened
 from ..tables.checks import check_table_history
 from ..world import Fault, require, said
 from .action import Action, choice
@@ -38,6 +39,8 @@ class Damage(Action):
 
     def run(self, world):
         deployment = world.deployment
+        if world.orders.versions:
+            deployment.write_history()
         world.command("snapshot", "wait", *WAIT)
         deployment.stop()
         with backup(deployment), trial(world):
@@ -105,6 +108,7 @@ def training_error(world):
     try:
         check_as_happened(world)
         check_table_history(world)
+        check_orders_as_happened(world)
     except Fault as fault:
         if not fault.rule.endswith("fails"):
             raise

@@ -33,6 +33,19 @@ class Restart(Action):
         world.restart(self.kill)
 
 
+class Restore(Action):
+    """New nodes begin with the snapshots of the present state."""
+
+    def run(self, world):
+        deployment = world.deployment
+        deployment.note("featuregrid", "snapshot", "wait")
+        deployment.call("WaitDurable")
+        deployment.stop(kill=True, everywhere=True)
+        deployment.replace_data_folders()
+        deployment.start()
+        world.has_started_during_a_change(len(world.versions))
+
+
 class LaggingPartition(Action):
     """One user's events go on with yesterday's times while another's are of today, and all nodes are killed."""
 
@@ -85,6 +98,8 @@ class Evict(Action):
 
 class KeepHistory(Action):
     """The nodes run for a while with a short `history.keep`. The model has no lookups in a trimmed history."""
+
+    concerns_orders = True
 
     @classmethod
     def is_useful_after(cls, steps):

@@ -15,8 +15,13 @@ from .changes import Apply, Cancel, Import, Rebuild
 from .events import Late, OnTime, PushMany, Replay
 from .lookups import LookupAction, Refill, RemoveLookup, SetLookup
 from .operations import CopyStore, Split
+from .order_changes import AddOrders, ChangeOrderViews, RemoveOrders
+from .order_rows import CompareOrders, DeleteOrders, RepeatOrders, SpoilOrders, WriteOrders
 from .table_changes import AddTable, ChangeTable, RemoveTable, RenameTable
 from .table_sources import PushRows, ReplaceDay, SyncTable, WriteFile
+
+CRASH_AT = "FEATUREGRID_CRASH_AT"
+ORDER_ROWS = (WriteOrders, WriteOrders, SpoilOrders, DeleteOrders, RepeatOrders, CompareOrders)
 
 
 class Crash(Action):
@@ -27,16 +32,17 @@ class Crash(Action):
     millis: int = choice(0, 10, 30, 60, 120, 250, 500)
 
     def run(self, world):
-        deployment = world.deployment
+        deployment, awaited = world.deployment, threading.Event()
 
         def crash():
-            time.sleep(self.millis / 1000)
+            self.await_moment(deployment.nodes[-1], awaited)
             deployment.stop(kill=True)
             deployment.launch()
             deployment.nodes[-1].ready()
 
         @functools.cache
         def await_recovery():
+            awaited.set()
             crashed.result()
             deployment.start()
 
@@ -49,6 +55,10 @@ class Crash(Action):
             await_recovery()
         world.await_recovery = None
         world.has_started_during_a_change(versions)
+
+    def await_moment(self, node, awaited):
+        """The event `awaited` is set when the action waits for the crash."""
+        time.sleep(self.millis / 1000)
 
 
 class Panic(Action):
@@ -171,3 +181,48 @@ class Repair(LookupAction):
             world.restart()
             self.during.run(world)
         world.restart()
+
+
+class CrashWithOrders(Crash):
+    """The node is killed while orders are loaded, or during a change of their source or their views."""
+
+    weight = 1
+    during: Action = action_among(WriteOrders, CompareOrders, ChangeOrderViews, ChangeOrderViews, RemoveOrders)
+
+
+class CrashAtSegment(Crash):
+    """The node crashes before or after it writes a segment of orders. If it writes none, it is killed afterwards."""
+
+    weight = 1
+    during: Action = action_among(WriteOrders, DeleteOrders, RepeatOrders)
+    millis: int = choice(0)
+    point: str = choice("before_segment", "after_segment")
+
+    def run(self, world):
+        node, definitions = world.deployment.nodes[-1], world.model.definitions
+        # Another loader could reach that point during the start, and so could a file that the start applies.
+        if not (definitions.tables or definitions.lookups or world.file in world.doubtful_files):
+            world.deployment.note("export", f"{CRASH_AT}={self.point}:1")
+            node.env[CRASH_AT] = f"{self.point}:1"
+            world.restart(kill=True)
+            del node.env[CRASH_AT]
+        logged = len(node.log())
+        super().run(world)
+        world.counts[f"crash at {self.point}"] += self.point in node.log()[logged:]
+
+    def await_moment(self, node, awaited):
+        until("the node has crashed, or the action has ended", lambda: not node.is_alive() or awaited.is_set())
+
+
+class PanicWithOrders(PanicWithTable):
+    """A task panics while orders are loaded, or during a change of their views."""
+
+    during: Action = action_among(WriteOrders, DeleteOrders, CompareOrders, ChangeOrderViews)
+
+
+class DetachOrders(Detach):
+    """Orders change during a backfill: of their views, of their new source, or of other views."""
+
+    weight = 2
+    change: Action = action_among(*[ChangeOrderViews] * 4, AddOrders, RemoveOrders, Import, Rebuild)
+    then: Action = action_among(*ORDER_ROWS, Cancel)

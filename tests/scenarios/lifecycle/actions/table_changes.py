@@ -1,5 +1,6 @@
 """Changes of the definitions of tables."""
 
+import contextlib
 import dataclasses
 from dataclasses import replace
 
@@ -130,7 +131,7 @@ class RemoveTable(TableAction):
 
 
 class CancelTableChange(TableAction):
-    """A changed table is loaded, but a second one waits for its export. So the change is cancelled before its switch."""
+    """A changed table is loaded, but the change is cancelled before its switch."""
 
     table: str = choice(*KINDS)
     what: str = choice("path", "path", "field", "column", "delay")
@@ -142,22 +143,35 @@ class CancelTableChange(TableAction):
         if (staged := tables.after(changed.tables)[name]).refused:
             return
         end = summary_of(deployment, name).log_end
-        unfinished = Table("folder", "-unfinished")
-        tables.write(unfinished, {"part-1": tables.new_file(unfinished, 0)}, is_complete=False)
-        changed = replace(changed, tables=changed.tables | {"unfinished": unfinished})
-        done = world.command("apply", deployment.write("definitions.yaml", world.text(changed)), "--detach")
-        require(done.returncode == 0, "apply: refusal is not due", said(done))
-
-        until(f"the other table waits for {SUCCESS}", lambda: lacks_marker(deployment, "unfinished"))
-        # Nothing shows the end of a load that finds the same records.
-        if staged.table.path != table.path and staged.rows:
-            until("the rows of the other source are loaded", lambda: summary_of(deployment, name).log_end > end)
-        if self.restarts:
-            deployment.stop(kill=True, everywhere=True)
-            deployment.start()
-        tables.replies += check_rows(world, name, "table read: before the switch")
-        done = world.command("apply", "--cancel")
-        require(done.returncode == 0, "cancel", said(done))
-        if self.restarts:
-            world.has_started_during_a_change(len(world.versions))
+        with cancelled_change(world, changed) as restart:
+            # Nothing shows the end of a load that finds the same records.
+            if staged.table.path != table.path and staged.rows:
+                until("the rows of the other source are loaded", lambda: summary_of(deployment, name).log_end > end)
+            if self.restarts:
+                restart()
+            tables.replies += check_rows(world, name, "table read: before the switch")
         sync(world, name)
+
+
+@contextlib.contextmanager
+def cancelled_change(world, definitions):
+    """The change cannot switch in the block, because a further table waits for its export. Then it is cancelled.
+
+    It yields a function that kills and starts all nodes.
+    """
+    tables, deployment = world.tables, world.deployment
+
+    def restart():
+        deployment.stop(kill=True, everywhere=True)
+        deployment.start()
+        world.has_started_during_a_change(len(world.versions))
+
+    unfinished = Table("folder", "-unfinished")
+    tables.write(unfinished, {"part-1": tables.new_file(unfinished, 0)}, is_complete=False)
+    definitions = replace(definitions, tables=definitions.tables | {"unfinished": unfinished})
+    done = world.command("apply", deployment.write("definitions.yaml", world.text(definitions)), "--detach")
+    require(done.returncode == 0, "apply: refusal is not due", said(done))
+    until(f"the other table waits for {SUCCESS}", lambda: lacks_marker(deployment, "unfinished"))
+    yield restart
+    done = world.command("apply", "--cancel")
+    require(done.returncode == 0, "cancel", said(done))

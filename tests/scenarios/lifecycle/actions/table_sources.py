@@ -88,7 +88,10 @@ class WriteAgain(TableAction):
             before = sync(world, name)
             tables.write(table, {file_name: file})
             after = load(world, name)
-            is_same = not (before and after) or before.log_end == after.log_end
+            # A segment without rows takes one offset. It may forget the files that a staged load had to remember.
+            is_same = not (before and after) or (
+                before.last_load == after.last_load and after.log_end <= before.log_end + 1
+            )
             world.expect(is_same, "same bytes: loaded again", f"before: {before}after: {after}")
             return
         if self.how == "same size":
@@ -226,26 +229,9 @@ class PushRows(TableAction):
             cells = {column: world.tables.cells(key)[column] for column in ("vw" if self.what == "no x" else "vwx")}
             cells = {"tombstone": None, "bad x": cells | {"x": "NA"}}.get(self.what, cells)
             try:
-                push(world, name, key, cells)
+                world.push_row(name, key, cells and json.dumps(cells))
             except import_package().InvalidRequest as error:
                 require(cells and not table.values(cells), "push of a row: refusal is not due", error)
             else:
                 world.tables.of(table).append((key, cells))
         load(world, name)
-
-
-def push(world, name, key, cells):
-    """After a failure it sends the row again, which changes nothing."""
-
-    def send():
-        client = world.deployment.client
-        client.push(name, json.dumps(cells).encode(), key=key) if cells else client.delete_row(name, key)
-
-    world.deployment.note("featuregrid", "push", name, json.dumps(cells) if cells else "--delete", "--key", key)
-    try:
-        send()
-    except import_package().Error:
-        if not world.await_recovery:
-            raise
-        world.await_recovery()
-        send()

@@ -96,13 +96,7 @@ def check_refusal(world, place, message, loaded):
 def sync(world, name, mode=None):
     """Loads a table in the cluster and in the model. Returns its summary, unless it is refused."""
     tables = world.tables
-    try:
-        summary, refusal = request_sync(world.deployment, name, mode)
-    except grpc.RpcError:
-        if not world.await_recovery:
-            raise
-        world.await_recovery()
-        summary, refusal = request_sync(world.deployment, name, mode)
+    summary, refusal = world.despite_crash(lambda: request_sync(world.deployment, name, mode))
     before = tables.loaded[name]
     loaded = tables.loaded[name] = before.load(tables.of(before.table), mode)
     try:

@@ -5,7 +5,6 @@ import shutil
 
 from changing_orders import CUSTOMERS, EXAMPLE, AvroConverter, OrderShop
 from clusters import balanced
-from derived_shop import listing
 from list_shop import merged
 from past_payments import write_history
 from servers import PROGRAM, WAIT, result_of, until
@@ -94,39 +93,45 @@ def test_avro_has_the_current_rows_also_in_views_that_are_applied_while_they_cha
     shop.assert_agreement()
 
 
-def arm_loader(nodes, point):
-    """Returns the node of the loader, set to die at the point. A restart may move the loader to another node."""
+def loader_of(shop):
+    shop.nodes.taken_over()
+    name = until("a node runs the loader", lambda: shop.sync()["loader"])
+    return next(node for node in shop.nodes if node.name == name)
 
-    def loader():
-        balanced(nodes)
-        name = until("a node runs the loader", lambda: listing(nodes[0], "orders")["loader"])
-        return next(node for node in nodes if node.name in name)
 
-    while True:
-        victim = loader()
-        victim.env["FEATUREGRID_CRASH_AT"] = f"{point}:1"
-        nodes.restart(victim)
-        del victim.env["FEATUREGRID_CRASH_AT"]
-        if loader() is victim:
-            return victim
-        nodes.restart(victim)
+def kill_loader(shop, point, changes):
+    """It dies at the first segment of the changes, and the other nodes load the rest before it returns."""
+    nodes = shop.nodes
+    victim = loader_of(shop)
+    victim.env["FEATUREGRID_CRASH_AT"] = f"{point}:1"
+    nodes.restart(victim)
+    del victim.env["FEATUREGRID_CRASH_AT"]
+    balanced(nodes)
+    # The restart may have moved the loader for good.
+    stopped = []
+    while (loader := loader_of(shop)) is not victim:
+        assert loader.stop() == 0
+        stopped.append(loader)
+    shop.send(changes)
+    until(f"the loader is killed at {point}", lambda: not victim.is_alive())
+    assert f"killed at {point}" in victim.log()
+    for node in stopped:
+        node.start()
+    nodes.complete()
+    nodes.taken_over()
+    shop.assert_agreement()
+    victim.start()
+    nodes.complete()
 
 
 def test_each_row_counts_one_time_through_kills_eviction_and_a_restore(servers, kafka, s3):
     shop = OrderShop(servers, kafka)
     nodes = start(shop, s3, "--memory-budget", "8MiB", "--snapshot-interval", "2s")
     for changes, point in zip(phases(shop.orders), ["before_segment", None, "after_segment", None], strict=True):
-        if not point:
+        if point:
+            kill_loader(shop, point, changes)
+        else:
             shop.load(changes)
-            continue
-        victim = arm_loader(nodes, point)
-        shop.send(changes)
-        until(f"the loader is killed at {point}", lambda: not victim.is_alive())
-        assert f"killed at {point}" in victim.log()
-        nodes.taken_over()
-        shop.assert_agreement()
-        victim.start()
-        nodes.complete()
     # More than the entities of both views, so stored rows are among them.
     evicted = 'featuregrid_actors{state="passivated"}'
     until("rows are evicted", lambda: any(node.metric(evicted) > 2 * CUSTOMERS for node in nodes))

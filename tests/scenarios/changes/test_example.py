@@ -73,9 +73,10 @@ def test_three_nodes_and_their_history_have_each_step(servers, kafka, s3):
     times = []
     for step in (example := steps(shop.orders)):
         shop.load(step.changes)
-        times.append(now())
         assert_served(shop, step)
-    write_history(nodes)
+        # `applied_at` is sampled, so it is certain to lie in the past only when it is written.
+        write_history(nodes)
+        times.append(now())
     output = servers.path("set.jsonl")
 
     def train(times, *flags, **options):

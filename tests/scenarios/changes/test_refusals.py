@@ -53,7 +53,7 @@ MISTAKES = {name: Mistake(in_source(f"{name}: {value}"), name) for name, value i
     "exclude_current": Mistake(in_feature("{ count: true, window: 5m, exclude_current: true }"), "exclude_current"),
     "max_age": Mistake(f"{EXAMPLE}    max_age: 1h{MARK}\n", "max_age"),
     "unknown field": Mistake(replaced("[order_id]", "[order_di]"), "order_di.*order_id"),
-    "no field": Mistake(replaced("[order_id]", "[]"), "8"),
+    "no field": Mistake(replaced("[order_id]", "[]"), "for example"),
     "nine fields": Mistake(replaced("[order_id]", "[order_id, a, b, c, d, e, f, g, h]", NINE), "8"),
     "reading 1": Mistake(replaced("reading: 2", "reading: 1"), "reading"),
     "field of the record": Mistake(replaced("op: op", "op: op\n      at: { from: record, path: offset }"), "record"),

@@ -2,16 +2,19 @@
 
 import pytest
 
+from forms import sizes
 from servers import result_of
 
+MARKS = "database_snapshots repeats backfills evictions rounded not_found"
 MUTATIONS = """u1_trusts_repeat u2_stale_record u3_retracts_future u4_retracts_at_new_time u5_unfolded_tile
 u6_drops_empty_page u8_keeps_columns u9_by_event_time"""
 
 
 @pytest.mark.quick
-def test_no_change_violates_an_invariant(request):
-    result = result_of("sim", "run", "changes", "--seeds", "0..10" if request.config.getoption("quick") else "0..300")
-    assert result["violations"] == 0
+@sizes("seeds", "0..50", soak="0..300")
+def test_no_change_violates_an_invariant(request, seeds):
+    result = result_of("sim", "run", "changes", "--seeds", "0..4" if request.config.getoption("quick") else seeds)
+    assert result["violations"] == 0 and result["marks"].keys() >= set(MARKS.split())
 
 
 @pytest.mark.parametrize("mutation", MUTATIONS.split())

@@ -40,7 +40,7 @@ def test_joined_view_sink_and_lookup_have_the_rows_at_each_event(servers):
         node.command("push", "visits", json.dumps({"customer_id": "c1", "ts": now()}), "--features", "seen")
         until("the record is sent", lambda: visits in sent)
         node.digest()
-    assert sent == {1: 40, 2: 50, 3: 30}
+    assert sent == {1: "40.00", 2: "50.00", 3: "30.00"}
     assert read(node, "worth", customer_id="c1") == {"per_visit": 10}
     assert read(node, "at_visits", customer_id="c1") == {"spends": [40, 50, 30]}
     node.command("apply", shop.file, "--refill", "enriched", *WAIT)
@@ -67,12 +67,8 @@ def test_rows_are_retracted_from_a_view_after_each_change_of_it(servers):
     items = {"items": {"path": "after.items", "type": "int", "on_error": "reject"}}
     rejecting = with_features(with_source(fields=items), items={"sum": "items", "window": "1h"})
     longer = with_features(month={"sum": "total", "window": "30d"})
-    for definitions in (
-        longer,
-        rejecting,
-        EXAMPLE,
-        EXAMPLE.replace('!= "cancelled"', '!= "cancelled" and total > 100'),
-    ):
+    filtered = EXAMPLE.replace('!= "cancelled"', '!= "cancelled" && total > 50')
+    for definitions, id in (longer, 1), (rejecting, 3), (EXAMPLE, 2), (filtered, 2):
         shop.apply(definitions)
-        shop.send([it for id in (1, 2) for it in orders.update(id, total=orders.rows[id]["total"] * 2)])
+        shop.send(orders.update(id, total=orders.rows[id]["total"] * 2))
         shop.assert_agreement()

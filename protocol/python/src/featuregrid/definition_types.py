@@ -39,6 +39,8 @@ class SourceDict(TypedDict, total=False):
     format: Required[Literal["json", "avro", "protobuf", "text"] | FormatDict]
     fields: Required[dict[str, str | list[str | SupportsIndex] | FieldDict]]
     reading: Literal[1, 2]
+    row_key: list[str]
+    delete_if: str
     event_timestamp: Required[str | list[str | SupportsIndex] | EventTimestampDict]
     event_id: str | list[str | SupportsIndex] | EventIdDict
     explode: str | list[str | SupportsIndex] | list[Any]

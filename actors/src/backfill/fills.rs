@@ -67,8 +67,8 @@ pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
     let readers = plan.derived_sources().into_iter().filter(|id| plan.looked_up(*id).any(|view| view.name == table));
     let names = Vec::from_iter(readers.map(|id| plan.sources[usize::from(id.0)].name.as_str())).join(",");
     (!names.is_empty()).then(|| format!(
-"past events keep the rows that they have looked up; after a correction of the past, run `featuregrid apply DEFINITIONS --refill {names}`"
-))
+        "past events keep the rows that they have looked up; after a correction of the past, run `featuregrid apply DEFINITIONS --refill {names}`"
+    ))
 }
 
 /// A new table without a past that takes the place of one whose rows a derived source has recorded, as after a rename.
@@ -111,7 +111,9 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
             .filter(|view| is_new || served.looked_up(id).all(|it| it.id != view.id || it.source != view.source));
         let (changing, added): (Vec<_>, Vec<_>) = added.partition(|view| target.has_row_key(view.source));
         lines.extend(changing.iter().map(|view| format!(
-"the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged; a new one can see a change that came just after its event, and needs a repair if a row is not older than that", view.name)));
+            "the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged; a new one can see a change that came just after its event, and needs a repair if a row is not older than that",
+            view.name
+        )));
         lines.extend(added.iter().filter(|view| is_undated(target, view)).map(|table| format!(
             "table `{}` has no `timestamp`, so the events of `{name}` from before its first load get the rows of that load",
             table.name

@@ -50,8 +50,12 @@ impl CurrentRows {
     /// About the changes that may count at another time than they were made.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let Self { reordered, undated, .. } = *self;
-        let reordered = (reordered > 0).then(|| format!("{reordered} changes are dated before the previous one of their row, and count from the time of that; if the order of the files is not that of the changes, sort them by `log_timestamp`"));
-        let undated = (undated > 0).then(|| format!("{undated} changes have no `log_timestamp`, so they also replace their rows in the past; for the rows as they were, add the time of each change under that name"));
+        let reordered = (reordered > 0).then(|| format!(
+            "{reordered} changes are dated before the previous one of their row, and count from the time of that; if the order of the files is not that of the changes, sort them by `log_timestamp`"
+        ));
+        let undated = (undated > 0).then(|| format!(
+            "{undated} changes have no `log_timestamp`, so they also replace their rows in the past; for the rows as they were, add the time of each change under that name"
+        ));
         reordered.into_iter().chain(undated)
     }
 }

@@ -1,5 +1,5 @@
-//! Merges the partitions of a topic by the timestamps of their records. The changes of a row can be in several, as after
-//! partitions were added, and a backlog must end with the version that a comparison would take.
+//! Merges the partitions of a topic by the timestamps of their records. The changes of a row can be in several, as
+//! after partitions were added, and a backlog must end with the version that a comparison would take.
 
 use std::collections::BTreeMap;
 

@@ -190,10 +190,13 @@ impl TableLoader {
         // Only `apply` checks `max_rejected` for a topic. Rejected records stay in it, and would block every comparison.
         let is_change = self.is_awaited() && self.staging.is_some_and(|staging| staging.is_served);
         let problem = match self.source_plan().row_key() {
-Some(_) => (is_new && changed == 0 && rejected > 0).then(|| format!("none of its {rejected} rows can be used; correct the definitions")),
-None => (is_change && !allowed.allows(rejected, loaded + rejected)).then(|| format!(
-"{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share", loaded + rejected)),
-};
+            Some(_) => (is_new && changed == 0 && rejected > 0)
+                .then(|| format!("none of its {rejected} rows can be used; correct the definitions")),
+            None => (is_change && !allowed.allows(rejected, loaded + rejected)).then(|| format!(
+                "{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share",
+                loaded + rejected
+            )),
+        };
         if let Some(why) = problem {
             let first = decoder.first_problem.unwrap_or_default().after("; the first: ");
             return Err(LoadError::Refused(QuotingMessage::new(&why, &first).context(self.source_plan().origin())));

@@ -7,10 +7,9 @@ use featuregrid_protocol::time::Span;
 use crate::case;
 use crate::column::{ColumnType, TypedColumn, text};
 use crate::names::{self, identifier, scalar};
-use crate::roles::{InferredField, InferredSource, InferredTime, SourceKind};
+use crate::roles::{InferredField, InferredSource, InferredTime, SKEW_DEFAULT, SourceKind};
 use crate::sample::SampledColumn;
 
-pub(crate) const SKEW_DEFAULT: Span = Span::seconds(300);
 const WINDOWS: &str = "[24h, 30d]";
 /// The rows of a database are often much older than the events of a topic.
 const WINDOWS_OF_ROWS: &str = "[24h, 30d, lifetime]";

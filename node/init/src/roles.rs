@@ -18,6 +18,7 @@ use crate::column::{ColumnType, TimeNotation, TypedColumn};
 use crate::names::identifier;
 use crate::sample::{EventSample, SampledColumn};
 
+pub(crate) const SKEW_DEFAULT: Span = Span::seconds(300);
 const MEANS_MAX: usize = 5;
 const AGGREGATES_OR_TABLE: &str = "cannot aggregate these changes of Debezium (for a table, omit `--key` and `--time`)";
 

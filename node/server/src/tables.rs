@@ -109,11 +109,8 @@ impl NodeTables {
             }
             let outcome = staging.and(loaders.get(&table.source)).and_then(|loader| loader.status().outcome);
             if let Some(Err(LoadError::Refused(why))) = outcome {
-                refusal = Some(why.context(format_args!(
-                    "{} `{}`",
-                    served.source_of(table).noun(),
-                    served.source_of(table).name
-                )));
+                let source = served.source_of(table);
+                refusal = Some(why.context(format_args!("{} `{}`", source.noun(), source.name)));
             }
         }
         refusal

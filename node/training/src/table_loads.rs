@@ -75,10 +75,8 @@ impl TableLoads {
                 (TrainingMode::AsKnown, VisibilityCutoff::At(known)) => at.min(*known) < from,
                 (TrainingMode::AsHappened, _) => at < from,
             };
-            findings
-                .unversioned
-                .0
-                .extend(count_rows(plan, spine, *id, is_early).map(|rows| ((source.name.clone(), from), rows)));
+            let unversioned = count_rows(plan, spine, *id, is_early);
+            findings.unversioned.0.extend(unversioned.map(|rows| ((source.name.clone(), from), rows)));
             let is_undated = !source.has_own_times();
             findings.early.extend(cursor.first_load.filter(|_| is_undated).and_then(|load| rows(load.time)));
         }
@@ -110,9 +108,11 @@ impl UnversionedRows {
 impl fmt::Display for UnversionedRows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lines = self.0.iter().map(|((name, time), rows)| match *time {
-Timestamp::MAX => format!("{rows} rows need `{name}`, whose first load has not ended"),
-time => format!("{rows} rows are from before the first load of `{name}` at {time}, which had only the last version of each row"),
-});
+            Timestamp::MAX => format!("{rows} rows need `{name}`, whose first load has not ended"),
+            time => format!(
+                "{rows} rows are from before the first load of `{name}` at {time}, which had only the last version of each row"
+            ),
+        });
         f.write_str(&lines.collect::<Vec<_>>().join("; "))
     }
 }

@@ -97,10 +97,12 @@ fn undeletable(source: &SourcePlan, table: &ViewPlan) -> Option<String> {
 fn doubts_about_rows(source: &SourcePlan, rows: &ViewPlan) -> impl Iterator<Item = String> {
     let is_outside = |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from != RecordPart::Key);
     let key = rows.keys.iter().find(|(_, key)| is_outside(key)).map(|(name, _)| format!(
-"`{name}` of `row_key` is not in the key of the record, so a tombstone may not find its row, and changes in different partitions have no order; read it with `from: key`"));
+        "`{name}` of `row_key` is not in the key of the record, so a tombstone may not find its row, and changes in different partitions have no order; read it with `from: key`"
+    ));
     let time = source.event_timestamp.path.last().and_then(PathStep::name);
     let time = time.filter(|name| DEBEZIUM_TIMES.iter().any(|it| name.ends_with(it))).map(|name| format!(
-"`{name}` is the time of the change or snapshot, so with `row_key` each of them moves the row to the present; use a column such as `created_at` as `event_timestamp`"));
+        "`{name}` is the time of the change or snapshot, so with `row_key` each of them moves the row to the present; use a column such as `created_at` as `event_timestamp`"
+    ));
     key.into_iter().chain(time).map(|doubt| format!("source `{}`: {doubt}", source.name))
 }
 

@@ -27,7 +27,7 @@ pub(super) struct EntityQuery {
     pub(super) as_of: Timestamp,
 }
 
-pub(super) struct ServedRead {
+pub(super) struct AnsweredRead {
     pub(super) query: EntityQuery,
     /// The offset that the replica had reached.
     pub(super) end: Offset,
@@ -94,7 +94,7 @@ impl OrderWorld {
             self.compare(&query, &reading, time, &wanted).map_err(|found| {
                 self.run.violation("reads_equal_oracle", format!("replica {replica} at offset {end}: {found}"))
             })?;
-            self.served.push(ServedRead { query, end, reading });
+            self.served.push(AnsweredRead { query, end, reading });
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::checks::ServedRead;
+use super::checks::AnsweredRead;
 use super::reference::{OrderVersions, ReferenceOrders};
 use super::world::{ORDERS, OrderWorld, first_plan};
 use crate::loaders::{LoaderWorld, records};
@@ -42,12 +42,12 @@ impl OrderWorld {
     fn check_as_known(&mut self, plan: Arc<Plan>) -> Result<(), String> {
         let served = std::mem::take(&mut self.served);
         let mut queries = TrainingQueries::new(plan, TrainingMode::AsKnown);
-        for ServedRead { query, end, .. } in &served {
+        for AnsweredRead { query, end, .. } in &served {
             let token = OffsetVector([(PartitionId::of_table(ORDERS), *end)].into());
             queries.push(query.view, &query.key, query.as_of, &VisibilityCutoff::Token(token));
         }
         let found = self.evaluate(queries, TrainingInput::TableLog)?;
-        served.iter().enumerate().try_for_each(|(number, ServedRead { query, end, reading })| {
+        served.iter().enumerate().try_for_each(|(number, AnsweredRead { query, end, reading })| {
             self.compare(query, &found[&number], reading.evaluation_time, &reading.readings)
                 .map_err(|found| format!("offset {end}: {found}"))
         })

@@ -10,7 +10,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::TableSegment;
 use featuregrid_protocol::time::Span;
 
-use super::checks::ServedRead;
+use super::checks::AnsweredRead;
 use super::database::OrderDatabase;
 use super::reference::OrderVersions;
 use crate::definitions::{DefinitionParts, plan_after};
@@ -31,7 +31,7 @@ pub(super) struct OrderWorld {
     pub(super) versions: OrderVersions,
     pub(super) replicas: [TableReplica; REPLICAS],
     /// Under the current definitions.
-    pub(super) served: Vec<ServedRead>,
+    pub(super) served: Vec<AnsweredRead>,
 }
 
 impl OrderWorld {

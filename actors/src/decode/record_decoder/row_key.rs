@@ -1,8 +1,8 @@
 //! Classifies the records of a source with `row_key` (PROTOCOLS U R3).
 //!
 //! A record of the table log is *linked*: its headers name its row and the version that it replaces. That version is
-//! decoded again as it was at its own load, so it is retracted exactly where it was added. A record of a topic or a file
-//! is not linked, and yields only its additions.
+//! decoded again as it was at its own load, so it is retracted exactly where it was added. A record of a topic or a
+//! file is not linked, and yields only its additions.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;

@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use anyhow::ensure;
 use featuregrid_protocol::plan::{NULL_SPELLINGS, RecordPart};
 
-use super::{InferredTime, choose_keys, is_named_like_key, named, only, read_time};
+use super::{InferredTime, SKEW_DEFAULT, choose_keys, is_named_like_key, named, only, read_time};
 use crate::InferenceOptions;
 use crate::column::{ColumnType, TypedColumn, text};
-use crate::document::SKEW_DEFAULT;
 use crate::sample::{EventSample, SampledColumn};
 
 const CREATION_WORDS: [&str; 5] = ["creat", "insert", "placed", "ordered", "opened"];

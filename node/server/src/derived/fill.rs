@@ -124,11 +124,11 @@ impl RunningFill<'_> {
             return is_loaded.then_some(ends).ok_or_else(|| format!("the first load of `{}`", view.name));
         }
         let log = self.services.table_logs.of(view.source);
-        let end =
-            match self.backfill.target.table_of(view.source).and_then(|it| TableStaging::of(self.served, &it.name)) {
-                Some(staging) => log.stage(staging.index).and_then(|stage| stage.end),
-                None => Some(log.end()),
-            };
+        let table = self.backfill.target.table_of(view.source);
+        let end = match table.and_then(|it| TableStaging::of(self.served, &it.name)) {
+            Some(staging) => log.stage(staging.index).and_then(|stage| stage.end),
+            None => Some(log.end()),
+        };
         let end = end.ok_or_else(|| format!("the load of `{}`; see `featuregrid tables`", view.name))?;
         Ok(OffsetVector([(PartitionId::of_table(view.source), end)].into()))
     }

@@ -225,9 +225,9 @@ fn last_load(LoadReport { time, loaded, changed, deleted, rejected, incomplete }
 
 fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
     let lost = cursor.retained_rows.map(|rows| {
-        format!(
-            "retention has deleted records of the topic, so older rows may be absent; {rows} rows that it lacks stay"
-        )
+        let retained = if rows > 0 { format!("; {rows} rows that it lacks stay") } else { String::new() };
+        let advice = if source.row_key().is_some() { "; write a snapshot of all rows to it" } else { "" };
+        format!("retention has deleted records of the topic, so older rows may be absent{retained}{advice}")
     });
     let delay = source.table.as_ref().and_then(|table| table.dated).map(|dated| dated.delay);
     let late = cursor.arrival_delay.zip(delay).filter(|(arrival, delay)| arrival > delay).map(|(arrival, delay)| {

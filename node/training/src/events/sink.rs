@@ -142,9 +142,8 @@ impl<'a> EventSink<'a> {
 
     pub(crate) fn finish(mut self) -> anyhow::Result<(RowBuckets, EventTotals)> {
         for (source, warning) in self.history.warnings_about_changes() {
-            self.findings
-                .files
-                .insert(warning, format!("source `{}`", self.plan().sources[usize::from(source.0)].name));
+            let place = format!("source `{}`", self.plan().sources[usize::from(source.0)].name);
+            self.findings.files.insert(warning, place);
         }
         let (rows, mut facts) = self.history.finish()?;
         self.missing.into_iter().for_each(|(source, newest)| facts.add_missing(source, newest));

@@ -32,6 +32,17 @@ DEADLINE = ["--deadline", f"{READ_DEADLINE_SECONDS}s"]
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 # Runs side by side begin at different ports.
 _ports = itertools.count(os.getpid() * 997)
+# A port is unbound until its node starts, and during a restart. So the newest ports are claimed from other runs.
+_claims = []
+CLAIMS_MAX = 100
+
+
+def _claim(port):
+    with socket.socket(socket.AF_UNIX) as claim:
+        claim.bind(f"\0featuregrid-tests-{port}")
+        _claims.append(claim.detach())
+    if len(_claims) > CLAIMS_MAX:
+        os.close(_claims.pop(0))
 
 
 def free_address(host="127.0.0.1"):
@@ -41,6 +52,7 @@ def free_address(host="127.0.0.1"):
         with contextlib.suppress(OSError), socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
             tcp.bind(("127.0.0.1", port))
             udp.bind(("127.0.0.1", port))
+            _claim(port)
             return f"{host}:{port}"
 
 

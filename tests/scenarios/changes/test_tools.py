@@ -51,4 +51,5 @@ def test_change_in_a_frame_counts_from_its_log_timestamp(package):
         return [it["spend_lifetime"] for it in package.evaluate(EXAMPLE, frame, spine)]
 
     assert spend(changes.assign(log_timestamp=times)) == [10, 15, None]
-    assert spend(changes[:2]) == [15, 15, 15]
+    with pytest.warns(package.DataWarning, match="no `log_timestamp`"):
+        assert spend(changes[:2]) == [15, 15, 15]

@@ -73,7 +73,7 @@ class Orders:
     # The rows after the first load and after each later record. It is empty while there is no source.
     versions: list = field(default_factory=list)
     reads: list = field(default_factory=list)
-    # The newest time of any order that has counted. A read that is not after it may be rounded.
+    # The newest time of any order that may have counted. A read that is not after it may be rounded.
     newest: float = NEVER
 
     def in_topic(self):
@@ -86,6 +86,9 @@ class Orders:
         self.records.append((key, order))
         if self.versions:
             self.load(self.versions[-1].orders | {key: order}, now)
+        elif order and order.is_dated_for(now):
+            # A source that is being added may load it before its next version.
+            self.newest = max(self.newest, order.time)
 
     def apply(self, views, now):
         """A source that is added loads the whole topic, so an order that was in the future may count then."""

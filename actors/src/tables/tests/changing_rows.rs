@@ -68,7 +68,7 @@ fn an_unreadable_record_keeps_its_row_and_a_future_one_takes_it_out() {
     let large = padded(row(1, 5, -1), ROW_RECORD_BYTES_MAX);
     assert_eq!(sum_after(rig, [row(1, 1, -1), row(2, 10, -1), broken, large]), Some(11));
     assert_eq!(sum_after(rig, [row(2, 20, 1)]), Some(1));
-    assert_eq!(rig.load(LoadMode::Compare).unwrap().report.unwrap().rejected, 2);
+    assert_eq!(rig.load(LoadMode::Compare).unwrap().report.unwrap().rejected, 3);
     assert_eq!(sum_after(rig, [row(2, 30, 0)]), Some(31));
 }
 

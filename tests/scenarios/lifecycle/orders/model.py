@@ -73,6 +73,8 @@ class Orders:
     # The rows after the first load and after each later record. It is empty while there is no source.
     versions: list = field(default_factory=list)
     reads: list = field(default_factory=list)
+    # By their ids, the orders that had no usable time when they were loaded.
+    undated: dict = field(default_factory=dict)
     # The newest time of any order that may have counted. A read that is not after it may be rounded.
     newest: float = NEVER
 
@@ -91,13 +93,14 @@ class Orders:
             self.newest = max(self.newest, order.time)
 
     def apply(self, views, now):
-        """A source that is added loads the whole topic, so an order that was in the future may count then."""
+        """An order that was in the future needs a change, even if its source is removed and added again."""
         if not views:
             self.versions = []
         elif not self.versions:
-            self.load(self.in_topic(), now)
+            self.load({key: it for key, it in self.in_topic().items() if it != self.undated.get(key)}, now)
 
     def load(self, orders, now):
         dated = {key: order for key, order in orders.items() if order and order.is_dated_for(now)}
+        self.undated = {key: it for key, it in (self.undated | orders).items() if it and key not in dated}
         self.versions.append(CurrentRows(now, dated))
         self.newest = max([self.newest, *(it.time for it in dated.values())])

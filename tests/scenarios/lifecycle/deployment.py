@@ -140,12 +140,12 @@ class Deployment(contextlib.ExitStack):
         for node in self.nodes if everywhere else self.nodes[-1:]:
             node.kill() if kill else node.stop()
 
-    def replace_data_folders(self):
-        """Leaves the stopped nodes nothing but the log."""
+    def replace_data_folders(self, *staying):
+        """Leaves the stopped nodes nothing but the log, and the files with these names."""
         self.note("rm", "-r", "DATA")
         for node in self.nodes:
             for path in node.data.iterdir():
-                if path.name != "log.redb":
+                if path.name not in ("log.redb", *staying):
                     shutil.rmtree(path) if path.is_dir() else path.unlink()
 
     def new_cluster(self, definitions):

@@ -41,7 +41,8 @@ class Restore(Action):
         deployment.note("featuregrid", "snapshot", "wait")
         deployment.call("WaitDurable")
         deployment.stop(kill=True, everywhere=True)
-        deployment.replace_data_folders()
+        # Without Kafka, it takes the place of a topic, which a later replay reads.
+        deployment.replace_data_folders("dead_letters.redb")
         deployment.start()
         world.has_started_during_a_change(len(world.versions))
 

@@ -40,9 +40,10 @@ impl Plan {
         if level >= FormatLevel::TWO && self.index > ControlIndex(0) {
             let since = self.index;
             let start = |(source, plan): (SourceId, &SourcePlan)| {
-                let newest_missing =
-                    at.max_event_time(source)?.max(plan.past.newest_deleted).max(plan.past.clock_floor);
-                Some(CoverageStart { since, source, newest_missing })
+                let newest = at.max_event_time(source)?.max(plan.past.newest_deleted).max(plan.past.clock_floor);
+                // The gap of an import can end after the newest event. Nodes of level 3 do not flag that.
+                let gap = if level >= FormatLevel::FOUR { plan.newest_missing(Timestamp::MIN) } else { newest };
+                Some(CoverageStart { since, source, newest_missing: newest.max(gap) })
             };
             self.coverage.extend((0..).map(SourceId).zip(&self.sources).filter_map(start));
         }

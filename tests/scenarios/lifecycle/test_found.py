@@ -62,6 +62,15 @@ FOUND = {
         Import(mode="append", flaw="ends early", allow_gap=True),
         Import(mode="from", lag=3 * 3600, flaw="ends early", allow_gap=True),
     ],
+    "feature_from_now_that_reaches_the_gap_of_an_import": [
+        OnTime(count=3),
+        Midnight(),
+        Import(lag=3 * 3600, flaw="ends early", allow_gap=True),
+        # Meanwhile, the events leave the last 24 hours.
+        Restart(),
+        Restart(),
+        Apply(which=2, from_now=True),
+    ],
     "sync_waits_for_the_files_beside_a_refused_one": [
         WriteFile(day=-2, keys="123", flaw="most rejected", format="json"),
         Midnight(),

@@ -155,3 +155,13 @@ def test_interrupt_stops_detached_servers_and_names_the_stage_and_the_test(copy,
     assert output.endswith("failed: interrupted in store\n2 passed, 1 failed\n")
     until("the server has ended", lambda: not Path(f"/proc/{pid}/cwd").exists())
     assert copy.run("test", "build").stdout.endswith("2 passed, 0 failed\n")
+
+
+@pytest.mark.parametrize("code", [0, 1])
+def test_early_stage_has_its_result_after_the_shell_has_forgotten_its_process(copy, code):
+    # Bash forgets a job when another child gets its process id. `disown` has the same effect.
+    with (copy.root / ".ci/progress").open("a") as progress:
+        progress.write('begin_step() { [ "$3" != simulation ] || disown -a; }\n')
+    copy.stub("tests/scenarios/run", f"exit {code}")
+    done = copy.run("test", "integration", "simulation", check=False)
+    assert done.stdout.endswith(f"{6 - code} passed, {code} failed\n")

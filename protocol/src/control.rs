@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::backfill::{BackfillEnd, BackfillRequest, FillRequest, SourceBackfill};
+use crate::erasure::ErasureRequest;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId, SourceId};
 use crate::import::ImportChange;
@@ -72,6 +73,8 @@ pub enum ControlChange {
         fill: Box<FillRequest>,
         import: Option<Box<ImportChange>>,
     },
+    /// Erases keys. The `definitions` in force stay.
+    Erase { definitions: String, request: Box<ErasureRequest> },
 }
 
 impl ControlChange {
@@ -147,6 +150,11 @@ impl ControlChange {
         matches!(self, Self::Amendment { .. })
     }
 
+    #[must_use]
+    pub fn erasure(&self) -> Option<&ErasureRequest> {
+        if let Self::Erase { request, .. } = self { Some(request) } else { None }
+    }
+
     /// The lowest level that can store the change. A cluster begins at that of its genesis.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
@@ -154,7 +162,7 @@ impl ControlChange {
             Self::Genesis { .. } | Self::Definitions { .. } => FormatLevel::ONE,
             Self::GenesisAt { level, .. } | Self::TruncatedGenesis { level, .. } => *level,
             Self::Backfill { .. } | Self::EndBackfill { .. } | Self::Split { .. } => FormatLevel::THREE,
-            Self::Import { .. } | Self::Fill { .. } | Self::Amendment { .. } => FormatLevel::FOUR,
+            Self::Import { .. } | Self::Fill { .. } | Self::Erase { .. } | Self::Amendment { .. } => FormatLevel::FOUR,
         }
     }
 
@@ -170,6 +178,7 @@ impl ControlChange {
         | Self::Split { definitions, .. }
         | Self::Import { definitions, .. }
         | Self::Fill { definitions, .. }
+        | Self::Erase { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
     }
@@ -183,7 +192,11 @@ impl ControlChange {
             Self::Definitions { start_offsets, .. }
             | Self::Backfill { start_offsets, .. }
             | Self::Fill { start_offsets, .. } => start_offsets,
-            Self::EndBackfill { .. } | Self::Split { .. } | Self::Import { .. } | Self::Amendment { .. } => &NONE,
+            Self::EndBackfill { .. }
+            | Self::Split { .. }
+            | Self::Import { .. }
+            | Self::Erase { .. }
+            | Self::Amendment { .. } => &NONE,
         }
     }
 }

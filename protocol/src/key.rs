@@ -36,19 +36,20 @@ pub fn encode<'a>(parts: impl IntoIterator<Item = &'a str>, out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes key bytes for display. Stops at bytes that [`encode`] cannot have produced.
-pub fn parts(mut key: &[u8]) -> Vec<String> {
-    let mut parts = Vec::new();
-    while let Some((length, rest)) = key.split_first_chunk::<2>() {
-        let length = usize::from(u16::from_le_bytes(*length));
-        if rest.len() < length {
-            break;
-        }
-        let (part, rest) = rest.split_at(length);
-        parts.push(String::from_utf8_lossy(part).into_owned());
+/// The parts of canonical key bytes. Stops at bytes that [`encode`] cannot have produced.
+pub fn split(mut key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (length, rest) = key.split_first_chunk()?;
+        let (part, rest) = rest.split_at_checked(u16::from_le_bytes(*length).into())?;
         key = rest;
-    }
-    parts
+        Some(part)
+    })
+}
+
+/// Like [`split`], for display.
+#[must_use]
+pub fn parts(key: &[u8]) -> Vec<String> {
+    split(key).map(|part| String::from_utf8_lossy(part).into_owned()).collect()
 }
 
 #[cfg(test)]

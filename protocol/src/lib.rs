@@ -21,6 +21,7 @@
 //! | sink | sends records of features to a destination | [`plan::sink`], [`sinks`] |
 //! | usage | when features were last read, and by whom | [`usage`] |
 //! | control log | numbered changes of the definitions | [`control`] |
+//! | erasure | removes the entities and earlier records of some keys | [`erasure`] |
 //! | format level | which stored formats and definitions a cluster may use | [`format_level`] |
 //! | event history, link | accepted events as files in the object store / the boundary between two files | [`history`] |
 //!
@@ -34,6 +35,7 @@ pub mod codec;
 pub mod control;
 pub mod definition;
 pub mod diagnostics;
+pub mod erasure;
 pub mod expression;
 pub mod format_level;
 pub mod frame;

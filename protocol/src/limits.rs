@@ -16,6 +16,10 @@ pub const RECORD_ROW_BYTES_MAX: usize = 3 << 20;
 pub const MEASURES_PER_VIEW_MAX: usize = 64;
 /// Views of one project. A row stores its view index in 16 bits.
 pub const VIEWS_MAX: usize = 1024;
+/// Keys of one erasure, which must fit into a control entry.
+pub const ERASURE_KEYS_MAX: usize = 10_000;
+/// Keys of all erasures of a cluster. Every node has their digests in memory.
+pub const ERASED_KEYS_MAX: usize = 1_000_000;
 /// Joins of one joined view.
 pub const JOINS_MAX: usize = 16;
 /// The packed values of one row of a table.

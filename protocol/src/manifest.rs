@@ -37,7 +37,27 @@ pub struct SnapshotPart {
     pub v: OffsetVector,
 }
 
+impl SnapshotPart {
+    /// A part tells by its name which erasure it has passed, so a listing shows those that may have an erased key.
+    #[must_use]
+    pub fn name_after(random: String, erasure: ControlIndex) -> String {
+        if erasure == ControlIndex(0) { random } else { format!("{random}-x{}", erasure.0) }
+    }
+
+    /// The inverse of [`Self::name_after`].
+    #[must_use]
+    pub fn erasure_in(name: &str) -> ControlIndex {
+        ControlIndex(name.rsplit_once("-x").and_then(|(_, index)| index.parse().ok()).unwrap_or(0))
+    }
+}
+
 impl Manifest {
+    /// Whether its base has not passed the erasure with this index (PROTOCOLS X R3).
+    #[must_use]
+    pub fn precedes_erasure(&self, erasure: ControlIndex) -> bool {
+        self.parts.first().is_some_and(|base| SnapshotPart::erasure_in(self.location_of(base).1) < erasure)
+    }
+
     /// The first state of a range that was split from this one, with the same parts (PROTOCOLS H2).
     #[must_use]
     pub fn for_child(&self, range: RangeId) -> Self {

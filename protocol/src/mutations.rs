@@ -277,6 +277,18 @@ mutations! {
     U8KeepsColumns => "u8_keeps_columns",
     /// As happened, a change counts from the event time of its row.
     U9ByEventTime => "u9_by_event_time",
+    /// A row from before an erasure is applied after the switch.
+    X1AppliesErasedRow => "x1_applies_erased_row",
+    /// An entity that was evicted at an erasure returns.
+    X2EvictedReturns => "x2_evicted_returns",
+    /// Deltas continue a base from before an erasure.
+    X3DeltaOnOldBase => "x3_delta_on_old_base",
+    /// Backfills read erased records.
+    X4ReadsErased => "x4_reads_erased",
+    /// A loader takes the records of an erased key from its source again.
+    X5LoadsErased => "x5_loads_erased",
+    /// The rows of a source with `row_key` are not deleted before an erasure.
+    X8KeepsRows => "x8_keeps_rows",
     /// A fault, not a bug: a shard of a real node accepts no rows for some seconds, which the cluster must tolerate.
     StalledShard => "stalled_shard",
 }

@@ -3,6 +3,7 @@
 //! `coverage`, size bounds in `entity_size`, a running `backfill`, and what a source carries over from its `past`.
 //! `metadata` has descriptions and owners, `scope` selects objects for rights, and `lineage` finds inputs.
 //! A `derived_source` has lookups, whose past a `fill` computes. The rows of a source with a `row_key` change.
+//! `erasure` finds what belongs to a key.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
 //! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
@@ -15,6 +16,7 @@ mod derived;
 mod derived_source;
 mod doubts;
 mod entity_size;
+mod erasure;
 mod field;
 mod fill;
 mod format;
@@ -47,6 +49,7 @@ pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use derived_source::{DerivedPast, DerivedPlan, LookupInput, LookupPlan};
 pub use doubts::DoubtCounters;
 pub use entity_size::{LargestEntity, LargestPage};
+pub use erasure::{FormerKeys, NamedKey, RecordKeys};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, NULL_SPELLINGS, ReadingVersion, RecordPart};
 pub use fill::FillPlan;
 pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
@@ -69,6 +72,7 @@ pub use session::SessionWindow;
 pub use table::{DateOrder, DatedRows, DecimalMark, TableField, TableFiles, TablePlan, TableRow, TableValue};
 pub use undated::UndatedPolicy;
 
+use crate::erasure::ErasureList;
 use crate::expression::Expression;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, PartitionId, SourceId, ViewId};
@@ -109,6 +113,8 @@ pub struct Plan {
     pub sinks: Vec<Arc<sink::SinkPlan>>,
     #[serde(skip)]
     pub backfills: BackfillLog,
+    #[serde(skip)]
+    pub erasures: ErasureList,
     #[serde(skip)]
     pub metadata: Arc<PlanMetadata>,
 }

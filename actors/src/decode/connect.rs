@@ -30,7 +30,8 @@ impl ConnectDecimals {
             let (first, rest) = field.path.split_first()?;
             (field.from == part && is_encoded && first.name() == Some("payload")).then(|| rest.to_vec())
         };
-        let slots: Vec<_> = source.slots().enumerate().filter_map(|(slot, it)| Some((slot, inside(it)?))).collect();
+        let slots: Vec<_> =
+            source.extracted_fields().enumerate().filter_map(|(slot, it)| Some((slot, inside(it)?))).collect();
         let schema = JsonDecoder::new([Some(&[PathStep::Name("schema".to_owned())][..])], source.reading);
         (source.level >= FormatLevel::THREE && !slots.is_empty()).then(|| Self {
             slots,

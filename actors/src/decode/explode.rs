@@ -66,7 +66,7 @@ impl JsonExploder {
         let lists = (0..=path.len()).filter(|depth| !matches!(path.get(*depth), Some(PathStep::Index(_))));
         let prefixes: Vec<&[PathStep]> = [0].into_iter().chain(lists).map(|depth| &path[..depth]).collect();
         let levels = prefixes.iter().enumerate().map(|(level, prefix)| {
-            let own = source.slots().enumerate().filter(|(_, field)| {
+            let own = source.extracted_fields().enumerate().filter(|(_, field)| {
                 let deepest = prefixes.iter().rposition(|prefix| field.path.starts_with(prefix));
                 field.from == RecordPart::Payload && deepest == Some(level)
             });
@@ -77,7 +77,7 @@ impl JsonExploder {
         });
         let inner_text =
             (source.reading == ReadingVersion::Two).then(|| JsonDecoder::new([Some(&[][..])], source.reading));
-        Some(Self { levels: levels.collect(), slots: source.slots().count(), inner_text })
+        Some(Self { levels: levels.collect(), slots: source.extracted_fields().count(), inner_text })
     }
 
     /// `None` if the payload is undecodable. Slots outside the payload are missing.

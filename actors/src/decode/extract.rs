@@ -20,7 +20,7 @@ pub struct FieldExtractor {
     exploder: Option<JsonExploder>,
     /// Takes the place of those two if the payloads are not JSON.
     pub(super) format: Option<FormatDecoder>,
-    slots: usize,
+    pub(super) slots: usize,
     /// The slots that are not in the payload.
     outside: Vec<(FieldSlot, OutsideValue)>,
     /// The slots whose values may have to be rewritten before expressions can borrow them.
@@ -43,8 +43,9 @@ enum OutsideValue {
 impl FieldExtractor {
     #[must_use]
     pub fn new(source: &SourcePlan, partition: PartitionId) -> Self {
-        let paths = source.slots().map(|field| (field.from == RecordPart::Payload).then_some(field.path.as_slice()));
-        let slots = || source.slots().enumerate();
+        let paths =
+            source.extracted_fields().map(|field| (field.from == RecordPart::Payload).then_some(field.path.as_slice()));
+        let slots = || source.extracted_fields().enumerate();
         let outside = slots().filter_map(|(slot, field)| Some((slot, OutsideValue::of(field, partition)?)));
         let rewritten = slots().filter(|(_, field)| {
             let may_be_text = matches!(field.kind, None | Some(FieldKind::Text));
@@ -129,7 +130,7 @@ impl FieldExtractor {
     /// Whether [`Self::rewrite`] may change one of these values.
     #[inline]
     pub(super) fn may_rewrite(&self, fields: &[DecodedField<'_>]) -> bool {
-        let is_text = |slot: usize| matches!(fields[slot], DecodedField::Text(_));
+        let is_text = |slot: usize| matches!(fields.get(slot), Some(DecodedField::Text(_)));
         !self.with_nulls.is_empty()
             || self.rewritten.iter().any(|(slot, field)| field.rules.encoding.is_some() || !is_text(*slot))
     }
@@ -137,12 +138,12 @@ impl FieldExtractor {
     /// Applies `nulls`, decodes encoded values, and prints typed values that may be used as text.
     pub(super) fn rewrite(&self, fields: &mut [DecodedField<'_>]) {
         for (slot, field) in &self.with_nulls {
-            if fields[*slot].is_listed_as_null(field) {
+            if fields.get(*slot).is_some_and(|value| value.is_listed_as_null(field)) {
                 fields[*slot] = DecodedField::Null;
             }
         }
         for (slot, field) in &self.rewritten {
-            let value = &mut fields[*slot];
+            let Some(value) = fields.get_mut(*slot) else { break };
             let printed = || value.text().map(|text| text.into_owned().into());
             let new = match &*value {
                 _ if field.rules.encoding.is_some() => encoding::decode(value, field),

@@ -34,7 +34,7 @@ impl FormatDecoder {
     pub(super) fn new(source: &SourcePlan) -> Option<Self> {
         let tree = || {
             let slots = source
-                .slots()
+                .extracted_fields()
                 .enumerate()
                 .filter(|(_, field)| matches!(field.from, RecordPart::Payload | RecordPart::Schema));
             PathTree::new(slots, source.explode.as_deref(), source.reading == ReadingVersion::Two)

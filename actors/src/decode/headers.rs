@@ -45,6 +45,8 @@ impl<'a> RecordHeaders<'a> {
     pub const WITHDRAWS: &'static str = "featuregrid-withdraws";
     /// In a table log, the control index of the backfill for which a record was loaded.
     pub const STAGE: &'static str = "featuregrid-stage";
+    /// Marks what remains of an erased record. It has the times of its oldest and its newest event in microseconds, if any.
+    pub const ERASED: &'static str = "featuregrid-erased";
     /// In the log of a table of files, this and the name of a column name its vector, as little-endian floats.
     pub const VECTOR_PREFIX: &'static str = "featuregrid-vector-";
 
@@ -55,7 +57,7 @@ impl<'a> RecordHeaders<'a> {
 
     /// Whether only the loader of a table may set this header in a table log.
     pub(crate) fn is_of_loader(name: &[u8]) -> bool {
-        [Self::FIRST_TIMESTAMP, Self::ROW_KEY, Self::REPLACES, Self::FILE, Self::WITHDRAWS, Self::STAGE]
+        [Self::FIRST_TIMESTAMP, Self::ROW_KEY, Self::REPLACES, Self::FILE, Self::WITHDRAWS, Self::STAGE, Self::ERASED]
             .iter()
             .any(|own| own.as_bytes() == name)
     }

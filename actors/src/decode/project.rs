@@ -4,6 +4,7 @@
 //! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
 //! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad.
 
+mod erasure;
 mod list;
 mod lookup;
 mod row_key;
@@ -21,6 +22,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
 
+pub(super) use self::erasure::ErasureFilter;
 pub(crate) use self::lookup::LookupArguments;
 pub(super) use self::row_key::RowKeyProjector;
 use self::table::CompiledRow;

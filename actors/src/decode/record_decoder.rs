@@ -5,6 +5,7 @@
 
 mod backfill;
 mod draft;
+mod erasure;
 mod exploded;
 mod last_record;
 mod lookups;
@@ -38,7 +39,7 @@ use super::extract::FieldExtractor;
 use super::fault::{FaultKind, FieldFault, FieldFaults};
 use super::field::DecodedField;
 use super::headers::RecordHeaders;
-use super::project::{ProjectionInput, ProjectionOutcome, RowChange, ViewProjector, WrongType};
+use super::project::{ErasureFilter, ProjectionInput, ProjectionOutcome, RowChange, ViewProjector, WrongType};
 use super::rounding::RoundingTally;
 use super::trigger::TriggerProjector;
 
@@ -218,6 +219,9 @@ pub struct RecordDecoder {
     lookups: Option<Box<LookupSlots>>,
     row_key: Option<Box<RowKeyDecoder>>,
     changed_row: Option<ChangedRow>,
+    erasures: Option<Box<ErasureFilter>>,
+    skips_erased: bool,
+    erased: Option<TableRecord>,
 }
 
 /// The chunk being filled.
@@ -258,6 +262,9 @@ impl RecordDecoder {
             lookups: LookupSlots::new(&plan, partition),
             row_key: RowKeyDecoder::new(&plan, partition),
             changed_row: None,
+            erasures: erasure::filter_of(&plan, partition),
+            skips_erased: true,
+            erased: None,
             format_offsets: 0..0,
             partition,
             plan,
@@ -349,6 +356,11 @@ impl RecordDecoder {
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
         self.rejected_at = None;
         self.process(event.offset, |this| {
+            if this.has_erasures()
+                && let Some(outcome) = this.skip_event(event)
+            {
+                return outcome;
+            }
             if this.row_key.is_some() {
                 return this.classify_parsed_change(event);
             }
@@ -425,6 +437,7 @@ impl RecordDecoder {
         }
         self.position.next = offset + 1;
         self.faults.list.clear();
+        self.erased = None;
         self.pass_start(offset);
         let outcome = classify(self);
         let deltas = &mut self.open.deltas;
@@ -440,21 +453,19 @@ impl RecordDecoder {
     }
 
     fn classify(&mut self, record: &RawRecord<'_>, mut inspect: impl FnMut(&ParsedRecord<'_>)) -> RecordOutcome {
+        if (self.has_erasures() || record.payload.is_none())
+            && let Some(outcome) = self.skip_record(record, &mut inspect)
+        {
+            return outcome;
+        }
         if self.is_table {
             return match self.row_key {
                 Some(_) => self.classify_change(record, &mut inspect),
                 None => self.classify_version(record, &mut inspect),
             };
         }
-        let Some(payload) = record.payload else { return RecordOutcome::Tombstone };
-        if record.log_timestamp == Timestamp::MAX
-            && self.reads_log
-            && self.source_plan().undated == UndatedPolicy::Reject
-        {
-            return RecordOutcome::Dead(DeadReason::Undated);
-        }
-        if payload.len() > RECORD_BYTES_MAX {
-            return RecordOutcome::Dead(DeadReason::TooLarge);
+        if let Err(outcome) = self.check_envelope(record) {
+            return outcome;
         }
         self.rejected_at = if record.admit { record.headers.rejected_offset() } else { None };
         if let Some(Err(outcome)) = self.lookups.as_mut().map(|lookups| lookups.begin_record(record)) {
@@ -476,16 +487,33 @@ impl RecordDecoder {
         }
         self.extractor.complete(record, &mut fields);
         self.write_lookups(0, &mut fields);
-        let Some(ts) = self.event_time(&fields) else {
-            return self.without_time(&fields);
-        };
         let RawRecord { offset, log_timestamp, admit, .. } = *record;
-        let event = ParsedRecord { offset, log_timestamp, admit, event_time: Some(ts), fields: &fields };
+        let event =
+            ParsedRecord { offset, log_timestamp, admit, event_time: self.event_time(&fields), fields: &fields };
+        if self.has_erasures()
+            && let Some(outcome) = self.skip_fields(&event)
+        {
+            return outcome;
+        }
+        let Some(ts) = event.event_time else { return self.without_time(&fields) };
         let outcome = self.classify_event(source, &event, ts);
         if outcome.is_accepted() {
             inspect(&event);
         }
         outcome
+    }
+
+    /// The error is the outcome of a record whose payload is not read.
+    #[inline]
+    fn check_envelope(&self, record: &RawRecord<'_>) -> Result<(), RecordOutcome> {
+        let payload = record.payload.ok_or(RecordOutcome::Tombstone)?;
+        if record.log_timestamp == Timestamp::MAX
+            && self.reads_log
+            && self.source_plan().undated == UndatedPolicy::Reject
+        {
+            return Err(RecordOutcome::Dead(DeadReason::Undated));
+        }
+        if payload.len() > RECORD_BYTES_MAX { Err(RecordOutcome::Dead(DeadReason::TooLarge)) } else { Ok(()) }
     }
 
     #[inline]
@@ -659,6 +687,7 @@ impl RecordDecoder {
         self.imported_until = plan.imported_until(self.partition.source());
         self.lookups = LookupSlots::new(&plan, self.partition);
         self.row_key = RowKeyDecoder::new(&plan, self.partition);
+        self.erasures = erasure::filter_of(&plan, self.partition);
         self.plan = plan;
         self.prepared = None;
         self.faults.rounding = RoundingTally::default();

@@ -44,6 +44,8 @@ pub struct EncodedSnapshot {
     pub since: Option<OffsetVector>,
     /// Whether `since` are the offsets of the base, and the other deltas are no longer needed.
     pub replaces_deltas: bool,
+    /// See [`ScannedRange::erasure`].
+    pub erasure: ControlIndex,
     pub part: Arc<[u8]>,
 }
 
@@ -54,7 +56,14 @@ impl EncodedSnapshot {
     /// When memory for compression runs out.
     pub fn of(state: &RangeSnapshot) -> io::Result<Self> {
         let RangeHead { positions, index, since, .. } = state.head.clone();
-        Ok(Self { positions, index, since, replaces_deltas: false, part: state.encode()?.into() })
+        Ok(Self {
+            positions,
+            index,
+            since,
+            replaces_deltas: false,
+            erasure: ControlIndex(0),
+            part: state.encode()?.into(),
+        })
     }
 
     /// Like [`Self::of`], and sorts the pages first.
@@ -62,7 +71,11 @@ impl EncodedSnapshot {
     /// # Errors
     /// The same.
     pub fn of_scan(scanned: ScannedRange) -> io::Result<Self> {
-        Ok(Self { replaces_deltas: scanned.replaces_deltas, ..Self::of(&scanned.into_snapshot())? })
+        Ok(Self {
+            replaces_deltas: scanned.replaces_deltas,
+            erasure: scanned.erasure,
+            ..Self::of(&scanned.into_snapshot())?
+        })
     }
 }
 
@@ -259,7 +272,7 @@ fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> 
         return Err(CommitError::OldIndex { range, have: snapshot.index, want });
     }
     (next.positions, next.index) = (snapshot.positions, snapshot.index);
-    let name = ObjectKey::part_name(name);
+    let name = SnapshotPart::name_after(ObjectKey::part_name(name), snapshot.erasure);
     let part = SnapshotPart { name: name.clone(), bytes: snapshot.part.len() as u64, v };
     match &snapshot.since {
         None => next.parts = vec![part],

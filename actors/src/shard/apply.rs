@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{PartitionId, ViewId};
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -130,7 +131,10 @@ impl Shard {
             self.scratch.rows_since_sample += 1;
             if self.scratch.rows_since_sample == SAMPLE_INTERVAL {
                 self.scratch.rows_since_sample = 0;
-                state.hot_keys.sample(row.key);
+                // An older row may have an erased key.
+                if frame.chunk.index == state.layout.plan.index {
+                    state.hot_keys.sample(row.key);
+                }
             }
             let wanted = (state.frontier, Arc::as_ptr(&state.layout));
             if bounds_of != Some(wanted) {
@@ -262,8 +266,9 @@ fn apply_older(
         }
         return true;
     }
+    let is_erased = state.layout.plan.erases_entity(old, row.key, plan.index) && !enabled(Mutation::X1AppliesErasedRow);
     for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {
-        let Some(translation) = translation else { continue };
+        let Some(translation) = translation.as_ref().filter(|_| !is_erased) else { continue };
         let head = translation.row(old, row, &mut scratch.values);
         let TranslatedValues { numbers, texts } = &scratch.values;
         let row = Row { head: &head, key: row.key, numbers, texts: texts.texts(), id: row.id };

@@ -153,6 +153,13 @@ impl PlanLayout {
         out.extend(self.shapes[view.ladders.clone()].iter().map(|shape| LadderBounds::at(shape, t_max)));
     }
 
+    /// The view of a ladder, if an erasure after entry `since` may have some of its keys.
+    pub(crate) fn erased_view(&self, ladder: usize, since: ControlIndex) -> Option<&ViewPlan> {
+        let erasures = Some(&self.plan.erasures).filter(|erasures| erasures.last_index() > since)?;
+        let (view, _) = self.plan.view_of_rows(self.view(self.places[ladder].0)?)?;
+        view.keys.iter().any(|(name, _)| erasures.join_keys().contains(name)).then_some(view)
+    }
+
     /// The index of a view.
     pub(crate) fn view(&self, id: ViewId) -> Option<usize> {
         self.views.iter().position(|view| view.id == id)

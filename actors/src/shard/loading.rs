@@ -83,6 +83,14 @@ impl RestoreStage {
             let Some(LadderMove { from, to, columns }) = moves.iter().find(|it| it.from == decoded.ladder) else {
                 continue;
             };
+            let since = before.plan.index;
+            if self
+                .layout
+                .erased_view(*to, since)
+                .is_some_and(|it| self.layout.plan.erases_entity(it, &decoded.key, since))
+            {
+                continue;
+            }
             let [old, new] = [&before.shapes[*from], &self.layout.shapes[*to]];
             if !columns.is_identity(old, new) {
                 decoded.page = remap(&EntityPage::open(old, &mut decoded.page), new, columns);

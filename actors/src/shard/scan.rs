@@ -85,6 +85,7 @@ pub(crate) const FIRST_GENERATION: u32 = 1;
 pub(crate) struct SnapshotScan {
     head: RangeHead,
     replaces_deltas: bool,
+    erasure: ControlIndex,
     generation: u32,
     /// The scan includes pages changed in or after this generation.
     from: u32,
@@ -114,6 +115,8 @@ pub struct ScannedRange {
     head: RangeHead,
     /// See [`SnapshotScope::SinceBase`].
     pub replaces_deltas: bool,
+    /// The index of the last erasure that the range has passed, or 0.
+    pub erasure: ControlIndex,
     pages: Vec<(KeyHash, SnapshotPage)>,
 }
 
@@ -193,7 +196,12 @@ impl Shard {
     pub fn take_scan(&mut self, range: RangeId) -> Option<ScannedRange> {
         let at = self.find_range(range)?;
         let scan = self.ranges[at].scan.take_if(|scan| scan.is_done())?;
-        Some(ScannedRange { head: scan.head, replaces_deltas: scan.replaces_deltas, pages: scan.pages })
+        Some(ScannedRange {
+            head: scan.head,
+            replaces_deltas: scan.replaces_deltas,
+            erasure: scan.erasure,
+            pages: scan.pages,
+        })
     }
 
     /// Whether a range received rows after `v`; `None` if that is no longer known or the range is absent.
@@ -270,6 +278,7 @@ impl SnapshotScan {
         let pages = Vec::new();
         let leaving = Vec::new();
         Self {
+            erasure: state.layout.plan.erasures.last_passed(&all_offsets(&head.positions)),
             head,
             replaces_deltas,
             generation,

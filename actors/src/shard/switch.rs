@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -138,6 +139,19 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     }
     state.free_pages(slab);
     state.tables = tables;
+    drop_erased(state, slab, old.plan.index);
+}
+
+/// Drops the pages in memory whose keys were erased after entry `since` (PROTOCOLS X R2).
+fn drop_erased(RangeState { layout, tables, .. }: &mut RangeState, slab: &mut PageSlab, since: ControlIndex) {
+    for (ladder, (table, shape)) in tables.iter_mut().zip(&layout.shapes).enumerate() {
+        let Some(view) = layout.erased_view(ladder, since) else { continue };
+        let is_erased =
+            |entry: &mut PageEntry| layout.plan.erases_entity(view, &key_in(shape, slab.words(entry.slot)), since);
+        for entry in Vec::from_iter(table.extract_if(is_erased)) {
+            slab.free(entry.slot);
+        }
+    }
 }
 
 /// How the pages of a ladder become those of a ladder in a later layout.

@@ -3,6 +3,8 @@
 
 use featuregrid_protocol::limits::DELTAS_MAX;
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
+use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 
 use crate::shard::SnapshotScope;
@@ -24,13 +26,23 @@ pub fn next_delta_start(manifest: &Manifest) -> Option<OffsetVector> {
     (!base_is_due(&manifest.parts) && !manifest.has_inherited_parts()).then(|| manifest.parts_offsets())
 }
 
+/// Whether a range writes a base even without new rows, so that its parts can be deleted: they are those of its parent,
+/// or may have an erased key.
+#[must_use]
+pub fn must_replace_parts(manifest: &Manifest, plan: &Plan) -> bool {
+    let has_erased = manifest.precedes_erasure(plan.erasures.last_index()) && !enabled(Mutation::X3DeltaOnOldBase);
+    has_erased || manifest.has_inherited_parts()
+}
+
 impl SnapshotScope {
     /// Many small deltas are replaced by one. So the quiet entities of a range, which may be on disk, are written again
     /// only after changes of half their size.
     #[must_use]
-    pub fn next(manifest: &Manifest) -> Self {
-        let is_small =
-            |base: &SnapshotPart| !manifest.has_inherited_parts() && manifest.bytes() - base.bytes <= base.bytes / 2;
+    pub fn next(manifest: &Manifest, plan: &Plan) -> Self {
+        if must_replace_parts(manifest, plan) {
+            return Self::All;
+        }
+        let is_small = |base: &SnapshotPart| manifest.bytes() - base.bytes <= base.bytes / 2;
         match (next_delta_start(manifest), manifest.parts.first()) {
             (None, Some(base)) if is_small(base) => Self::SinceBase(base.v.clone()),
             (since, _) => since.into(),

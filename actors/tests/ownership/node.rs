@@ -118,6 +118,7 @@ impl EngineTestNode {
             index: self.newest(),
             since: None,
             replaces_deltas: false,
+            erasure: ControlIndex(0),
             part: Arc::from(self.newest().0.to_le_bytes()),
         }
     }

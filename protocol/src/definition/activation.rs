@@ -8,6 +8,7 @@ use super::owned::CLUSTER_FILE;
 use crate::backfill::{BackfillEnd, BackfillRequest, PartitionBackfill};
 use crate::control::{ActivationPoint, ControlChange, ControlEntry};
 use crate::diagnostics::errors::DefinitionErrors;
+use crate::erasure::Erasure;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportScope, ImportedPast, LogCutover};
@@ -40,6 +41,9 @@ pub fn next_plan(
         },
         (change, _) => super::compile(change.definitions(), CLUSTER_FILE, previous, index)?,
     };
+    if let Some(request) = entry.change.erasure().cloned() {
+        plan.add_erasure(Erasure { index, request, at: at.offsets.clone(), sources: plan.sources.len() });
+    }
     if let ControlChange::TruncatedGenesis { newest_deleted, .. } = &entry.change {
         for (id, source) in (0..).map(SourceId).zip(&mut plan.sources) {
             source.past.newest_deleted = newest_deleted.get(&id).copied().unwrap_or(source.past.newest_deleted);
@@ -121,7 +125,9 @@ fn begin(
         let source = &mut plan.sources[usize::from(table.source.0)];
         if table.is_row_view() {
             // After a cancelled attempt, any of its settings may have changed.
-            *source = SourcePlan { past: source.past.clone(), ..target.source_of(table).clone() };
+            let keys = target.source_of(table).past.keys.clone();
+            *source =
+                SourcePlan { past: SourcePast { keys, ..source.past.clone() }, ..target.source_of(table).clone() };
         }
         source.past.unserved_stages.insert(index);
     }

@@ -4,7 +4,7 @@
 //! `constant` parses numbers; `canonical`
 //! computes ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
 //! `wide` finds the expressions that need 38 digits. `derived_source` orders those sources, and `lookups` resolves one.
-//! `row_key` has the rules for changing rows.
+//! `row_key` has the rules for changing rows, and `record_keys` those for erasures.
 
 mod canonical;
 mod constant;
@@ -15,6 +15,7 @@ mod joined;
 mod ladder;
 mod lookups;
 mod planning;
+mod record_keys;
 mod row_key;
 mod sequence;
 mod service;
@@ -125,8 +126,10 @@ pub(super) fn plan(
         coverage,
         sinks: Vec::new(),
         backfills,
+        erasures: previous.map(|previous| previous.erasures.clone()).unwrap_or_default(),
         metadata: Arc::default(),
     };
+    record_keys::resolve(draft, &fields, &mut plan);
     plan.services = draft.services.iter().map(|service| service::resolve(service, &plan, errors)).collect();
     // A view or sink with an error is missing, and each use of it would be another error.
     if errors.is_empty() {

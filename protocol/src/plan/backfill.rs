@@ -14,6 +14,7 @@ use crate::control::ActivationPoint;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId, ViewId};
 use crate::import::ImportScope;
+use crate::mutations::{Mutation, enabled};
 use crate::position::{LogCursor, OffsetVector, PartitionPosition, PartitionPositions};
 
 /// The offsets of each backfill at format level 3, which allow 4,095 of them.
@@ -190,6 +191,7 @@ impl BackfillPlan {
             sinks: Vec::new(),
             joined_views: Vec::new(),
             backfills: BackfillLog::default(),
+            erasures: if enabled(Mutation::X4ReadsErased) { in_force } else { &self.target }.erasures.clone(),
             metadata: Arc::default(),
         }
     }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::{FieldPlan, JoinKey, Plan, ReadingVersion, ViewPlan};
+use super::{FieldPlan, JoinKey, Plan, ReadingVersion, SourcePlan, ViewPlan};
 use crate::{key, number};
 
 impl ReadingVersion {
@@ -92,14 +92,20 @@ impl Plan {
     /// stands for null.
     #[must_use]
     pub fn read_key<'t>(&self, view: &ViewPlan, part: usize, text: &'t str) -> Option<Cow<'t, str>> {
-        let source = self.source_of(view);
-        Some(match view.keys.get(part) {
-            Some((_, JoinKey::Field(slot))) => {
-                let field = &source.fields[*slot];
-                Some(field.text_key(text)).filter(|_| !field.rules.lists_as_null(text, field.scale().is_some()))?
+        view.keys.get(part).map_or(Some(text.into()), |(_, key)| self.source_of(view).spell(key, text))
+    }
+}
+
+impl SourcePlan {
+    /// See [`Plan::read_key`].
+    pub(super) fn spell<'t>(&self, key: &JoinKey, text: &'t str) -> Option<Cow<'t, str>> {
+        match key {
+            JoinKey::Field(slot) => {
+                let field = &self.fields[*slot];
+                Some(field.text_key(text)).filter(|_| !field.rules.lists_as_null(text, field.scale().is_some()))
             }
-            Some((_, JoinKey::Computed(key))) if key.of.domain().is_some() => source.reading.number_key(text),
-            _ => text.into(),
-        })
+            JoinKey::Computed(key) if key.of.domain().is_some() => Some(self.reading.number_key(text)),
+            JoinKey::Computed(_) => Some(text.into()),
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{DerivedPast, LatenessClock, Plan, RecordFormat, SourcePlan};
+use super::{DerivedPast, LatenessClock, Plan, RecordFormat, RecordKeys, SourcePlan};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::import::{ImportedPast, ReplayedEvents};
@@ -36,6 +36,7 @@ pub struct SourcePast {
     /// For a training set, the columns or schemas that the records of its history had before, oldest first.
     pub earlier_formats: Vec<EarlierFormat>,
     pub derived: DerivedPast,
+    pub keys: RecordKeys,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +61,7 @@ impl Default for SourcePast {
             versions_from: Timestamp::MIN,
             backlog_ends: BTreeMap::new(),
             derived: DerivedPast::default(),
+            keys: RecordKeys::default(),
         }
     }
 }

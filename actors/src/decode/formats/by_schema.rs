@@ -60,7 +60,7 @@ impl SchemaDecoder {
             let is_plain = field.path.is_empty() && field.rules.encoding.is_some();
             field.from == RecordPart::Key && !is_plain && format.schema.is_none()
         };
-        let in_key = || source.slots().enumerate().filter(|(_, field)| is_in_key(field));
+        let in_key = || source.extracted_fields().enumerate().filter(|(_, field)| is_in_key(field));
 
         let mut decoder = Self {
             kind: format.kind,

@@ -36,15 +36,17 @@ impl RecordDecoder {
         let oldest = std::mem::replace(&mut self.last_event_time, Timestamp::MIN);
         let newest = std::mem::replace(&mut self.position.max, Timestamp::MIN);
         // The maximum of a table is not among the times of its rows.
-        let is_used = !self.is_table && matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched));
+        let is_used = !self.is_table
+            && self.erased.is_none()
+            && matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched));
         let is_plausible = [oldest, newest].into_iter().all(|time| epoch::implausibility(time).is_none());
         (is_used && is_plausible && self.faults.list.is_empty() && self.new_schema().is_none())
             .then_some(DraftTimes { oldest, newest })
     }
 
-    /// Whether a field is the offset of its record, which a draft then needs.
+    /// Whether a draft needs the offset of its record, for a field or for an erasure.
     pub(crate) fn reads_offset(&self) -> bool {
-        self.extractor.reads_offset()
+        self.extractor.reads_offset() || self.erasures.is_some()
     }
 
     /// Returns [`Self::unseen_slots`], and starts over with all slots.

@@ -19,7 +19,7 @@ pub(super) struct LookupSlots {
     /// Takes the place of the header.
     filled: Option<Vec<u8>>,
     /// Those of the current record.
-    current: RecordLookups,
+    pub(super) current: RecordLookups,
     doubt_rules: Vec<DoubtRule>,
     /// See [`DerivedPast::MARKED_EVENTS`].
     counts_marked: bool,
@@ -68,6 +68,11 @@ impl LookupSlots {
         // Without values, all count as unfilled.
         self.current = RecordLookups::decode(bytes).unwrap_or_default();
         Ok(())
+    }
+
+    /// Whether an erasure has emptied the entry of the next record in its fill. The values told to whom it belongs.
+    pub(super) fn is_erased(&self) -> bool {
+        self.filled.as_ref().is_some_and(Vec::is_empty)
     }
 
     fn find(&self, row: usize, id: LookupId) -> Option<&LookupValue> {

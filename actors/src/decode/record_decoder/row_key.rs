@@ -124,7 +124,11 @@ impl RecordDecoder {
     }
 
     /// After an error, all fields are missing.
-    fn extract_row<'r>(&self, record: &RawRecord<'r>, fields: &mut Vec<DecodedField<'r>>) -> Result<(), DeadReason> {
+    pub(super) fn extract_row<'r>(
+        &self,
+        record: &RawRecord<'r>,
+        fields: &mut Vec<DecodedField<'r>>,
+    ) -> Result<(), DeadReason> {
         let extracted = match record.payload {
             _ if record.own_bytes() > ROW_RECORD_BYTES_MAX => Err(DeadReason::TooLarge),
             Some(_) => self.extractor.payload(record, fields),
@@ -133,7 +137,7 @@ impl RecordDecoder {
         if extracted.is_err() {
             fields.clear();
         }
-        fields.resize(self.source_plan().fields.len() + 1, DecodedField::Missing);
+        fields.resize(self.extractor.slots, DecodedField::Missing);
         extracted?;
         self.extractor.complete(record, fields);
         invalidate_placeholders(fields);
@@ -141,7 +145,7 @@ impl RecordDecoder {
     }
 
     /// T is the greatest load time or time of a row that counts.
-    fn advance_clock(&mut self, event: &ParsedRecord<'_>) {
+    pub(super) fn advance_clock(&mut self, event: &ParsedRecord<'_>) {
         let own = event.event_time.filter(|time| !is_in_future(self.source_plan(), *time, event.log_timestamp));
         self.position.max = own.into_iter().fold(undated_time(event.log_timestamp), Ord::max).max(self.position.max);
     }
@@ -164,7 +168,7 @@ impl RecordDecoder {
         })
     }
 
-    fn classify_unlinked(&mut self, event: &ParsedRecord<'_>, is_tombstone: bool) -> RecordOutcome {
+    pub(super) fn classify_unlinked(&mut self, event: &ParsedRecord<'_>, is_tombstone: bool) -> RecordOutcome {
         self.changed_row = self.find_row(event, is_tombstone);
         match &self.changed_row {
             None => RecordOutcome::Dead(DeadReason::Rejected),

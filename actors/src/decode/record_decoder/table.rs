@@ -22,7 +22,7 @@ impl RecordDecoder {
     ) -> RecordOutcome {
         self.projectors.iter_mut().for_each(|projector| projector.key.clear());
         let time_slot = self.source().fields;
-        let mut fields = vec![DecodedField::Missing; time_slot + 1];
+        let mut fields = vec![DecodedField::Missing; self.extractor.slots];
         let change = self.extract_version(record, &mut fields);
         let own_time = if self.dated_rows().is_some() {
             self.event_time(&fields)

@@ -1,5 +1,6 @@
 //! Tests of record classification and of resuming at any position.
 
+use featuregrid_protocol::erasure::ErasureList;
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
     MeasureType, MissingPolicy, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan,
@@ -89,6 +90,7 @@ fn plan() -> Arc<Plan> {
         row_views: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
+        erasures: ErasureList::default(),
         metadata: Default::default(),
     })
 }

@@ -30,6 +30,7 @@ fn snapshot(at: &[(u32, u64)]) -> EncodedSnapshot {
         index: ControlIndex(2),
         since: None,
         replaces_deltas: false,
+        erasure: ControlIndex(0),
         part: Arc::from(&b"pages"[..]),
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::{ControlIndex, Incarnation};
+use featuregrid_protocol::ids::{ControlIndex, Incarnation, PartitionId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::limits::HOLD_MAX;
 use featuregrid_protocol::manifest::Manifest;
@@ -305,6 +305,11 @@ impl ControlCoordinator {
         }
         if !enabled(Mutation::B9WithoutPrevious) {
             at.raise(&self.proposal.active.1);
+        }
+        // Later records of a table were loaded without knowledge of the erasure (PROTOCOLS X R7).
+        let mut tables = self.proposal.entry.change.erasure().into_iter().flat_map(|erasure| &erasure.tables);
+        if tables.any(|(table, held)| at.offsets.get(PartitionId::of_table(*table)) != held.log_end) {
+            return ControlDecision::Aborted;
         }
         ControlDecision::active(level, at)
     }

@@ -323,12 +323,14 @@ impl OwnershipEngine {
         let Some(coordinator) = self.coordinator.take() else { return };
         let index = coordinator.index();
         self.unreported = coordinator.unreported();
-        let is_upgrade = self.proposal.as_ref().is_some_and(|proposed| proposed.upgrade.is_some());
+        // Their callers must ask the nodes or the loaders again.
+        let is_single_attempt =
+            self.proposal.as_ref().is_some_and(|it| it.upgrade.is_some() || it.change.erasure().is_some());
         match &conclusion {
             ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. })
             | ProposalOutcome::Amended
             | ProposalOutcome::Superseded => self.proposal = None,
-            ProposalOutcome::Decided(ControlDecision::Aborted) if is_upgrade => self.proposal = None,
+            ProposalOutcome::Decided(ControlDecision::Aborted) if is_single_attempt => self.proposal = None,
             ProposalOutcome::Decided(ControlDecision::Aborted) | ProposalOutcome::NotReady(_) => {
                 if let Some(proposed) = &mut self.proposal {
                     proposed.due = now + PROPOSE_RETRY_AFTER;

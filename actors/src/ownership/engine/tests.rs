@@ -136,7 +136,14 @@ fn due_effects_survive_a_refused_input() {
     let now = script.now + Span::seconds(1);
     let positions = PartitionPositions::new();
     let part = [][..].into();
-    let snapshot = EncodedSnapshot { positions, index: ControlIndex(0), since: None, replaces_deltas: false, part };
+    let snapshot = EncodedSnapshot {
+        positions,
+        index: ControlIndex(0),
+        since: None,
+        replaces_deltas: false,
+        erasure: ControlIndex(0),
+        part,
+    };
     [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk]
         .into_iter()
         .for_each(|what| script.engine.report_progress(what));

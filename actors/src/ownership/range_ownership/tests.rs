@@ -177,6 +177,7 @@ fn snapshot(next: u64) -> EncodedSnapshot {
         index: ControlIndex(0),
         since: None,
         replaces_deltas: false,
+        erasure: ControlIndex(0),
         part: Arc::from(&b"pages"[..]),
     }
 }

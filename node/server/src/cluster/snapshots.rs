@@ -21,6 +21,7 @@ use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::SnapshotScope;
+use featuregrid_actors::snapshot::compaction::must_replace_parts;
 use featuregrid_actors::snapshot::scheduler::SnapshotScheduler;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_base::{background, clock};
@@ -258,13 +259,13 @@ impl SnapshotContext {
         let shard = self.router.shard_of(range);
         let v = manifest.parts_offsets();
         let changed = shard.changed(range, v).await.map_err(|_| SnapshotAttemptError::ShardRestarting)?;
-        // A range from a split writes a base even without rows, so that the parts of its parent can be deleted.
-        let may_idle = !self.is_record_full.load(Ordering::Relaxed) && !manifest.has_inherited_parts();
+        let plan = self.router.plans.latest();
+        let may_idle = !self.is_record_full.load(Ordering::Relaxed) && !must_replace_parts(&manifest, &plan);
         if may_idle && changed.is_some_and(|changed| !changed.has_rows) {
             return Ok(AttemptOutcome::Idle);
         }
         let scanned = shard
-            .scan(range, SnapshotScope::next(&manifest))
+            .scan(range, SnapshotScope::next(&manifest, &plan))
             .await
             .map_err(|_| SnapshotAttemptError::ShardRestarting)?
             .ok_or(SnapshotAttemptError::ShardRestarting)?;

@@ -114,6 +114,16 @@ impl<'d> FieldResolver<'d> {
         self.list.as_ref().and_then(|list| list.get(slot)).map_or(DeclaredType::Invalid, |(declared, _)| *declared)
     }
 
+    /// Like [`Self::key`], for a field that need not exist or be usable.
+    pub(super) fn possible_key(&self, name: &str) -> Option<JoinKey> {
+        match self.computed.get(name) {
+            Some(computed) => {
+                computed.clone().filter(|it| matches!(it.of, ValueType::Text | ValueType::Int)).map(JoinKey::Computed)
+            }
+            None => self.slot(name).map(JoinKey::Field),
+        }
+    }
+
     /// Resolves a field used as a join key.
     pub(super) fn key(&self, word: &LocatedText, errors: &mut ErrorCollector) -> Option<JoinKey> {
         let name = quoted(&word.value);

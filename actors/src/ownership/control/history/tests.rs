@@ -1,4 +1,5 @@
 //! The index in force equals the naive definition: the largest activated n with A_n[p] <= offset.
+use featuregrid_protocol::erasure::ErasureList;
 use featuregrid_protocol::plan::{FieldPlan, LatePolicy, LatenessClock, ReadingVersion, SourcePlan, UndatedPolicy};
 use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
@@ -39,6 +40,7 @@ fn plan(index: u64) -> Arc<Plan> {
         row_views: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
+        erasures: ErasureList::default(),
         metadata: Default::default(),
     })
 }

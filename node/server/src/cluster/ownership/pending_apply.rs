@@ -114,8 +114,11 @@ impl PendingApply {
             }
             ProposalOutcome::Decided(ControlDecision::Aborted) => {
                 "a node did not report its offsets in time, or a range had no owner".clone_into(&mut self.why);
-                // The engine does not retry an upgrade.
-                if matches!(self.change, RequestedChange::Level(_)) {
+                // The engine does not retry an upgrade or an erasure.
+                if matches!(
+                    self.change,
+                    RequestedChange::Level(_) | RequestedChange::Entry { change: ControlChange::Erase { .. }, .. }
+                ) {
                     self.time_out();
                     return None;
                 }

@@ -1,0 +1,149 @@
+//! Computes the keys of an event by the rules of views, and looks them up among the erased ones (PROTOCOLS X R4).
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use featuregrid_protocol::erasure::Erasure;
+use featuregrid_protocol::ids::{ControlIndex, LookupId, SourceId};
+use featuregrid_protocol::key;
+use featuregrid_protocol::lookups::LookupValue;
+use featuregrid_protocol::plan::{FieldSlot, JoinKey, NamedKey, Plan, SourcePlan};
+use featuregrid_protocol::row::RowPlace;
+use featuregrid_protocol::time::Timestamp;
+
+use super::{CompiledKeyPart, ProjectionInput, encode_key};
+use crate::decode::fault::FieldFaults;
+use crate::decode::field::DecodedField;
+use crate::decode::typed::RecordCells;
+use crate::expression::ExpressionInputs;
+
+const EVERY_ERASURE: RangeInclusive<ControlIndex> = ControlIndex(0)..=ControlIndex(u64::MAX);
+
+#[derive(Debug)]
+pub(in crate::decode) struct ErasureFilter {
+    keys: Vec<ErasableKey>,
+    buffer: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct ErasableKey {
+    named: NamedKey,
+    /// The definitions that it was compiled for, unless they are those in force.
+    former: Option<Arc<SourcePlan>>,
+    erasures: RangeInclusive<ControlIndex>,
+    inputs: ExpressionInputs,
+    part: [CompiledKeyPart; 1],
+    /// One for each of its slots.
+    origins: Vec<KeyInput>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct KeyInput {
+    slot: FieldSlot,
+    origin: Option<InputOrigin>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum InputOrigin {
+    Field(FieldSlot),
+    Lookup(LookupId),
+}
+
+impl ErasableKey {
+    fn new(
+        named: &NamedKey,
+        former: Option<&Arc<SourcePlan>>,
+        source: &SourcePlan,
+        erasures: RangeInclusive<ControlIndex>,
+    ) -> Self {
+        let then = former.map_or(source, |former| former);
+        let origin = |slot: FieldSlot| match then.derived.as_ref().and_then(|it| Some(it.inputs[it.input_at(slot)?].id))
+        {
+            Some(id) => Some(InputOrigin::Lookup(id)),
+            None => source.slot_like(&then.fields[slot]).map(InputOrigin::Field),
+        };
+        let mut inputs = ExpressionInputs::default();
+        Self {
+            part: [CompiledKeyPart::new(&named.value, &mut inputs)],
+            origins: named.value.slots().into_iter().map(|slot| KeyInput { slot, origin: origin(slot) }).collect(),
+            named: named.clone(),
+            former: former.cloned(),
+            erasures,
+            inputs,
+        }
+    }
+
+    /// Whether it finds all that the other does.
+    fn includes(&self, other: &Self) -> bool {
+        let has_same_value = match (&self.named.value, &other.named.value) {
+            (JoinKey::Field(_), JoinKey::Field(_)) => self.origins[0].origin == other.origins[0].origin,
+            (own, others) => own == others && self.origins == other.origins,
+        };
+        self.erasures == EVERY_ERASURE && self.named.join_key == other.named.join_key && has_same_value
+    }
+
+    /// The fields of an event in the slots that the key expects; `None` if they are there already.
+    fn arrange<'r>(&self, fields: &[DecodedField<'r>], lookups: &[LookupValue]) -> Option<Vec<DecodedField<'r>>> {
+        self.origins.iter().find(|it| it.origin != Some(InputOrigin::Field(it.slot)) || it.slot >= fields.len())?;
+        let mut arranged = vec![DecodedField::Missing; self.origins.iter().map(|it| it.slot + 1).max()?];
+        for KeyInput { slot, origin } in &self.origins {
+            let value = origin.and_then(|origin| match origin {
+                InputOrigin::Field(from) => fields.get(from).cloned(),
+                InputOrigin::Lookup(id) => {
+                    lookups.iter().find(|it| it.id == id).map(|it| DecodedField::of_value(&it.value))
+                }
+            });
+            arranged[*slot] = value.unwrap_or_default();
+        }
+        Some(arranged)
+    }
+}
+
+impl ErasureFilter {
+    /// `None` if no record of the source can belong to an erased key. Unless it `uses_declared` keys, only those at the
+    /// erasures count.
+    pub(in crate::decode) fn new(plan: &Plan, id: SourceId, uses_declared: bool) -> Option<Box<Self>> {
+        let source = plan.source(id)?;
+        let is_erased = |key: &&NamedKey| plan.erasures.join_keys().contains(&key.join_key);
+        let declared = source.past.keys.declared.iter().filter(|key| uses_declared && is_erased(key));
+        let former = plan.former_keys(id).flat_map(|it| {
+            it.keys
+                .iter()
+                .filter(is_erased)
+                .map(|key| ErasableKey::new(key, Some(&it.source), source, it.erasures.clone()))
+        });
+        let mut keys: Vec<ErasableKey> = Vec::new();
+        for key in declared.map(|key| ErasableKey::new(key, None, source, EVERY_ERASURE)).chain(former) {
+            if !keys.iter().any(|known| known.includes(&key)) {
+                keys.push(key);
+            }
+        }
+        (!keys.is_empty()).then(|| Box::new(Self { keys, buffer: Vec::new() }))
+    }
+
+    /// The latest erasure of a key of an event of `source`.
+    pub(in crate::decode) fn find<'p>(
+        &mut self,
+        plan: &'p Plan,
+        source: &SourcePlan,
+        fields: &[DecodedField<'_>],
+        lookups: &[LookupValue],
+        ts: Timestamp,
+    ) -> Option<&'p Arc<Erasure>> {
+        let found = self.keys.iter().filter_map(|key| {
+            let arranged = key.arrange(fields, lookups);
+            let event = ProjectionInput {
+                source: key.former.as_deref().unwrap_or(source),
+                fields: arranged.as_deref().unwrap_or(fields),
+                ts,
+                place: RowPlace::of(0),
+                id: Ok(None),
+            };
+            let faults = &mut FieldFaults::default();
+            encode_key(&key.part, &key.inputs, &mut RecordCells::new(&key.inputs, faults), &event, &mut self.buffer)
+                .ok()?;
+            plan.erasures.find(&key.named.join_key, key::split(&self.buffer).next()?, &key.erasures)
+        });
+        found.max_by_key(|erasure| erasure.index)
+    }
+}

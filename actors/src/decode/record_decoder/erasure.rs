@@ -1,0 +1,286 @@
+//! Recognizes the records of erased keys, and decodes what remains of them (PROTOCOLS X R4 and R5).
+//!
+//! The *remains* of a record are its place and its event times, which decide the lateness of later records and the
+//! clocks of other entities (trace X7). A decoder replaces a record by its remains, and so does the rewriting of a file.
+//! So a reader gets the same rows before and after that (trace X4).
+
+use std::sync::Arc;
+
+use featuregrid_protocol::erasure::Erasure;
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::key;
+use featuregrid_protocol::limits::RECORD_ROWS_MAX;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::table_log::{TableRecord, TimeRange};
+use featuregrid_protocol::time::Timestamp;
+
+use super::table::undated_time;
+use super::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, source_of};
+use crate::decode::field::DecodedField;
+use crate::decode::headers::RecordHeaders;
+use crate::decode::project::ErasureFilter;
+
+/// The headers with which a change still retracts the version before it.
+const LINK_HEADERS: [&str; 4] =
+    [RecordHeaders::ROW_KEY, RecordHeaders::REPLACES, RecordHeaders::FIRST_TIMESTAMP, RecordHeaders::STAGE];
+
+/// What the events of one record have shown.
+#[derive(Default)]
+struct RecordSurvey {
+    /// The latest one of any of their keys.
+    erasure: Option<Arc<Erasure>>,
+    /// Whether the record is from before an erasure of one of its keys.
+    is_erased: bool,
+    times: TimeRange,
+    /// Whether it is refused before its times are judged.
+    is_unusable: bool,
+}
+
+impl RecordSurvey {
+    fn remains(&self) -> TableRecord {
+        let TimeRange { oldest, newest } = self.times;
+        let times = (!self.is_unusable && !self.times.is_empty()).then(|| format!("{} {}", oldest.0, newest.0));
+        let mut remains = TableRecord::default();
+        remains.add_header(RecordHeaders::ERASED, times.unwrap_or_default());
+        remains
+    }
+}
+
+impl RawRecord<'_> {
+    /// Whether it is what remains of an erased record. No record of Kafka is, whatever its headers are.
+    #[must_use]
+    pub fn is_erased(&self) -> bool {
+        self.payload.is_none() && self.leader_epoch.is_none() && self.headers.last(RecordHeaders::ERASED).is_some()
+    }
+
+    /// The record with another content at its place.
+    #[must_use]
+    pub fn with_content<'c>(&self, content: &'c TableRecord) -> RawRecord<'c> {
+        RawRecord { offset: self.offset, log_timestamp: self.log_timestamp, admit: self.admit, ..content.into() }
+    }
+
+    fn erased_times(&self) -> Option<TimeRange> {
+        let (oldest, newest) = str::from_utf8(self.headers.last(RecordHeaders::ERASED)?).ok()?.split_once(' ')?;
+        Some(TimeRange { oldest: Timestamp(oldest.parse().ok()?), newest: Timestamp(newest.parse().ok()?) })
+    }
+
+    fn parsed<'f>(&self, event_time: Option<Timestamp>, fields: &'f [DecodedField<'f>]) -> ParsedRecord<'f> {
+        ParsedRecord { offset: self.offset, log_timestamp: self.log_timestamp, admit: self.admit, event_time, fields }
+    }
+
+    fn content(&self) -> TableRecord {
+        let [key, payload] = [self.key, self.payload].map(|bytes| bytes.map(<[u8]>::to_vec));
+        TableRecord { key, payload, headers: self.headers.to_vec() }
+    }
+}
+
+/// The log of a source with `row_key` has deletions only for the rows that an erasure could recognize (trace X8).
+pub(super) fn filter_of(plan: &Plan, partition: PartitionId) -> Option<Box<ErasureFilter>> {
+    ErasureFilter::new(plan, partition.source(), !plan.has_row_key(partition.source()))
+}
+
+impl RecordDecoder {
+    /// For records that have no place in the log yet. It skips none, but [`Self::erasure_of`] tells their keys.
+    #[must_use]
+    pub fn without_erasures(self) -> Self {
+        Self { erasures: ErasureFilter::new(&self.plan, self.partition.source(), true), skips_erased: false, ..self }
+    }
+
+    /// Whether any record of the source can belong to an erased key.
+    #[must_use]
+    pub fn has_erasures(&self) -> bool {
+        self.erasures.is_some()
+    }
+
+    /// The remains of the last record, if that was erased or was remains itself.
+    #[must_use]
+    pub fn erased(&self) -> Option<&TableRecord> {
+        self.erased.as_ref()
+    }
+
+    /// The latest erasure of a key of the record, which may be older than the record. Its schemas must be loaded.
+    pub fn erasure_of(&mut self, record: &RawRecord<'_>) -> Option<Arc<Erasure>> {
+        self.has_erasures().then(|| self.survey(record).erasure)?
+    }
+
+    /// What takes the place of a stored record; `None` if it stays as it is. Its schemas must be loaded. The position of
+    /// the decoder does not move.
+    pub fn remains(&mut self, record: &RawRecord<'_>) -> Option<TableRecord> {
+        if !self.may_be_erased(record.offset, record.log_timestamp) {
+            return None;
+        }
+        let own = self.survey(record);
+        let Some(old) = self.row_key.as_ref().and_then(|_| record.replaced()) else {
+            return own.is_erased.then(|| own.remains());
+        };
+        // The two versions in a change may belong to different keys.
+        let is_old_erased = self.survey(&record.with_content(&old.record)).is_erased;
+        let mut remains = record.content();
+        if record.is_erased() {
+            remains.headers.retain(|(name, _)| name == RecordHeaders::ERASED);
+            return is_old_erased.then_some(remains);
+        }
+        match (own.is_erased || is_old_erased && record.payload.is_none(), is_old_erased) {
+            (false, false) => return None,
+            (false, true) => remains.headers.retain(|(name, _)| name != RecordHeaders::REPLACES),
+            (true, true) => remains = own.remains(),
+            (true, false) => {
+                let headers = std::mem::replace(&mut remains, own.remains()).headers;
+                remains.headers.extend(headers.into_iter().filter(|(name, _)| LINK_HEADERS.contains(&name.as_str())));
+            }
+        }
+        Some(remains)
+    }
+
+    /// Like [`Self::remains`], for a record that was read from columns.
+    pub fn remains_of_event(&mut self, event: &ParsedRecord<'_>) -> Option<TableRecord> {
+        if !self.may_be_erased(event.offset, event.log_timestamp) {
+            return None;
+        }
+        self.lookups.iter_mut().for_each(|lookups| _ = lookups.begin_record(&RawRecord::default()));
+        self.remains_of_fields(&ParsedRecord { fields: &self.all_fields(event), ..*event })
+    }
+
+    fn remains_of_fields(&mut self, event: &ParsedRecord<'_>) -> Option<TableRecord> {
+        let mut survey = RecordSurvey::default();
+        self.survey_event(event, 0, &mut survey);
+        survey.is_erased.then(|| survey.remains())
+    }
+
+    /// The time that decides for a record for which an erasure has no offset.
+    fn age(&self, log_timestamp: Timestamp, event_time: Option<Timestamp>) -> Timestamp {
+        let logged = Some(log_timestamp).filter(|time| *time < Timestamp::MAX && !self.partition.is_import());
+        logged.or(event_time).unwrap_or(Timestamp::MIN)
+    }
+
+    /// Spares the records after the last erasure all further work.
+    fn may_be_erased(&self, offset: Offset, log_timestamp: Timestamp) -> bool {
+        let precedes = |last: &Arc<Erasure>| {
+            self.source_plan().past.keys.precedes(last, self.partition, offset, self.age(log_timestamp, None))
+        };
+        self.has_erasures() && self.skips_erased && self.plan.erasures.all().last().is_some_and(precedes)
+    }
+
+    /// Unlike the classification, it also reads a record that is too large or has no time.
+    fn survey(&mut self, record: &RawRecord<'_>) -> RecordSurvey {
+        let mut survey = RecordSurvey { is_unusable: self.check_envelope(record).is_err(), ..RecordSurvey::default() };
+        if record.is_erased() {
+            return survey;
+        }
+        self.select_format(record.offset);
+        self.lookups.iter_mut().for_each(|lookups| _ = lookups.begin_record(record));
+        let mut fields = Vec::new();
+        let rows = self.extractor.explodes().then(|| self.extractor.rows(record).ok()).flatten();
+        if let Some(rows) = rows.filter(|rows| rows.len() > 0) {
+            survey.is_unusable |= rows.len() > RECORD_ROWS_MAX;
+            for row in 0..rows.len() {
+                rows.load(row, &mut fields);
+                self.extractor.complete(record, &mut fields);
+                self.survey_event(&record.parsed(self.event_time(&fields), &fields), row, &mut survey);
+            }
+            return survey;
+        }
+        // Without a payload, the key or a header may still tell.
+        let is_read = record.payload.is_some() && self.extractor.payload(record, &mut fields).is_ok();
+        if !is_read {
+            fields = vec![DecodedField::Missing; self.extractor.slots];
+        }
+        survey.is_unusable |= !is_read || self.extractor.explodes();
+        self.extractor.complete(record, &mut fields);
+        self.survey_event(&record.parsed(self.event_time(&fields), &fields), 0, &mut survey);
+        if let Some(key) =
+            record.headers.last(RecordHeaders::ROW_KEY).filter(|_| self.is_table && self.row_key.is_none())
+        {
+            for (named, part) in self.source_plan().past.keys.declared.iter().zip(key::split(key)) {
+                self.note(
+                    self.plan.erasures.find(&named.join_key, part, &(..)),
+                    &record.parsed(None, &[]),
+                    &mut survey,
+                );
+            }
+        }
+        survey
+    }
+
+    fn survey_event(&mut self, event: &ParsedRecord<'_>, row: usize, survey: &mut RecordSurvey) {
+        match event.event_time {
+            Some(time) => survey.times.extend(TimeRange::at(time)),
+            None => survey.is_unusable = true,
+        }
+        survey.is_erased |= self.lookups.as_ref().is_some_and(|lookups| lookups.is_erased());
+        let lookups = self.lookups.as_ref().map_or(&[][..], |lookups| lookups.current.of_row(row));
+        let source = source_of(&self.plan, self.partition);
+        let time = event.event_time.unwrap_or_default();
+        let erasure =
+            self.erasures.as_mut().and_then(|filter| filter.find(&self.plan, source, event.fields, lookups, time));
+        self.note(erasure, event, survey);
+    }
+
+    fn note(&self, erasure: Option<&Arc<Erasure>>, event: &ParsedRecord<'_>, survey: &mut RecordSurvey) {
+        let Some(erasure) = erasure else { return };
+        let age = self.age(event.log_timestamp, event.event_time);
+        survey.is_erased |= self.source_plan().past.keys.precedes(erasure, self.partition, event.offset, age);
+        survey.erasure = survey.erasure.iter().chain([erasure]).max_by_key(|erasure| erasure.index).cloned();
+    }
+
+    /// `None` if the record is classified as usual. One with a single event is left to [`Self::skip_fields`], so that it
+    /// is not parsed twice.
+    pub(super) fn skip_record(
+        &mut self,
+        record: &RawRecord<'_>,
+        inspect: &mut dyn FnMut(&ParsedRecord<'_>),
+    ) -> Option<RecordOutcome> {
+        let is_single_event = !self.is_table && !self.extractor.explodes() && self.check_envelope(record).is_ok();
+        let remains = if is_single_event { None } else { self.remains(record) };
+        let remains = remains.or_else(|| record.is_erased().then(|| record.content()))?;
+        let mut fields = Vec::new();
+        let is_unlinked =
+            self.row_key.is_some() && !record.is_erased() && record.headers.last(RecordHeaders::ROW_KEY).is_none();
+        if is_unlinked && self.extract_row(record, &mut fields).is_err() {
+            fields.clear();
+        }
+        Some(self.classify_remains(&record.parsed(None, &fields), remains, inspect))
+    }
+
+    pub(super) fn skip_fields(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
+        let remains =
+            self.may_be_erased(event.offset, event.log_timestamp).then(|| self.remains_of_fields(event))??;
+        Some(self.classify_remains(event, remains, &mut |_| {}))
+    }
+
+    pub(super) fn skip_event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
+        let remains = self.remains_of_event(event)?;
+        Some(self.classify_remains(&ParsedRecord { fields: &self.all_fields(event), ..*event }, remains, &mut |_| {}))
+    }
+
+    /// Remains are never late or a dead letter. `original` has fields if it is a change that is not linked.
+    #[cold]
+    fn classify_remains(
+        &mut self,
+        original: &ParsedRecord<'_>,
+        remains: TableRecord,
+        inspect: &mut dyn FnMut(&ParsedRecord<'_>),
+    ) -> RecordOutcome {
+        let ParsedRecord { offset, log_timestamp, admit, .. } = *original;
+        let record = RawRecord { offset, log_timestamp, admit, ..(&remains).into() };
+        let times = record.erased_times();
+        let outcome = if self.row_key.is_some() {
+            self.changed_row = None;
+            self.advance_clock(&record.parsed(times.map(|times| times.newest), &[]));
+            match record.headers.last(RecordHeaders::ROW_KEY) {
+                Some(_) => self.classify_change(&record, inspect),
+                None if original.fields.is_empty() => RecordOutcome::Unmatched,
+                None => self.classify_unlinked(original, true),
+            }
+        } else if self.is_table {
+            self.projectors.iter_mut().for_each(|projector| projector.key.clear());
+            self.position.max = self.position.max.max(undated_time(log_timestamp));
+            RecordOutcome::Unmatched
+        } else {
+            let accepted = times.and_then(|it| self.accept_times(self.source(), original, it.oldest, it.newest).ok());
+            accepted.map_or(RecordOutcome::Tombstone, |_| RecordOutcome::Unmatched)
+        };
+        self.erased = record.is_erased().then_some(remains);
+        outcome
+    }
+}

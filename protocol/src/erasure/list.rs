@@ -1,0 +1,132 @@
+//! All erasures of a cluster, and the search for a key among them.
+
+use std::collections::BTreeSet;
+use std::ops::RangeBounds;
+use std::sync::Arc;
+
+use super::{Erasure, ErasureKey, ErasureRequest, ErasureSalt, KeyDigest};
+use crate::ids::ControlIndex;
+use crate::position::OffsetVector;
+use crate::time::Timestamp;
+
+/// So many runs of equally many erasures become one.
+const MERGED_RUNS: usize = 8;
+
+/// A node has the plans of all control entries, so one index for each would take quadratic memory. They share sorted
+/// runs instead, which are merged as in a log-structured tree.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ErasureList {
+    erasures: Vec<Arc<Erasure>>,
+    join_keys: BTreeSet<String>,
+    /// Oldest first.
+    runs: Vec<Arc<Vec<ListedDigest>>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ListedDigest {
+    digest: KeyDigest,
+    erasure: u32,
+}
+
+impl ErasureList {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.erasures.is_empty()
+    }
+
+    /// Oldest first.
+    #[must_use]
+    pub fn all(&self) -> &[Arc<Erasure>] {
+        &self.erasures
+    }
+
+    /// That of the latest erasure, or 0.
+    #[must_use]
+    pub fn last_index(&self) -> ControlIndex {
+        self.erasures.last().map_or(ControlIndex(0), |erasure| erasure.index)
+    }
+
+    /// Like [`Self::last_index`], among the erasures whose records all lie before these offsets.
+    #[must_use]
+    pub fn last_passed(&self, offsets: &OffsetVector) -> ControlIndex {
+        self.erasures.iter().rfind(|it| offsets.covers(&it.at)).map_or(ControlIndex(0), |erasure| erasure.index)
+    }
+
+    /// Those of which any value is erased.
+    #[must_use]
+    pub fn join_keys(&self) -> &BTreeSet<String> {
+        &self.join_keys
+    }
+
+    /// A key counts for each erasure that has it.
+    #[must_use]
+    pub fn key_count(&self) -> usize {
+        self.runs.iter().map(|run| run.len()).sum()
+    }
+
+    /// The next erasure, without its tables. `salt` is used only by the first.
+    #[must_use]
+    pub fn request(&self, keys: &[ErasureKey], salt: ErasureSalt, now: Timestamp) -> ErasureRequest {
+        let last = self.erasures.last().map(|erasure| &erasure.request);
+        let salt = last.map_or(salt, |last| last.salt);
+        let digests = BTreeSet::from_iter(keys.iter().map(|key| salt.digest(&key.join_key, key.value.as_bytes())));
+        ErasureRequest {
+            time: last.map_or(now, |last| last.time.max(now)),
+            salt,
+            join_keys: keys.iter().map(|key| key.join_key.clone()).collect(),
+            digests: digests.into_iter().collect(),
+            ..ErasureRequest::default()
+        }
+    }
+
+    /// The latest erasure of a value, `among` those with these indexes.
+    pub fn find(&self, join_key: &str, value: &[u8], among: &impl RangeBounds<ControlIndex>) -> Option<&Arc<Erasure>> {
+        let first = self.erasures.first().filter(|_| self.join_keys.contains(join_key))?;
+        let digest = first.request.salt.digest(join_key, value);
+        let listed = self.runs.iter().rev().flat_map(|run| {
+            run[..run.partition_point(|it| it.digest <= digest)].iter().rev().take_while(|it| it.digest == digest)
+        });
+        listed.map(|it| &self.erasures[it.erasure as usize]).find(|erasure| among.contains(&erasure.index))
+    }
+
+    pub(crate) fn push(&mut self, new: Erasure) {
+        let erasure = self.erasures.len() as u32;
+        let mut run = Vec::from_iter(new.request.digests.iter().map(|&digest| ListedDigest { digest, erasure }));
+        self.join_keys.extend(new.request.join_keys.iter().cloned());
+        self.erasures.push(Arc::new(new));
+        let mut count = self.erasures.len();
+        while count.is_multiple_of(MERGED_RUNS) {
+            self.runs.drain(self.runs.len() + 1 - MERGED_RUNS..).for_each(|older| run.extend(older.iter()));
+            count /= MERGED_RUNS;
+        }
+        run.sort();
+        self.runs.push(Arc::new(run));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn finds_the_latest_erasure_of_a_key(erased in vec(vec(0..40_u8, 1..4), 0..80), before in 0..90_u64) {
+            let mut list = ErasureList::default();
+            for (index, values) in (0..).zip(&erased) {
+                let keys = values.iter().map(|value| ErasureKey { join_key: "id".into(), value: value.to_string() });
+                let request = list.request(&Vec::from_iter(keys), ErasureSalt([index, 1]), Timestamp(0));
+                list.push(Erasure { index: ControlIndex(index), request, at: OffsetVector::default(), sources: 0 });
+            }
+            prop_assert!(list.runs.len() < 2 * MERGED_RUNS);
+            for value in 0..40 {
+                let find = |name| list.find(name, value.to_string().as_bytes(), &(..ControlIndex(before)));
+                let expected = erased.iter().take(before as usize).rposition(|values| values.contains(&value));
+                prop_assert_eq!(find("id").map(|erasure| erasure.index.0 as usize), expected);
+                prop_assert_eq!(find("other"), None);
+            }
+        }
+    }
+}

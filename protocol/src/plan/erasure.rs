@@ -1,0 +1,169 @@
+//! Which entities and records an erasure concerns (PROTOCOLS X R2 and R4).
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::ops::{Bound, RangeInclusive};
+use std::sync::Arc;
+
+use super::{FieldPlan, FieldSlot, JoinKey, Plan, RecordPart, SourcePast, SourcePlan, ViewPlan};
+use crate::erasure::{Erasure, ErasureKey, ErasureList, ErasureRequest, ErasureSalt};
+use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
+use crate::key;
+use crate::position::OffsetVector;
+use crate::time::Timestamp;
+
+/// How the records of a source tell to whom they belong.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecordKeys {
+    /// The fields that are named like a join key, and the keys of lookups. A table has only its own join keys.
+    pub declared: Vec<NamedKey>,
+    /// Those at earlier erasures, so that a changed field brings no record back.
+    pub former: Vec<FormerKeys>,
+    /// The fields that these need and the source lacks. They follow its slots.
+    pub former_fields: Vec<FieldPlan>,
+    /// The source of the cluster whose offsets the records have; `None` for those of files.
+    pub log: Option<SourceId>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedKey {
+    pub join_key: String,
+    pub value: JoinKey,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FormerKeys {
+    /// As it was then, without its past.
+    pub source: Arc<SourcePlan>,
+    pub keys: Vec<NamedKey>,
+    /// The erasures for which they hold.
+    pub erasures: RangeInclusive<ControlIndex>,
+}
+
+impl RecordKeys {
+    /// Whether a record is from before an erasure. `time` decides if the erasure has no offset for it.
+    #[must_use]
+    pub fn precedes(&self, erasure: &Erasure, partition: PartitionId, offset: Offset, time: Timestamp) -> bool {
+        match self.log.filter(|log| usize::from(log.0) < erasure.sources && !partition.is_import()) {
+            Some(log) => offset < erasure.at.get(partition.in_source(log)),
+            None => time < erasure.request.time,
+        }
+    }
+}
+
+impl SourcePlan {
+    /// All that is read from a record: its [`Self::slots`], and then the fields that only erasures need.
+    pub fn extracted_fields(&self) -> impl Iterator<Item = &FieldPlan> + Clone {
+        self.slots().chain(&self.past.keys.former_fields)
+    }
+
+    /// The place among [`Self::extracted_fields`] of one that differs from `field` at most in its name.
+    #[must_use]
+    pub fn slot_like(&self, field: &FieldPlan) -> Option<FieldSlot> {
+        let is_alike = |own: &FieldPlan| FieldPlan { name: field.name.clone(), ..own.clone() } == *field;
+        self.extracted_fields().position(|own| own == field).or_else(|| self.extracted_fields().position(is_alike))
+    }
+
+    /// Whether its records can belong to a value of one of these join keys.
+    #[must_use]
+    pub fn has_any_key(&self, join_keys: &BTreeSet<String>) -> bool {
+        self.past.keys.declared.iter().any(|key| join_keys.contains(&key.join_key))
+    }
+
+    fn note_erasure(&mut self, index: ControlIndex) {
+        // A changing row that an earlier erasure has missed was not deleted, and may be retracted later (trace X8).
+        let first = if self.row_key().is_some() { index } else { ControlIndex(0) };
+        let source = Arc::new(Self { past: SourcePast::default(), ..self.clone() });
+        let RecordKeys { declared, former, .. } = &mut self.past.keys;
+        match former.last_mut().filter(|last| last.source == source && last.keys == *declared) {
+            Some(last) => last.erasures = *last.erasures.start()..=index,
+            None => former.push(FormerKeys { source, keys: declared.clone(), erasures: first..=index }),
+        }
+    }
+
+    fn add_former_fields(&mut self, former: &[FormerKeys]) {
+        for FormerKeys { source, keys, .. } in former {
+            for field in keys.iter().flat_map(|key| key.value.slots()).map(|slot| &source.fields[slot]) {
+                if field.from != RecordPart::Lookups && self.slot_like(field).is_none() {
+                    self.past.keys.former_fields.push(field.clone());
+                }
+            }
+        }
+    }
+}
+
+impl Plan {
+    /// The join keys by which a record or an entity can be erased.
+    #[must_use]
+    pub fn erasable_keys(&self) -> BTreeSet<&str> {
+        self.sources.iter().flat_map(|source| &source.past.keys.declared).map(|key| key.join_key.as_str()).collect()
+    }
+
+    /// How the sources spell a value. If they differ, each spelling may be another person.
+    #[must_use]
+    pub fn spellings<'k>(&self, ErasureKey { join_key, value }: &'k ErasureKey) -> BTreeSet<Cow<'k, str>> {
+        let all = self.sources.iter().flat_map(|source| source.past.keys.declared.iter().map(move |key| (source, key)));
+        all.filter(|(_, key)| key.join_key == *join_key)
+            .filter_map(|(source, key)| source.spell(&key.value, value))
+            .collect()
+    }
+
+    /// Whether an erasure after entry `since` has a part of the canonical key of an entity.
+    #[must_use]
+    pub fn erases_entity(&self, view: &ViewPlan, key: &[u8], since: ControlIndex) -> bool {
+        let later = (Bound::Excluded(since), Bound::Unbounded);
+        let mut parts = view.keys.iter().zip(key::split(key));
+        self.erasures.last_index() > since
+            && parts.any(|((name, _), part)| self.erasures.find(name, part, &later).is_some())
+    }
+
+    /// Those of a source, after those of its parent.
+    pub fn former_keys(&self, source: SourceId) -> impl Iterator<Item = &FormerKeys> {
+        let both = self.derived(source).map(|derived| derived.parent).into_iter().chain([source]);
+        both.filter_map(|source| self.source(source)).flat_map(|source| &source.past.keys.former)
+    }
+
+    /// These definitions with one erasure, which covers every record of the request's keys. Its index follows theirs.
+    #[must_use]
+    pub fn erasing_all(&self, request: &ErasureRequest) -> Self {
+        let index = ControlIndex(self.index.0 + 1);
+        let mut plan = Self { erasures: ErasureList::default(), ..self.clone() };
+        for former in plan.sources.iter_mut().flat_map(|source| &mut source.past.keys.former) {
+            former.erasures = index..=index;
+        }
+        let request = ErasureRequest { time: Timestamp::MAX, ..request.clone() };
+        plan.add_erasure(Erasure { index, request, at: OffsetVector::default(), sources: 0 });
+        plan
+    }
+
+    /// Like [`Self::erasing_all`], for keys in clear text.
+    #[must_use]
+    pub fn searching(&self, keys: &[ErasureKey]) -> Self {
+        self.erasing_all(&self.erasures.request(keys, ErasureSalt::default(), Timestamp::MAX))
+    }
+
+    /// For other definitions that read the past of a cluster. Sources correspond by name.
+    pub fn adopt_erasures(&mut self, cluster: &Self) {
+        self.erasures = cluster.erasures.clone();
+        for source in &mut self.sources {
+            let served = cluster.source_id(&source.name).and_then(|id| cluster.source(id));
+            source.past.keys.former = served.map(|it| it.past.keys.former.clone()).unwrap_or_default();
+            source.past.keys.log = cluster.source_id(source.import_name());
+        }
+        self.find_former_fields();
+    }
+
+    pub(crate) fn add_erasure(&mut self, erasure: Erasure) {
+        self.sources.iter_mut().for_each(|source| source.note_erasure(erasure.index));
+        self.erasures.push(erasure);
+        self.find_former_fields();
+    }
+
+    pub(crate) fn find_former_fields(&mut self) {
+        for at in 0..self.sources.len() {
+            let former = Vec::from_iter(self.former_keys(SourceId(at as u16)).cloned());
+            self.sources[at].past.keys.former_fields.clear();
+            self.sources[at].add_former_fields(&former);
+        }
+    }
+}

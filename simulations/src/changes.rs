@@ -2,10 +2,12 @@
 //!
 //! It builds on `loaders`. The `database` writes its changes to the topic of the `world`, and `backfill` changes the
 //! definitions. `checks` compares reads with the `reference`, and `training` does so for training sets.
+//! `erasure` is a second scenario in this world.
 
 mod backfill;
 mod checks;
 mod database;
+mod erasure;
 mod reference;
 mod training;
 mod world;
@@ -16,6 +18,7 @@ use featuregrid_actors::tables::TableLoader;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Span;
 
+pub use self::erasure::{ERASURE, run_erasures};
 use self::world::{ORDERS, OrderWorld};
 use crate::loaders::{self, LoaderWorld, REPLICAS};
 use crate::report::{CheckResult, RunReport};
@@ -54,17 +57,17 @@ pub fn run(seed: u64, trace: Option<&mut String>) -> RunReport {
 fn run_phases(world: &RefCell<OrderWorld>) -> CheckResult {
     let mut parts = ["fees", "year", "fees"];
     parts.rotate_left(world.borrow_mut().run.random.below(3) as usize);
-    run_phase(world)?;
+    run_phase(world, PHASE_STEPS)?;
     for part in parts {
         change_definitions(world, part)?;
-        run_phase(world)?;
+        run_phase(world, PHASE_STEPS)?;
     }
     world.borrow().check_activity()
 }
 
-fn run_phase(world: &RefCell<OrderWorld>) -> CheckResult {
+fn run_phase(world: &RefCell<OrderWorld>, steps: usize) -> CheckResult {
     let mut loader = None;
-    (0..PHASE_STEPS).try_for_each(|_| step(world, &mut loader))?;
+    (0..steps).try_for_each(|_| step(world, &mut loader))?;
     world.borrow_mut().check_states()?;
     world.borrow_mut().check_training()
 }
@@ -89,6 +92,7 @@ fn step(world: &RefCell<OrderWorld>, loader: &mut Option<TableLoader>) -> CheckR
     if loaders::step(world, ORDERS, loader)? {
         world.borrow().check_mirror()?;
     }
+    world.borrow_mut().log_rewrite().run_partly();
     (0..REPLICAS).try_for_each(|replica| world.borrow_mut().exercise(replica))
 }
 

@@ -185,6 +185,8 @@ fn run_recorded<'t>(
     let run = || match &plan.scenario {
         name if name == tables::SCENARIO.name => tables::run(plan.seed, trace),
         name if name == changes::SCENARIO.name => changes::run(plan.seed, trace),
+        name if name == tables::ERASURE.name => tables::run_erasures(plan.seed, trace),
+        name if name == changes::ERASURE.name => changes::run_erasures(plan.seed, trace),
         name if name == derived::SCENARIO.name => derived::run(plan.seed, trace),
         name if name == truncation::SCENARIO.name => truncation::run(plan.seed, trace),
         _ => world::run_recorded(plan, trace, recording),
@@ -328,7 +330,12 @@ fn mutation_median(name: &str, options: &SeedArguments) -> Result<bool, CliError
 }
 
 fn all_scenarios() -> impl Iterator<Item = Scenario> {
-    scenarios::all().into_iter().chain([tables::SCENARIO, changes::SCENARIO, derived::SCENARIO, truncation::SCENARIO])
+    scenarios::all().into_iter().chain([tables::ERASURE, changes::ERASURE, scenarios::erasure::MIXED]).chain([
+        tables::SCENARIO,
+        changes::SCENARIO,
+        derived::SCENARIO,
+        truncation::SCENARIO,
+    ])
 }
 
 fn find_scenario(name: &str) -> Result<Scenario, CliError> {

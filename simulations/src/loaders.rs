@@ -3,8 +3,10 @@
 //!
 //! A loader reads a `topic` or files through its `ports`. It crashes, loses replies and is overtaken by successors.
 //! Each `replica` lags, takes snapshots and is restored from them. The `context` has the clock and the results.
+//! `erasure` holds the loaders, and rewrites their logs.
 
 mod context;
+pub(crate) mod erasure;
 mod ports;
 mod replica;
 mod topic;
@@ -88,6 +90,16 @@ pub(crate) fn step<W: LoaderWorld>(
         return Ok(false);
     }
     let mode = if chance(60) { LoadMode::Compare } else { LoadMode::Periodic };
+    load(world, table, slot, mode)
+}
+
+/// Like [`step`], but it always loads.
+pub(crate) fn load<W: LoaderWorld>(
+    world: &RefCell<W>,
+    table: W::Table,
+    slot: &mut Option<TableLoader>,
+    mode: LoadMode,
+) -> Result<bool, InvariantViolation> {
     let mut loader = slot.take().unwrap_or_else(|| world.borrow().new_loader(table));
     let changes = world.borrow_mut().run().report.events;
     let ports = SimPorts { world, table, has_faults: true };

@@ -168,6 +168,8 @@ pub enum SimFaultKind {
     Backfill { node: u32, rebuilds: bool },
     /// The running backfill is cancelled at a node.
     Cancel { node: u32 },
+    /// The users with these numbers are erased at a node, as soon as no backfill runs.
+    Erase { node: u32, users: Vec<u32> },
     /// A node makes one attempt to raise the format level.
     Upgrade { node: u32 },
     /// The number of ranges is multiplied at a node, by a power of two.
@@ -239,6 +241,7 @@ impl SimFaultKind {
             Self::Apply { .. } => "apply",
             Self::Backfill { .. } => "backfill",
             Self::Cancel { .. } => "cancel",
+            Self::Erase { .. } => "erase",
             Self::Upgrade { .. } => "upgrade",
             Self::Split { .. } => "split",
             Self::Move { .. } => "move",

@@ -3,10 +3,11 @@
 //! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
 //! one scenario per trace of docs/internals/protocols.md and per further mutation, in which the seed varies only irrelevant details.
 //! `operation` covers routine operation, `schemas` the schema registry, `replicas` the replica table, `sinks`
-//! protocol S, `backfill` protocol G, and `split` protocol H.
+//! protocol S, `backfill` protocol G, `split` protocol H, and `erasure` protocol X.
 
 mod activation;
 mod backfill;
+pub(crate) mod erasure;
 mod feed;
 mod operation;
 mod ownership;
@@ -35,7 +36,7 @@ pub struct Scenario {
     pub expand: fn(u64) -> RunPlan,
 }
 
-/// Every scenario, random ones first.
+/// Every scenario that runs only in the world of a cluster, random ones first.
 #[must_use]
 pub fn all() -> Vec<Scenario> {
     [
@@ -50,6 +51,7 @@ pub fn all() -> Vec<Scenario> {
         sinks::ALL,
         backfill::ALL,
         split::ALL,
+        erasure::ALL,
     ]
     .concat()
 }
@@ -65,12 +67,13 @@ pub fn random_of(seed: u64) -> Scenario {
     random::ALL[(seed % random::ALL.len() as u64) as usize]
 }
 
-/// The scenario that `all` runs for a seed: random and scripted ones alternate. `sinks`, `backfill` and `split` are
-/// run by their names.
+/// The scenario that `all` runs for a seed: random and scripted ones alternate. `sinks`, `backfill`, `split` and
+/// `erasure` are run by their names.
 #[must_use]
 pub fn of_seed(seed: u64) -> Scenario {
     let all = all();
-    let scripted = &all[random::ALL.len()..all.len() - sinks::ALL.len() - backfill::ALL.len() - split::ALL.len()];
+    let named = [sinks::ALL, backfill::ALL, split::ALL, erasure::ALL].concat();
+    let scripted = &all[random::ALL.len()..all.len() - named.len()];
     if seed.is_multiple_of(2) || scripted.is_empty() {
         random_of(seed / 2)
     } else {

@@ -1,9 +1,10 @@
 //! The scenario `tables`: the loaders and the shards of the product over sources that lose records (PROTOCOLS T).
 //!
 //! It builds on `loaders`. The `world` has the `sources` and the table logs, and `checks` compares reads with the
-//! `reference`.
+//! `reference`. `erasure` is a second scenario in this world.
 
 mod checks;
+mod erasure;
 mod reference;
 mod sources;
 mod world;
@@ -14,6 +15,7 @@ use featuregrid_actors::tables::TableLoader;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Span;
 
+pub use self::erasure::{ERASURE, run_erasures};
 use self::world::{SimTable, TableWorld};
 use crate::loaders::{self, LoaderWorld};
 use crate::report::{CheckResult, RunReport};

@@ -2,7 +2,8 @@
 //! [`crate::invariants`].
 //!
 //! - Environment: [`crate::environment`], [`clock`], [`log`], `gossip`, `schemas`, `sinks`, [`faults`].
-//! - Participants: `node` and its [`ports`], [`message`], [`plan_cache`], [`producer`], [`clients`], `changes`.
+//! - Participants: `node` and its [`ports`], [`message`], [`plan_cache`], [`producer`], [`clients`], `changes`,
+//!   `erasure`.
 //! - Observation: [`observer`], [`recording`], [`mod@reference`], [`inspection`], `supervision`, [`durable`],
 //!   [`traffic`].
 
@@ -22,6 +23,7 @@ mod supervision;
 pub mod traffic;
 mod activation;
 mod changes;
+mod erasure;
 pub mod clients;
 pub mod inspection;
 pub mod producer;
@@ -39,6 +41,7 @@ use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
+use featuregrid_protocol::erasure::{ErasureKey, KeyDigest};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, NodeId, PartitionId, TopicId};
 use featuregrid_protocol::lease::Lease;
@@ -187,6 +190,8 @@ struct SimWorld<'p, 't> {
     /// Owners and durable offsets of the ranges.
     durable: DurabilityTracker,
     entries: BTreeMap<ControlIndex, ControlEntry>,
+    /// The keys of all proposed erasures.
+    erasure_keys: BTreeMap<KeyDigest, ErasureKey>,
     /// The format level according to the store.
     level: FormatLevel,
     /// The number of ranges according to the store.
@@ -254,6 +259,7 @@ impl<'p, 't> SimWorld<'p, 't> {
             recording: None,
             durable: DurabilityTracker::default(),
             entries: BTreeMap::new(),
+            erasure_keys: BTreeMap::new(),
             level: FormatLevel::ONE,
             ranges: cluster.ranges,
             text: 1,
@@ -490,9 +496,13 @@ impl<'p, 't> SimWorld<'p, 't> {
             (_, _, Some(_)) => self.durable.on_sent(&request),
             _ => {}
         }
-        // A backfill needs new snapshots of all ranges, and a range writes one at a time.
+        // A backfill or an erasure needs new snapshots of all ranges, and a range writes one at a time.
         if schedule.failure.is_some()
-            && self.plan.faults.iter().any(|it| matches!(it.kind, SimFaultKind::Backfill { .. }))
+            && self
+                .plan
+                .faults
+                .iter()
+                .any(|it| matches!(it.kind, SimFaultKind::Backfill { .. } | SimFaultKind::Erase { .. }))
         {
             self.last_timeout = self.last_timeout.max(schedule.answers);
         }
@@ -630,6 +640,8 @@ impl<'p, 't> SimWorld<'p, 't> {
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
             | ObjectKey::Usage
+            | ObjectKey::ErasureProgress
+            | ObjectKey::NodeErasure(_)
             | ObjectKey::CopyRecord
             | ObjectKey::SinkResend(_)
             | ObjectKey::History(_) => {}

@@ -156,7 +156,7 @@ impl<'a> ReferenceState<'a> {
     /// [`ReferenceError::UnknownView`] when the plan has no such view.
     pub fn keys(&self, view: &str) -> Result<impl Iterator<Item = &'a [u8]> + '_, ReferenceError> {
         let keys = self.fold.keys(self.view(view)?.id);
-        let visible = |rows: &[ReferenceRow]| rows.iter().any(|row| row.at.offset < self.v.get(row.at.partition));
+        let visible = |rows: &[ReferenceRow]| rows.iter().any(|row| self.has_row(row));
         Ok(keys.into_iter().flatten().filter(move |(_, rows)| visible(rows)).map(|(key, _)| key.as_slice()))
     }
 
@@ -228,8 +228,7 @@ impl<'a> ReferenceState<'a> {
     ) -> Result<ReferenceAnswer, ReferenceError> {
         let view = self.view(view)?;
         let rows = self.fold.keys(view.id).and_then(|keys| keys.get(key)).map_or(&[][..], Vec::as_slice);
-        let visible: Vec<&ReferenceRow> =
-            rows.iter().filter(|row| row.at.offset < self.v.get(row.at.partition)).collect();
+        let visible: Vec<&ReferenceRow> = rows.iter().filter(|row| self.has_row(row)).collect();
         let ladders: Vec<Vec<&ReferenceRow>> =
             view.ladders.iter().map(|ladder| self.rows_of(ladder, &visible)).collect();
 
@@ -320,6 +319,10 @@ impl<'a> ReferenceState<'a> {
         let readings = readings.into_iter().enumerate();
         let readings = readings.map(|(result, reading)| aged(reading, derived::depends_on(view, result, &is_aged)));
         Ok(ReferenceAnswer { evaluation_time, edge: shown_edge, readings: readings.collect() })
+    }
+
+    fn has_row(&self, row: &ReferenceRow) -> bool {
+        row.at.offset < self.v.get(row.at.partition) && !row.is_erased
     }
 
     fn view(&self, name: &str) -> Result<&'a ViewPlan, ReferenceError> {

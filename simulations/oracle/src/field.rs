@@ -1,5 +1,6 @@
 //! Typed access to the declared fields of a decoded record, for expressions and keys.
 
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{ErrorPolicy, FieldPlan, FieldSlot, ReadingVersion, RecordPart, SourcePlan};
@@ -85,6 +86,12 @@ impl<'a> ReferenceFields<'a> {
             Some(_) => (!text.is_empty()).then_some(shortest),
             None => Some(if field.kind.is_none() && is_whole_float { shortest } else { text.to_string() }),
         })
+    }
+
+    /// Whether the field with the name of the join key has its value. Computed fields are not covered.
+    pub(crate) fn has_key(&self, key: &ErasureKey) -> bool {
+        let slot = self.source.fields.iter().position(|field| field.name == key.join_key);
+        slot.and_then(|slot| self.key_part(slot).ok()?).is_some_and(|part| part == key.value)
     }
 
     fn is_lenient(&self) -> bool {

@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId, ViewId};
-use featuregrid_protocol::limits;
 use featuregrid_protocol::plan::{BackfillPlan, SourcePlan};
 use featuregrid_protocol::plan::{LatenessClock, Plan};
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::{key, limits};
 
 use crate::Activation;
 use crate::judge::{ReferenceKeyedRow, ReferenceRow, ReferenceVerdict, classify};
@@ -68,12 +69,14 @@ impl ReferenceFold {
             // Records before genesis are ignored.
             let Some(plan) = in_force(&self.control, partition, record.offset) else { continue };
             let max_before = prefix.steps.last().map_or(Timestamp::MIN, |step| step.max);
-            let classified = classify(plan, partition, record, max_before);
+            let classified = classify(plan, partition, record, max_before, &[]);
             let max = classified.accepted_time.map_or(max_before, |ts| ts.max(max_before));
             prefix.steps.push(Step { offset: record.offset, verdict: classified.verdict, max });
             let source = &plan.sources[usize::from(partition.source().0)];
+            let erased = erased_after(self.control.values(), partition, record.offset);
             for (view, keyed) in classified.views {
                 let outcome = keyed.map_or(RowOutcome::Rejected, |ReferenceKeyedRow { key, row }| {
+                    let row = ReferenceRow { is_erased: names_entity(&erased, plan, view, &key), ..row };
                     add_row(self.views.entry(view).or_default().entry(key).or_default(), row, source, max_before)
                 });
                 prefix.outcomes.push((record.offset, view, outcome));
@@ -89,12 +92,15 @@ impl ReferenceFold {
                 let decoding = self.decoding_plans.entry((began.index, plan.index));
                 let decoding = decoding.or_insert_with(|| backfill.decoding_plan(plan));
                 let admitted = ReferenceRecord { admit: true, ..record.clone() };
-                for (prepared, keyed) in classify(decoding, partition, &admitted, max_before).views {
+                let earlier = self.control.range(..began.index).map(|(_, activation)| activation);
+                let skipped = erased_after(earlier, partition, record.offset);
+                for (prepared, keyed) in classify(decoding, partition, &admitted, max_before, &skipped).views {
                     let view = backfill.views.iter().find(|view| view.id == prepared).map(|it| backfill.served_id(it));
                     let (Some(view), Some(ReferenceKeyedRow { key, row })) = (view, keyed) else { continue };
+                    let is_erased = names_entity(&erased, decoding, prepared, &key);
                     let rows = self.views.entry(view).or_default().entry(key).or_default();
                     let source = &began.sources[usize::from(partition.source().0)];
-                    add_row(rows, ReferenceRow { backfill: Some(began.index), ..row }, source, max_before);
+                    add_row(rows, ReferenceRow { backfill: Some(began.index), is_erased, ..row }, source, max_before);
                 }
             }
         }
@@ -166,6 +172,23 @@ impl ReferenceFold {
         };
         self.prefixes.iter().map(count).sum()
     }
+}
+
+/// The keys of the erasures that follow a record.
+fn erased_after<'c>(
+    entries: impl Iterator<Item = &'c Activation>,
+    partition: PartitionId,
+    offset: Offset,
+) -> Vec<&'c ErasureKey> {
+    entries.flat_map(|entry| entry.erased.iter().filter(move |_| offset < entry.at.get(partition))).collect()
+}
+
+/// Whether one of the keys is a part of the canonical key of an entity.
+fn names_entity(keys: &[&ErasureKey], plan: &Plan, view: ViewId, entity: &[u8]) -> bool {
+    keys.iter().any(|key| {
+        let names = plan.views.iter().filter(|it| it.id == view).flat_map(|view| &view.keys);
+        names.zip(key::parts(entity)).any(|((name, _), part)| *name == key.join_key && part == key.value)
+    })
 }
 
 /// Each backfill that was switched to, with the plan that began it and the offsets of its switch.

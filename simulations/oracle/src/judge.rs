@@ -1,6 +1,7 @@
 //! Classifies one record and computes its row for each view. Earlier records matter only through the partition's
 //! maximum event time.
 
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::ids::{ColumnId, Offset, PartitionId, ViewId};
@@ -66,6 +67,8 @@ pub(crate) struct ReferenceRow {
     pub(crate) backfill: Option<ControlIndex>,
     /// The list in which its id is known, and the time from which the retention counts.
     pub(crate) known_as: (ViewId, Timestamp),
+    /// Whether its entity was erased later. It is still counted, and its id stays known.
+    pub(crate) is_erased: bool,
 }
 
 impl ReferenceRow {
@@ -139,11 +142,13 @@ impl ReferenceInput {
 }
 
 /// Classifies a record under the plan in force. `max_event_time` is the partition's maximum event time before it.
+/// If one of its events has a `skipped` key, it has no rows.
 pub(crate) fn classify(
     plan: &Plan,
     partition: PartitionId,
     record: &ReferenceRecord,
     max_event_time: Timestamp,
+    skipped: &[&ErasureKey],
 ) -> ClassifiedRecord {
     let refused = |verdict| ClassifiedRecord { verdict, accepted_time: None, views: Vec::new() };
     let Some(source) = plan.sources.get(usize::from(partition.source().0)) else {
@@ -193,6 +198,10 @@ pub(crate) fn classify(
     let mut views = Vec::new();
     for (number, (json, &ts)) in events.iter().zip(&times).enumerate() {
         let fields = ReferenceFields::new(source, json);
+        if skipped.iter().any(|key| fields.has_key(key)) {
+            views.clear();
+            break;
+        }
         let at = ReferencePlace { partition, offset: record.offset, row: number };
         let id = source.event_id.as_ref().map_or(Ok(None), |id| field::id(json, id));
         // An id outside the rows identifies a row together with its number.
@@ -279,6 +288,6 @@ fn row(
     }
     Ok(Some(ReferenceKeyedRow {
         key,
-        row: ReferenceRow { ts, at, id, measures, backfill: None, known_as: (view.ids(), ts) },
+        row: ReferenceRow { ts, at, id, measures, backfill: None, known_as: (view.ids(), ts), is_erased: false },
     }))
 }

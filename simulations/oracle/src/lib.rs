@@ -48,6 +48,7 @@ mod examples;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -99,6 +100,7 @@ pub struct ReferenceModel {
 struct Activation {
     at: OffsetVector,
     plan: Arc<Plan>,
+    erased: Vec<ErasureKey>,
 }
 
 impl ReferenceModel {
@@ -123,7 +125,12 @@ impl ReferenceModel {
 
     /// Makes entry `index` ACTIVE from `at` on. The first entry (genesis) also sets the start of the log.
     pub fn activate(&mut self, index: ControlIndex, at: OffsetVector, plan: impl Into<Arc<Plan>>) {
-        self.control.insert(index, Activation { at, plan: plan.into() });
+        self.activate_erasing(index, at, plan.into(), Vec::new());
+    }
+
+    /// Like [`Self::activate`], for an entry that erases keys. The digests in the plan are not used.
+    pub fn activate_erasing(&mut self, index: ControlIndex, at: OffsetVector, plan: Arc<Plan>, keys: Vec<ErasureKey>) {
+        self.control.insert(index, Activation { at, plan, erased: keys });
         self.folds.retain(|folded, _| *folded < index);
     }
 

@@ -16,9 +16,12 @@ const STEP_OFFSETS_MAX: i64 = 300;
 impl OrderWorld {
     pub(super) fn propose(&mut self, parts: &DefinitionParts) {
         self.run.note(format!("{parts:?}"));
+        // After an erasure, the views of other entities read its records too (trace X8).
+        let rebuilt = self.plan.views.iter().filter(|_| !self.plan.erasures.is_empty());
         let request = BackfillRequest {
             definitions: parts.select(DEFINITIONS),
             sources: [(ORDERS, SourceBackfill::at(self.replicas[0].position(ORDERS).max))].into(),
+            rebuild: rebuilt.map(|view| view.name.clone()).collect(),
             ..BackfillRequest::default()
         };
         let target = compile_backfill(&request, "changes.yaml", &self.plan, ControlIndex(self.plan.index.0 + 1));
@@ -49,7 +52,7 @@ impl OrderWorld {
         self.served.clear();
     }
 
-    fn activate(&mut self, change: ControlChange) {
+    pub(super) fn activate(&mut self, change: ControlChange) {
         self.catch_up();
         self.plan =
             plan_after(Some(&self.plan), change, &ActivationPoint::furthest(self.replicas[0].positions().iter()));

@@ -266,6 +266,8 @@ impl SimStore {
             | ObjectKey::Health(..)
             | ObjectKey::HealthReference
             | ObjectKey::Usage
+            | ObjectKey::ErasureProgress
+            | ObjectKey::NodeErasure(_)
             | ObjectKey::CopyRecord
             | ObjectKey::SinkResend(_)
             | ObjectKey::Bookmark(_) => WriteClass::Decision,

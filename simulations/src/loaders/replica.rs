@@ -18,6 +18,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{self, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::table_log::TableSegment;
 
 use super::{RANGES, RunContext, records};
@@ -136,6 +137,13 @@ impl TableReplica {
             self.restore().map_err(|error| run.violation("snapshot_restorable", error.to_string()))?;
         }
         Ok(())
+    }
+
+    /// Replaces all parts by bases, and returns their pages.
+    pub(super) fn write_bases(&mut self) -> impl Iterator<Item = &SnapshotPage> {
+        self.parts.clear();
+        self.take_snapshots();
+        self.parts.values().flatten().flat_map(|part| &part.pages)
     }
 
     /// Returns the number of deltas.

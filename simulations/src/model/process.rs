@@ -11,7 +11,7 @@ use featuregrid_actors::ownership::{
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreReply, StoreRequest};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
+use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::limits::GARBAGE_AGE;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -102,7 +102,14 @@ impl ModelProcess {
 
     fn snapshot(&self, next: u64) -> EncodedSnapshot {
         let index = self.engine.manifest(self.range()).map(|manifest| manifest.index).unwrap_or_default();
-        EncodedSnapshot { positions: positions(next), index, since: None, replaces_deltas: false, part: Arc::from([]) }
+        EncodedSnapshot {
+            positions: positions(next),
+            index,
+            since: None,
+            replaces_deltas: false,
+            erasure: ControlIndex(0),
+            part: Arc::from([]),
+        }
     }
 
     pub(super) fn owns(&self) -> bool {

@@ -74,7 +74,7 @@ fn with_backfills(mut plan: RunPlan) -> RunPlan {
     plan
 }
 
-fn with_faults(seed: u64) -> RunPlan {
+pub(super) fn with_faults(seed: u64) -> RunPlan {
     let mut draft = RunPlanBuilder { plan: (random_of(seed / 10 + seed).expand)(seed) };
     let mut random = draft.random("backfills");
     draft.plan().cluster.switches_early = random.chance(300);

@@ -13,11 +13,9 @@ use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::reference::{DELAY, KEEP, TTL};
 use super::sources::{SimExports, USERS};
-use super::world::{SimTable, TableWorld};
+use super::world::{SimTable, TableWorld, VIEWS};
 use crate::loaders::{LoaderWorld, RANGES};
 use crate::report::CheckResult;
-
-const VIEWS: [SimTable; 3] = [SimTable::Profiles, SimTable::Spend, SimTable::Tastes];
 
 fn value(number: Option<i64>) -> Value {
     number.map_or(Value::Null, |number| Value::Int(number.into()))
@@ -38,7 +36,8 @@ impl TableWorld {
     pub(super) fn check_mirror(&mut self, table: SimTable) -> CheckResult {
         self.follow(0, table, self.head(table).end);
         for user in (0..USERS).map(|number| format!("u{number}")) {
-            let mut files = self.exports.0.range(self.run.now - DELAY - TTL..=self.run.now - DELAY).rev();
+            let files = self.exports.0.range(self.run.now - DELAY - TTL..=self.run.now - DELAY).rev();
+            let mut files = files.filter(|(_, (file, _))| self.erased.get(&user).is_none_or(|at| *at < file.modified));
             let wanted = match table {
                 SimTable::Tastes => {
                     files.find(|(at, _)| SimExports::users(**at).any(|it| it == user)).map(|(_, it)| it.1)
@@ -109,10 +108,8 @@ impl TableWorld {
     }
 
     /// At equal offsets, the replicas have equal pages.
-    fn check_states(&mut self) -> CheckResult {
-        for (replica, view) in (0..self.replicas.len()).flat_map(|replica| VIEWS.map(|view| (replica, view))) {
-            self.follow(replica, view, self.head(view).end);
-        }
+    pub(super) fn check_states(&mut self) -> CheckResult {
+        self.catch_up();
         for range in RangeId::split_evenly(RANGES) {
             let [one, other] = self.replicas.each_mut().map(|it| it.reloaded().snapshot(range).map(|part| part.pages));
             if one != other {

@@ -46,6 +46,10 @@ impl ReferenceTable {
         Ok(())
     }
 
+    pub(super) fn erase(&mut self, user: &str) {
+        self.versions.remove(user);
+    }
+
     /// The versions of a user before `end`.
     pub(super) fn versions(&self, user: &str, end: Offset) -> impl Iterator<Item = &ReferenceVersion> {
         self.versions.get(user).into_iter().flatten().filter(move |version| version.offset < end)
@@ -54,6 +58,10 @@ impl ReferenceTable {
     pub(super) fn in_force(&self, user: &str, end: Offset, time: Timestamp) -> Option<&ReferenceVersion> {
         self.versions(user, end).filter(|it| it.time <= time).max_by_key(|it| (it.time, it.offset))
     }
+}
+
+pub(super) fn has_user(record: &TableRecord, user: &str) -> bool {
+    record.key.as_deref() == Some(user.as_bytes()) || parse(record).is_some_and(|(own, ..)| own == user)
 }
 
 /// The user, the time from which a dated row counts, and the value. `None` for a dead letter.

@@ -1,5 +1,6 @@
 //! The sources, the table logs and the replicas of a run.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::listing::SourceFile;
@@ -7,12 +8,14 @@ use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::table_log::{SegmentHead, TableRecord, TableSegment};
-use featuregrid_protocol::time::Span;
+use featuregrid_protocol::time::{Span, Timestamp};
 use serde_json::json;
 
 use super::reference::ReferenceTable;
 use super::sources::{SimExports, SimProfiles, USERS};
 use crate::loaders::{LoaderWorld, REPLICAS, RunContext, SimTopic, TableReplica};
+
+pub(super) const DEFINITIONS: &str = include_str!("../definitions/tables.yaml");
 
 /// The views, with their indices in the plan. `Spend` is no table, but its events are stored like a table log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,12 +30,16 @@ impl SimTable {
     pub(super) const ALL: [Self; 2] = [Self::Profiles, Self::Tastes];
 }
 
+pub(super) const VIEWS: [SimTable; 3] = [SimTable::Profiles, SimTable::Spend, SimTable::Tastes];
+
 pub(super) struct TableWorld {
     pub(super) plan: Arc<Plan>,
     pub(super) run: RunContext,
     topic: SimTopic,
     pub(super) profiles: SimProfiles,
     pub(super) exports: SimExports,
+    /// When each user was last erased.
+    pub(super) erased: BTreeMap<String, Timestamp>,
     /// By [`SimTable`].
     pub(super) logs: [ReferenceTable; 3],
     pub(super) replicas: [TableReplica; REPLICAS],
@@ -40,13 +47,14 @@ pub(super) struct TableWorld {
 
 impl TableWorld {
     pub(super) fn new(seed: u64) -> Self {
-        let plan = compile(include_str!("../definitions/tables.yaml"), "tables.yaml", None, ControlIndex(0));
+        let plan = compile(DEFINITIONS, "tables.yaml", None, ControlIndex(0));
         let plan = Arc::new(plan.unwrap_or_else(|errors| unreachable!("{errors}")));
         let mut world = Self {
             run: RunContext::new(seed),
             profiles: SimProfiles::default(),
             topic: SimTopic::new(seed.is_multiple_of(2)),
             exports: SimExports::default(),
+            erased: BTreeMap::new(),
             logs: Default::default(),
             replicas: [TableReplica::new(&plan), TableReplica::new(&plan)],
             plan,
@@ -54,6 +62,12 @@ impl TableWorld {
         world.exports.export(0, world.run.now, &mut world.run.random);
         (0..20).for_each(|_| world.advance(Span::seconds(8)));
         world
+    }
+
+    pub(super) fn catch_up(&mut self) {
+        for (replica, view) in (0..REPLICAS).flat_map(|replica| VIEWS.map(|view| (replica, view))) {
+            self.follow(replica, view, self.head(view).end);
+        }
     }
 
     /// Half of the users never pay.

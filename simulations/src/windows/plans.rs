@@ -9,6 +9,7 @@ mod request_values;
 
 use std::sync::Arc;
 
+use featuregrid_protocol::erasure::ErasureList;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
@@ -67,6 +68,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
         joined_views: Vec::new(),
         row_views: Vec::new(),
         backfills: Default::default(),
+        erasures: ErasureList::default(),
         metadata: Default::default(),
     };
     let mut plans = Vec::new();

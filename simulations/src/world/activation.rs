@@ -36,6 +36,7 @@ impl SimWorld<'_, '_> {
                 self.ranges = *ranges;
                 self.observer.mark("splits");
             }
+            ControlChange::Erase { .. } => self.observer.mark("erasures"),
             ControlChange::EndBackfill { end: BackfillEnd::Switched, .. } => self.observer.mark("backfills_switched"),
             ControlChange::EndBackfill { end: BackfillEnd::Cancelled, .. } => self.observer.mark("backfills_cancelled"),
             ControlChange::EndBackfill { end: BackfillEnd::Failed(_), .. } => self.observer.mark("backfills_failed"),
@@ -46,7 +47,7 @@ impl SimWorld<'_, '_> {
         }
         // A unit test checks that each text compiles after every other.
         if let Ok(plan) = self.plan_cache.plan(previous.as_deref(), entry, level, at) {
-            self.reference.activate(at.offsets.clone(), plan);
+            self.reference.activate(at.offsets.clone(), plan, self.erased_by(&entry.change));
         }
     }
 

@@ -24,6 +24,8 @@ pub(super) enum SimChange {
     Cancel,
     /// By this factor.
     Split(u32),
+    /// The users with these numbers.
+    Erase(Vec<u32>),
 }
 
 impl SimWorld<'_, '_> {
@@ -46,7 +48,8 @@ impl SimWorld<'_, '_> {
             return;
         };
         let served = &history.latest().plan;
-        let change = match self.machines[id.0 as usize].changes.pop_front() {
+        let is_due = |change: &mut SimChange| !matches!(change, SimChange::Erase(_)) || served.backfill().is_none();
+        let change = match self.machines[id.0 as usize].changes.pop_front_if(is_due) {
             Some(requested) => self.checked(requested, served),
             None => self.end_of_backfill(id, served),
         };
@@ -85,6 +88,11 @@ impl SimWorld<'_, '_> {
                 let is_allowed = self.level >= FormatLevel::THREE && served.backfill().is_none();
                 let ranges = self.ranges * factor;
                 is_allowed.then_some(ControlChange::Split { definitions: self.text_of(served)?, ranges })
+            }
+            SimChange::Erase(users) => {
+                let request = Box::new(self.erasure_request(&users, served));
+                Some(ControlChange::Erase { definitions: self.text_of(served)?, request })
+                    .filter(|it| it.level() <= self.level)
             }
             SimChange::Cancel => {
                 served.backfill()?;

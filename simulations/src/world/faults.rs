@@ -72,6 +72,9 @@ impl SimWorld<'_, '_> {
             }
             SimFaultKind::Cancel { node } => self.request_change(NodeId(*node), |_| SimChange::Cancel),
             SimFaultKind::Split { node, factor } => self.request_change(NodeId(*node), |_| SimChange::Split(*factor)),
+            SimFaultKind::Erase { node, users } => {
+                self.request_change(NodeId(*node), |_| SimChange::Erase(users.clone()))
+            }
             SimFaultKind::Upgrade { node } => self.upgrade(NodeId(*node)),
             SimFaultKind::Move { range, to } => {
                 let ranges = RangeId::split_evenly(self.ranges);
@@ -257,6 +260,7 @@ impl SimWorld<'_, '_> {
             self.run_until(next);
             missing = self.missing();
             missing.extend(self.missing_records());
+            missing.extend(self.part_before_erasure());
             if missing.is_empty() {
                 break;
             }
@@ -264,6 +268,7 @@ impl SimWorld<'_, '_> {
         let now = self.heap.now();
         if missing.is_empty() {
             self.inspect_all();
+            missing.extend(self.search_parts().err());
         }
         self.observer.observe(now, &ObservedFact::End { missing: &missing });
     }

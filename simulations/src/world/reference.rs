@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceError, ReferenceModel, ReferenceRecord};
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
@@ -31,9 +32,9 @@ impl ReferenceAdapter {
     }
 
     /// An entry came into force.
-    pub fn activate(&mut self, at: OffsetVector, plan: Arc<Plan>) {
+    pub fn activate(&mut self, at: OffsetVector, plan: Arc<Plan>, erased: Vec<ErasureKey>) {
         self.plans.insert(plan.index, Arc::clone(&plan));
-        self.reference.activate(plan.index, at, plan);
+        self.reference.activate_erasing(plan.index, at, plan, erased);
     }
 
     /// The newest plan in force.
@@ -73,6 +74,17 @@ impl ReferenceAdapter {
         view: &str,
     ) -> Result<Vec<featuregrid_oracle::ReferenceEvent>, ReferenceError> {
         self.reference.state_at(index, v)?.events(view)
+    }
+
+    /// Whether the entity with this canonical key has any row in a view.
+    pub fn has_entity(
+        &mut self,
+        index: ControlIndex,
+        v: &OffsetVector,
+        view: &str,
+        key: &[u8],
+    ) -> Result<bool, ReferenceError> {
+        Ok(self.reference.state_at(index, v)?.keys(view)?.any(|known| known == key))
     }
 
     /// The expected counters and applied rows of a range.

@@ -120,7 +120,7 @@ impl ActorWorld {
             featuregrid_protocol::definition::compile(TEXTS[0], "", None, ControlIndex(0)).expect("genesis compiles"),
         );
         let mut reference = ReferenceAdapter::default();
-        reference.activate(OffsetVector::default(), Arc::clone(&plan));
+        reference.activate(OffsetVector::default(), Arc::clone(&plan), Vec::new());
         let shards: Vec<ShardSlot> = (0..SHARDS).map(|_| ShardSlot::default()).collect();
         let children = shards.iter().map(|shard_handle| child(shard_handle, &plan)).collect();
         ActorSupervisor::start(children).await.expect("shards start");

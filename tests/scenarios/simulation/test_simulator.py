@@ -55,6 +55,13 @@ def test_derived_values_are_right_or_flagged_until_their_repair():
     assert result["violations"] == 0 and result["marks"].keys() >= set(marks.split())
 
 
+@sizes("seeds", "0..8", soak="0..300")
+def test_erased_keys_do_not_return(seeds):
+    marks = "erasures backfills_switched parts_searched evicted_at_erasure rewritten_records backfill_remains"
+    result = result_of("sim", "run", "erasure", "--seeds", seeds)
+    assert result["violations"] == 0 and result["marks"].keys() >= set(marks.split())
+
+
 def test_equal_seeds_give_equal_traces():
     once, twice = (result_of("sim", "run", "all", "--seeds", "0..3")["trace_hash"] for _ in range(2))
     assert once == twice
@@ -69,7 +76,8 @@ def test_every_mutation_is_found():
     faults = [f"{trace}_[a-z_]+" for trace in ["a7", "a8", "a9", "a10", "c10", "c11", "c12"]]
     splits = [f"h{trace}_[a-z_]+" for trace in range(1, 6)]
     lookups = [f"l{trace}_[a-z_]+" for trace in (1, 2, 3, *range(5, 14))]
-    for name in [*replicas.split(), *sinks, *faults, *splits, *lookups]:
+    erasures = [f"x{trace}_[a-z_]+" for trace in (1, 2, 3, 4, 5, 8)]
+    for name in [*replicas.split(), *sinks, *faults, *splits, *lookups, *erasures]:
         assert re.search(f"^{name} +detected", output, re.MULTILINE), name
 
 

@@ -1,5 +1,6 @@
 //! Hand-written plans for the tests, in the shape that the compiler would produce.
 
+use featuregrid_protocol::erasure::ErasureList;
 use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction, ExpressionLiteral, ValueType};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
@@ -79,6 +80,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         joined_views: Vec::new(),
         row_views: Vec::new(),
         backfills: Default::default(),
+        erasures: ErasureList::default(),
         metadata: Default::default(),
     }
 }

@@ -1,11 +1,14 @@
 //! The reader of a backfill. Its frames reach the shard with delays, as through a mailbox.
 
+use std::sync::Arc;
+
 use featuregrid_actors::backfill::{BackfillEnvironment, BackfillProgress, BackfillStretch, BackfillTracker};
+use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::BackfillPlan;
-use featuregrid_protocol::position::{OffsetVector, RangePositions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RangePositions};
 
 use super::SimNode;
 use crate::environment::event_queue::SimMicros;
@@ -91,13 +94,23 @@ impl SimNode {
             self.backfill.failed = Some(backfill.index);
             return;
         };
+        // A node reads these records before or after their rewrite (trace X4).
+        let rewritten = Some(&history.latest().plan).filter(|it| !it.erasures.is_empty() && self.random.chance(500));
+        let mut rewriter = rewritten.map(|plan| {
+            RecordDecoder::without_views(Arc::clone(plan), stretch.partition, PartitionPosition::start(0)).of_log()
+        });
         for record in records.iter().take_while(|record| record.offset < until) {
             let record = record.as_raw();
             if decoder.records.load_schemas(&record, |needed| self.schemas.get(needed).ok_or(())).is_err() {
                 next = record.offset;
                 break;
             }
-            decoder.records.record(&record);
+            let remains = rewriter.as_mut().and_then(|rewriter| {
+                rewriter.load_schemas(&record, |needed| self.schemas.get(needed).ok_or(())).ok()?;
+                rewriter.remains(&record)
+            });
+            remains.iter().for_each(|_| context.mark("backfill_remains"));
+            decoder.records.record(&remains.as_ref().map_or(record, |remains| record.with_content(remains)));
         }
         decoder.records.advance_to(next.min(until));
         let delay = if self.random.chance(100) { self.random.between(0, 1_500_000) } else { 0 };

@@ -3,6 +3,7 @@
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::shard::{ScanProgress, Shard, SnapshotScope};
+use featuregrid_actors::snapshot::compaction::must_replace_parts;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -15,8 +16,12 @@ impl SimNode {
         let now = context.mono;
         while let Some(range) = scheduler.begin(now, 0) {
             match controller.engine.manifest(range) {
-                Some(manifest) if is_idle(shard, manifest) => scheduler.finish_idle(now, range),
-                Some(it) if shard.begin_scan_of(range, &SnapshotScope::next(it)).is_some() => scans.push(range),
+                Some(it) if is_idle(shard, it) && !must_replace_parts(it, shard.plan()) => {
+                    scheduler.finish_idle(now, range)
+                }
+                Some(it) if shard.begin_scan_of(range, &SnapshotScope::next(it, shard.plan())).is_some() => {
+                    scans.push(range)
+                }
                 _ => scheduler.finish(now, range, false),
             }
         }

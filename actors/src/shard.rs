@@ -10,7 +10,7 @@
 //! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
 //! - `scan`, `mark`, `snapshot`, `install`, `loading`: taking and restoring snapshots. `split`: splitting ranges.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk.
-//! - `digest`, `explain`, `inspect`, `hot_keys`: diagnostics.
+//! - `digest`, `explain`, `inspect`, `hot_keys`, `page_owners`: diagnostics.
 
 mod answers;
 mod apply;
@@ -32,6 +32,7 @@ mod lookahead;
 mod lookup_marks;
 mod mark;
 mod eviction;
+mod page_owners;
 mod range;
 mod read;
 mod router;
@@ -48,7 +49,7 @@ use std::sync::Arc;
 
 pub use answers::{AnswerTable, PackedAnswers, ViewAnswer};
 pub use assignment::{GroupedRows, ShardAssignment};
-pub use bounded::{BoundedShard, EvictionStore, MemoryBound, MemoryEvictionStore, NoEvictionStore};
+pub use bounded::{BoundedShard, CleanupProgress, EvictionStore, MemoryBound, MemoryEvictionStore, NoEvictionStore};
 pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
 pub use eviction::EvictedRecord;
 pub use explain::{EntityExplanation, ExplainQuery, FeatureWindows, TileFacts, VersionFacts};
@@ -64,6 +65,7 @@ pub use hot_keys::HotKey;
 pub use inspect::ActorFacts;
 pub use install::InstallError;
 pub use loading::{RangeAssembler, RestoreSlice};
+pub use page_owners::PageOwners;
 pub(crate) use read::HashedKey;
 pub use read::{ReadingContext, ResultSelection, ViewReading};
 pub use scan::{ScanProgress, ScannedRange, SnapshotScope};

@@ -9,12 +9,13 @@ use featuregrid_protocol::limits::{RELOAD_BATCH_MAX, SHARD_READ_BATCHES_MAX, SHA
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::snapshot::SnapshotPage;
 use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare, RecordQuery, SnapshotScope, StoredRow};
-use crate::shard::{StoredKey, TableSection, ascending};
+use crate::shard::{CleanupProgress, StoredKey, TableSection, ascending};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
 use super::mailbox::ShardMailbox;
@@ -141,6 +142,28 @@ impl ShardHandle {
             all.extend(rows);
         }
         Ok(Some(all))
+    }
+
+    /// The pages of all views of a range or its children, each as it is when its slice is read. It reloads none.
+    pub async fn all_pages(&self, range: RangeId) -> Result<Vec<SnapshotPage>, ShardStopped> {
+        let hashes = self.call_with_permit(|permit, reply| ShardMessage::Hashes(range, permit, reply)).await?;
+        let mut pages = Vec::with_capacity(hashes.len());
+        for slice in ascending(hashes).chunks(RELOAD_BATCH_MAX) {
+            let message = |permit, reply| ShardMessage::PagesWith(slice.to_vec(), permit, reply);
+            pages.extend(self.call_with_permit(message).await?);
+        }
+        Ok(pages)
+    }
+
+    /// Removes the entities of the erasures up to this one from the eviction store, in slices. Returns `false`
+    /// if it must be called again later.
+    pub async fn clean(&self, erasure: ControlIndex) -> Result<bool, ShardStopped> {
+        loop {
+            let progress = self.call_with_permit(|permit, reply| ShardMessage::Clean(erasure, permit, reply)).await?;
+            if progress != CleanupProgress::More {
+                return Ok(progress == CleanupProgress::Done);
+            }
+        }
     }
 
     /// Diagnostics for one view of an entity; `None` if the shard lacks the range or view.

@@ -9,13 +9,15 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, RangePositions};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::TypedRequestColumns;
+use featuregrid_protocol::snapshot::SnapshotPage;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::meter::{AnswerCharge, AnswerMeter};
 use crate::shard::{
-    ActorFacts, AnswerTable, EntityExplanation, ExplainQuery, FrameBatch, HotKey, InstallError, RecordQuery,
-    RestoreSlice, ResultSelection, RowCounts, ScannedRange, SnapshotScope, StoredKey, StoredRow, TableSection,
+    ActorFacts, AnswerTable, CleanupProgress, EntityExplanation, ExplainQuery, FrameBatch, HotKey, InstallError,
+    RecordQuery, RestoreSlice, ResultSelection, RowCounts, ScannedRange, SnapshotScope, StoredKey, StoredRow,
+    TableSection,
 };
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
@@ -155,6 +157,12 @@ pub enum ShardMessage {
     StoredKeys(TableSection, Vec<KeyHash>, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredKey>>>),
     /// Return the records of some rows; `None` if one of their ranges is absent or behind.
     StoredRecords(RecordQuery, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredRow>>>),
+    /// Return the hashes of all entities of a range or its children.
+    Hashes(RangeId, OwnedSemaphorePermit, oneshot::Sender<Vec<KeyHash>>),
+    /// Return the pages with these hashes, in memory or evicted.
+    PagesWith(Vec<KeyHash>, OwnedSemaphorePermit, oneshot::Sender<Vec<SnapshotPage>>),
+    /// Run the next slice of the cleanup of the eviction store after an erasure.
+    Clean(ControlIndex, OwnedSemaphorePermit, oneshot::Sender<CleanupProgress>),
     /// Return diagnostics for one view of an entity; `None` if the range or view is absent.
     Inspect(usize, Arc<[u8]>, OwnedSemaphorePermit, oneshot::Sender<Option<ActorFacts>>),
     /// Explain one view of an entity; `None` if its range is absent or has another plan.

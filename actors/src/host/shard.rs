@@ -162,6 +162,12 @@ impl Actor for ShardActor {
                 drop(permit);
                 let _ = reply.send(rows);
             }
+            ShardMessage::Hashes(range, _permit, reply) => _ = reply.send(state.shard.shard().hashes_within(range)),
+            ShardMessage::PagesWith(hashes, _permit, reply) => _ = reply.send(state.shard.pages_with(&hashes)?),
+            ShardMessage::Clean(erasure, _permit, reply) => {
+                let _ = reply.send(state.shard.clean(erasure)?);
+                state.enforce_memory_limit()?;
+            }
             ShardMessage::Inspect(view, key, permit, reply) => {
                 let facts = state.inspect(view, &key)?;
                 drop(permit);

@@ -1,5 +1,7 @@
 //! A shard with a memory limit. Idle entities are evicted to a store and reloaded before a row or read needs them.
-//! Eviction never affects values.
+//! Eviction never affects values. `cleanup` removes erased entities from the store.
+
+mod cleanup;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -13,8 +15,10 @@ use featuregrid_protocol::limits::{EVICTED_BYTES_MIN, RELOAD_BATCH_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::snapshot::{seal_pages, unseal_pages};
+use featuregrid_protocol::snapshot::{SnapshotPage, seal_pages, unseal_pages};
 
+pub use self::cleanup::CleanupProgress;
+use self::cleanup::EvictionCleanup;
 use super::{EvictedRecord, RecordQuery, ScanProgress, Shard, StoredKey, StoredRow, TableSection};
 
 /// The pages that are evicted at a time. They are in memory twice meanwhile.
@@ -40,6 +44,15 @@ pub trait EvictionStore: Debug + Send {
     /// # Errors
     /// An I/O error or a missing record.
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>>;
+
+    /// Copies more records to new storage, if the old one retains deleted bytes. Returns whether more remain. After
+    /// the last slice, nothing is left of the records that were deleted before the first.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    fn copy_slice(&mut self) -> io::Result<bool> {
+        Ok(false)
+    }
 }
 
 /// An in-memory store for simulations, which do not need a disk.
@@ -106,13 +119,14 @@ pub struct BoundedShard {
     bound: Option<MemoryBound>,
     reloaded: u64,
     scanned_evicted: u64,
+    cleanup: EvictionCleanup,
 }
 
 impl BoundedShard {
     /// `shard` must have no evicted entities.
     #[must_use]
     pub fn new(shard: Shard, bound: Option<MemoryBound>) -> Self {
-        Self { shard, bound, reloaded: 0, scanned_evicted: 0 }
+        Self { shard, bound, reloaded: 0, scanned_evicted: 0, cleanup: EvictionCleanup::default() }
     }
 
     /// For operations that access no page.
@@ -150,9 +164,9 @@ impl BoundedShard {
     /// As [`BoundedShard::with_entities`].
     pub fn stored_keys(&mut self, section: TableSection, hashes: &[KeyHash]) -> io::Result<Option<Vec<StoredKey>>> {
         let numbers = self.shard.evicted_records(hashes.iter().copied());
-        let records = if numbers.is_empty() { Vec::new() } else { self.read(&numbers)? };
-        let pages = records.into_iter().flat_map(|record| record.pages);
-        self.shard.rows_with(section, hashes, pages).map_err(io::Error::other)
+        let records = self.read(&numbers)?;
+        let pages = Vec::from_iter(records.into_iter().flat_map(|record| self.shard.live_pages(record)));
+        self.shard.rows_with(section, hashes, pages.into_iter()).map_err(io::Error::other)
     }
 
     /// Like [`Shard::stored_records`]. It reloads the rows, which are about to change.
@@ -161,6 +175,16 @@ impl BoundedShard {
     /// As [`BoundedShard::with_entities`].
     pub fn stored_records(&mut self, query: &RecordQuery) -> io::Result<Option<Vec<StoredRow>>> {
         Ok(self.with_entities(query.hashes.iter().copied())?.stored_records(query))
+    }
+
+    /// All pages with these hashes, including erased ones that the store still has. It reloads none.
+    ///
+    /// # Errors
+    /// As [`BoundedShard::with_entities`].
+    pub fn pages_with(&mut self, hashes: &[KeyHash]) -> io::Result<Vec<SnapshotPage>> {
+        let evicted = self.read(&self.shard.evicted_records(hashes.iter().copied()))?;
+        let resident = hashes.iter().flat_map(|hash| self.shard.resident_pages(*hash));
+        Ok(resident.chain(evicted.into_iter().flat_map(|record| record.pages)).collect())
     }
 
     /// Reloads the entities with these hashes and returns the shard.
@@ -276,7 +300,7 @@ impl BoundedShard {
         }
         let records = self.read(&numbers)?;
         self.scanned_evicted += numbers.len() as u64;
-        self.shard.add_scan_pages(range, records.into_iter().flat_map(|record| record.pages));
+        self.shard.add_scan_pages(range, records);
         Ok(Some(ScanProgress::More))
     }
 
@@ -290,7 +314,9 @@ impl BoundedShard {
     }
 
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<EvictedRecord>> {
-        let Some(MemoryBound { store, .. }) = &mut self.bound else { return Ok(Vec::new()) };
+        let Some(MemoryBound { store, .. }) = self.bound.as_mut().filter(|_| !numbers.is_empty()) else {
+            return Ok(Vec::new());
+        };
         let sealed = store.read(numbers)?;
         let record = |(number, bytes): (&u64, Vec<u8>)| {
             let pages = unseal_pages(&bytes).map_err(io::Error::other)?;

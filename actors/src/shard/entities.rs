@@ -7,10 +7,12 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::{EventId, RowHead};
 use featuregrid_protocol::snapshot::KnownId;
+use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
 
 use super::Shard;
 use super::range::{find, id_rules, spread};
+use super::snapshot::canonical;
 use crate::dedup::DedupHorizon;
 use crate::entity::{EntityPage, key_in};
 
@@ -31,6 +33,31 @@ impl Shard {
         hashes.dedup();
         hashes.truncate(count);
         hashes
+    }
+
+    /// Those of all entities of a range or its children, in any order and possibly repeated.
+    #[must_use]
+    pub fn hashes_within(&self, range: RangeId) -> Vec<KeyHash> {
+        let states = self.ranges.iter().filter(|state| range.includes(state.range));
+        let all = states.flat_map(|it| it.tables.iter().flatten().map(|entry| entry.hash).chain(it.evicted.hashes()));
+        all.map(KeyHash).collect()
+    }
+
+    /// The canonical pages in memory with this hash.
+    pub(super) fn resident_pages(&mut self, hash: KeyHash) -> Vec<SnapshotPage> {
+        let mut pages = Vec::new();
+        let Some(state) = self.find(hash).map(|at| &mut self.ranges[at]) else { return pages };
+        let Self { slab, scratch, frontiers, .. } = self;
+        state.layout.bounds(frontiers.clocks(state.frontier), &mut scratch.bounds);
+        for (ladder, (table, bounds)) in state.tables.iter_mut().zip(&scratch.bounds).enumerate() {
+            for entry in table.iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
+                if let Some(scan) = &mut state.scan {
+                    scan.before_change(ladder, &state.layout, entry, slab);
+                }
+                pages.extend(canonical(&state.layout, ladder, bounds, &mut entry.slot, slab, &mut scratch.leaving));
+            }
+        }
+        pages
     }
 
     /// The keys with this hash that have a page in memory, possibly repeated.

@@ -3,11 +3,15 @@
 //!
 //! All pages with the same key hash are evicted and reloaded together, as one immutable record. An evicted entity must
 //! be reloaded before a row or read accesses it.
+//!
+//! An erasure changes no record. Its pages are left out whenever an older record is read (trace X2).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
@@ -58,6 +62,8 @@ pub(crate) struct EvictedIndex {
     keys: usize,
     /// No entity expires before this T, which saves a pass over the index for most snapshots.
     first_expiry: Option<Timestamp>,
+    /// The last erasure that the range had when it evicted the records from this number on.
+    erasures: BTreeMap<u64, ControlIndex>,
 }
 
 /// All pages of an evicted entity.
@@ -121,8 +127,27 @@ impl EvictedIndex {
         numbers
     }
 
+    fn erasure_at(&self, number: u64) -> ControlIndex {
+        self.erasures.range(..=number).next_back().map_or(ControlIndex(0), |(_, erasure)| *erasure)
+    }
+
+    /// Whether `plan` has erased a page of a record since its eviction.
+    fn is_erased(&self, plan: &Plan, number: u64, page: &SnapshotPage) -> bool {
+        let since = self.erasure_at(number);
+        plan.erasures.last_index() > since
+            && plan.all_views().any(|view| view.id == page.view && plan.erases_entity(view, &page.key, since))
+            && !enabled(Mutation::X2EvictedReturns)
+    }
+
+    /// The pages of a record that `plan` has not erased.
+    pub(super) fn live_pages(&self, plan: &Plan, mut record: EvictedRecord) -> Vec<SnapshotPage> {
+        record.pages.retain(|page| !self.is_erased(plan, record.number, page));
+        record.pages
+    }
+
     /// Moves each entity to the child that has its hash, with a new mark.
     pub(super) fn distribute(self, children: &mut [RangeState], child_of: impl Fn(u64) -> usize, mark: PageMark) {
+        children.iter_mut().for_each(|child| child.evicted.erasures.clone_from(&self.erasures));
         for evicted in self.entities {
             children[child_of(evicted.hash)].evicted.insert(EvictedEntity { mark, ..evicted });
         }
@@ -238,6 +263,9 @@ impl Shard {
             return None;
         }
         self.records.next += 1;
+        if state.evicted.erasure_at(evicted.number) < layout.plan.erasures.last_index() {
+            state.evicted.erasures.insert(evicted.number, layout.plan.erasures.last_index());
+        }
         state.evicted.insert(evicted);
         Some(EvictedRecord { number: evicted.number, pages })
     }
@@ -272,6 +300,38 @@ impl Shard {
         self.find_range(range).map(prepared).unwrap_or_default()
     }
 
+    /// The entities of a range or its children that were evicted before an erasure, as they lie on the disk.
+    pub(super) fn evicted_before(&self, range: RangeId, erasure: ControlIndex) -> Vec<KeyHash> {
+        let mut older: Vec<&EvictedEntity> = Vec::new();
+        for RangeState { evicted, .. } in self.ranges.iter().filter(|state| range.includes(state.range)) {
+            older.extend(evicted.entities.iter().filter(|it| evicted.erasure_at(it.number) < erasure));
+        }
+        older.sort_unstable_by_key(|evicted| evicted.number);
+        older.into_iter().map(|evicted| KeyHash(evicted.hash)).collect()
+    }
+
+    pub(super) fn has_switched_to(&self, erasure: ControlIndex) -> bool {
+        self.ranges.iter().all(|state| state.layout.plan.index >= erasure)
+    }
+
+    fn range_of_record(&self, record: &EvictedRecord) -> Option<&RangeState> {
+        self.find(KeyHash::of(&record.pages.first()?.key)).map(|at| &self.ranges[at])
+    }
+
+    pub(super) fn has_erased_page(&self, record: &EvictedRecord) -> bool {
+        let Some(RangeState { evicted, layout, .. }) = self.range_of_record(record) else { return false };
+        record.pages.iter().any(|page| evicted.is_erased(&layout.plan, record.number, page))
+    }
+
+    /// The pages of a record that its range has not erased.
+    pub(super) fn live_pages(&self, record: EvictedRecord) -> Vec<SnapshotPage> {
+        self.range_of_record(&record).map_or_else(Vec::new, |it| it.evicted.live_pages(&it.layout.plan, record))
+    }
+
+    pub(super) fn has_ever_evicted(&self) -> bool {
+        self.records.next > 0
+    }
+
     #[must_use]
     pub fn has_evicted(&self) -> bool {
         self.ranges.iter().any(|state| !state.evicted.is_empty())
@@ -296,6 +356,7 @@ impl Shard {
             self.records.obsolete.push(number);
             // A scan that started after the eviction reads the record instead.
             let mark = evicted.mark.visited(state.generation).used();
+            let pages = state.evicted.live_pages(&state.layout.plan, EvictedRecord { number, pages });
             pages.iter().try_for_each(|page| insert_page(state, &mut self.slab, page, mark))?;
         }
         Ok(())
@@ -303,9 +364,12 @@ impl Shard {
 
     /// Returns the records that can be deleted, each only once.
     pub fn take_obsolete_records(&mut self) -> Vec<u64> {
-        let needs_records = |state: &RangeState| state.scan.as_ref().is_some_and(|scan| scan.wants_records());
         // A scan may still need the record of an entity that was reloaded after it started.
-        if self.ranges.iter().any(needs_records) { Vec::new() } else { std::mem::take(&mut self.records.obsolete) }
+        if self.is_scanning_records() { Vec::new() } else { std::mem::take(&mut self.records.obsolete) }
+    }
+
+    pub(super) fn is_scanning_records(&self) -> bool {
+        self.ranges.iter().any(|state| state.scan.as_ref().is_some_and(|scan| scan.wants_records()))
     }
 
     /// Marks the records of a removed range for deletion.
@@ -320,7 +384,7 @@ impl Shard {
         let clocks = (0..).map(SourceId).zip(self.frontiers.clocks(state.frontier));
         let clocks = clocks.filter(|(source, clock)| **clock > Timestamp::MIN && !state.layout.plan.is_table(*source));
         let Some(t) = clocks.map(|(_, clock)| clock).min() else { return };
-        let EvictedIndex { entities, keys, first_expiry } = &mut state.evicted;
+        let EvictedIndex { entities, keys, first_expiry, .. } = &mut state.evicted;
         if first_expiry.is_none_or(|first| first > *t) {
             return;
         }

@@ -6,22 +6,25 @@
 //! commit only enlarges the next delta, and the rows that a standby applied before its promotion are in its first delta
 //! (trace C3).
 
+use std::sync::Arc;
+
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::t_max;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, all_offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{IdList, RangeHead, SnapshotPage};
 use featuregrid_protocol::time::Timestamp;
 
-use super::Shard;
 use super::layout::PlanLayout;
 use super::range::first_id_after;
 use super::range::{PageEntry, PageTable, RangeState};
 use super::slab::PageSlab;
 use super::snapshot::{RangeSnapshot, canonical};
+use super::{EvictedRecord, Shard};
 use crate::window::LadderBounds;
 
 /// Generation starts retained besides the oldest. After more consecutive failed commits, the next delta may be larger
@@ -84,6 +87,8 @@ pub(crate) const FIRST_GENERATION: u32 = 1;
 #[derive(Debug)]
 pub(crate) struct SnapshotScan {
     head: RangeHead,
+    /// The range may have a later one before the scan has all evicted records.
+    plan: Arc<Plan>,
     replaces_deltas: bool,
     erasure: ControlIndex,
     generation: u32,
@@ -184,9 +189,10 @@ impl Shard {
 
     /// Adds the pages of evicted records to the scan. They are folded only to the time of eviction, which a part allows
     /// for unchanged pages.
-    pub(super) fn add_scan_pages(&mut self, range: RangeId, pages: impl Iterator<Item = SnapshotPage>) {
-        let Some(scan) = self.find_range(range).and_then(|at| self.ranges[at].scan.as_mut()) else { return };
-        for page in pages {
+    pub(super) fn add_scan_pages(&mut self, range: RangeId, records: Vec<EvictedRecord>) {
+        let Some(at) = self.find_range(range) else { return };
+        let RangeState { scan: Some(scan), evicted, .. } = &mut self.ranges[at] else { return };
+        for page in records.into_iter().flat_map(|record| evicted.live_pages(&scan.plan, record)) {
             scan.bytes += page.key.len() + page.bytes.len();
             scan.pages.push((KeyHash::of(&page.key), page));
         }
@@ -280,6 +286,7 @@ impl SnapshotScan {
         Self {
             erasure: state.layout.plan.erasures.last_passed(&all_offsets(&head.positions)),
             head,
+            plan: Arc::clone(&state.layout.plan),
             replaces_deltas,
             generation,
             from,

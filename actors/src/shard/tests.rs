@@ -4,6 +4,7 @@
 mod absorb;
 mod activation;
 mod canonical;
+mod erasure;
 mod examples;
 mod ids;
 mod inspect;

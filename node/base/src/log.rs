@@ -18,6 +18,7 @@ use featuregrid_protocol::partitioner;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, RecordFingerprint};
 use featuregrid_protocol::row::Position;
+use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::Timestamp;
 
 pub use self::error::{LogError, RecordRefusal};
@@ -87,6 +88,11 @@ pub trait EventLog: Send + Sync {
         false
     }
 
+    /// Its file, if it is embedded.
+    fn local(&self) -> Option<&dyn LocalLog> {
+        None
+    }
+
     /// Adds the sources of `plan` that it lacks.
     ///
     /// # Errors
@@ -154,6 +160,19 @@ pub trait EventLog: Send + Sync {
     /// # Errors
     /// [`LogError::Unavailable`], [`LogError::Unconfirmed`], [`LogError::Refused`].
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError>;
+}
+
+/// Gets the records of each partition in order. An error ends the visit.
+pub type VisitRecord<'a, T> = dyn FnMut(PartitionId, &RawRecord<'_>) -> anyhow::Result<T> + 'a;
+
+/// A log in the data folder. Unlike a topic, it can lose the content of a record.
+pub trait LocalLog {
+    /// Visits the records that the partitions of a source have now.
+    fn for_each(&self, source: SourceId, visit: &mut VisitRecord<'_, ()>) -> anyhow::Result<()>;
+
+    /// Gives each record the content that `replace` returns, if any, and leaves no byte of the old one. Offsets and
+    /// timestamps stay. Appends continue, but for a short pause.
+    fn rewrite(&self, replace: &mut VisitRecord<'_, Option<TableRecord>>) -> Result<(), LogError>;
 }
 
 /// Opens the log of a plan's sources.

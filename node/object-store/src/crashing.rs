@@ -1,5 +1,5 @@
-//! A store wrapper with [`crash`] points: during a part upload, before and after the manifest write, and before a range
-//! is released. Only builds with mutations use it.
+//! A store wrapper with [`crash`] points: during a part upload, before and after the manifest write, before a range
+//! is released, and after the entry of an erasure. Only builds with mutations use it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::task::Poll;
 
 use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::meter::StoreUsage;
 use super::object::{BoxFuture, ObjectStore};
-use super::snapshot_cache::SnapshotCacheStats;
+use super::snapshot_cache::{SnapshotCache, SnapshotCacheStats};
 
 /// Polls of an upload before the crash. A few KB reach the kernel after two or three; a server's reply takes hundreds.
 const POLLS_BEFORE_CRASH: u32 = 8;
@@ -61,6 +62,7 @@ impl ObjectStore for CrashingStore {
         // Checked at send time: an earlier request may have completed before the freeze, even if its reply is read
         // after it.
         let is_late = crash::has_frozen() && !is_question(&request);
+        let is_erasure = is_erasure(&request);
         let answer = self.inner.perform(request);
         Box::pin(async move {
             let reply = match key {
@@ -73,6 +75,9 @@ impl ObjectStore for CrashingStore {
                 }
                 if matches!(outcome, PutOutcome::Done(_)) {
                     self.on_written(key);
+                    if is_erasure {
+                        crash::at(CrashPoint::BeforeErasureDecision);
+                    }
                 }
             }
             reply
@@ -85,6 +90,10 @@ impl ObjectStore for CrashingStore {
 
     fn usage(&self) -> StoreUsage {
         self.inner.usage()
+    }
+
+    fn snapshot_cache(&self) -> Option<&SnapshotCache> {
+        self.inner.snapshot_cache()
     }
 
     fn cache_stats(&self) -> SnapshotCacheStats {
@@ -103,6 +112,11 @@ pub fn before_rights_check(request: &StoreRequest) {
 /// Whether a manifest releases its range.
 fn is_release(manifest: &[u8]) -> bool {
     codec::decode::<Manifest>(manifest).is_ok_and(|manifest| manifest.released_to.is_some())
+}
+
+fn is_erasure(request: &StoreRequest) -> bool {
+    matches!(request, StoreRequest::Put { key: ObjectKey::Control(_), body, .. }
+        if codec::decode::<ControlEntry>(body).is_ok_and(|entry| entry.change.erasure().is_some()))
 }
 
 /// Whether a request asks another node for a sign of life, which needs no lease.

@@ -10,7 +10,7 @@ use featuregrid_actors::ports::{RequestIdAllocator, StoreReply, StoreRequest};
 use featuregrid_base::entropy;
 
 use super::meter::StoreUsage;
-use super::snapshot_cache::SnapshotCacheStats;
+use super::snapshot_cache::{SnapshotCache, SnapshotCacheStats};
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -29,6 +29,10 @@ pub trait ObjectStore: Send + Sync + Debug {
     /// Usage so far, if the store is metered.
     fn usage(&self) -> StoreUsage {
         StoreUsage::default()
+    }
+
+    fn snapshot_cache(&self) -> Option<&SnapshotCache> {
+        None
     }
 
     /// Statistics of the snapshot cache, if there is one.

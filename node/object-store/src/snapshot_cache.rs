@@ -21,6 +21,7 @@ use featuregrid_actors::ports::{
 use featuregrid_base::clock;
 use featuregrid_base::memory;
 use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::snapshot::read_part;
 
 use self::file::{CachedPart, PartFile};
@@ -75,6 +76,16 @@ impl SnapshotCache {
         let writer = tasks::spawn_thread(TaskKind::SnapshotCache, move |_| write(&writing, &receiver, &written))?;
         let (hits, misses) = Default::default();
         Ok(Self { inner, file, queue: Some(queue), writer, waiting, hits, misses })
+    }
+
+    /// Replaces the file by an empty one, which takes no part from before this erasure. It blocks.
+    pub fn clear(&self, erasure: ControlIndex) -> std::io::Result<()> {
+        self.file.clear(erasure).map_err(std::io::Error::other)
+    }
+
+    /// Reads the cached parts, one at a time. It blocks.
+    pub fn parts(&self) -> impl Iterator<Item = Arc<[u8]>> {
+        self.file.keys().into_iter().filter_map(|key| self.file.read(&key, None))
     }
 
     /// Queues a part for caching, unless the queue is full.
@@ -157,6 +168,10 @@ impl ObjectStore for SnapshotCache {
 
     fn usage(&self) -> StoreUsage {
         self.inner.usage()
+    }
+
+    fn snapshot_cache(&self) -> Option<&SnapshotCache> {
+        Some(self)
     }
 
     fn cache_stats(&self) -> SnapshotCacheStats {

@@ -6,6 +6,7 @@
 //! DIR/dead_letters.redb  dead-letter records
 //! DIR/parts.redb         the snapshot cache, with a remote object store
 //! DIR/definitions.hash   identifies the definitions file of the last start
+//! DIR/erasure.done       identifies the last erasure whose records have left these files
 //! (unnamed files)        evicted entities, for the lifetime of the process
 //! DIR/objects/           the default object store: control log, start offsets, leases, manifests
 //! ```
@@ -137,6 +138,10 @@ impl DataDir {
     #[must_use]
     pub fn definitions_hash(&self) -> PathBuf {
         self.path("definitions.hash")
+    }
+
+    pub(crate) fn last_erasure(&self) -> PathBuf {
+        self.path("erasure.done")
     }
 
     /// Free disk space plus the size of the existing snapshot cache, in bytes.

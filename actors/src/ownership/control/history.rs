@@ -89,6 +89,16 @@ impl ActivationHistory {
         changes.collect()
     }
 
+    /// A plan of this cluster that reads each record up to its activation with the format of that record's time.
+    #[must_use]
+    pub fn with_earlier_formats(&self, plan: &Plan) -> Plan {
+        let mut plan = plan.clone();
+        for (id, source) in (0..).map(SourceId).zip(&mut plan.sources) {
+            source.past.earlier_formats = self.earlier_formats(id);
+        }
+        plan
+    }
+
     /// The first offset after `offset` from which another index is in force, and that index.
     #[must_use]
     pub fn next_switch(&self, partition: PartitionId, offset: Offset) -> Option<(Offset, ControlIndex)> {

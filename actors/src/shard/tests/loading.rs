@@ -22,13 +22,13 @@ use crate::window::AsOf;
 const NOW: AsOf = AsOf::Now { clock: Timestamp(0) };
 
 /// A range as it is in the store, with one part.
-struct StoredSnapshot {
-    manifest: Manifest,
-    part: Arc<[u8]>,
+pub(super) struct StoredSnapshot {
+    pub(super) manifest: Manifest,
+    pub(super) part: Arc<[u8]>,
 }
 
 impl StoredSnapshot {
-    fn new(snapshot: &RangeSnapshot) -> Self {
+    pub(super) fn new(snapshot: &RangeSnapshot) -> Self {
         let part: Arc<[u8]> = snapshot.encode().unwrap().into();
         let head = &snapshot.head;
         let manifest = Manifest {

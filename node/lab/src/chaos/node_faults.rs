@@ -13,7 +13,8 @@ use clap::ValueEnum as _;
 use featuregrid_actors::ports::{PutOutcome, StoreReply, StoreRequest};
 use featuregrid_base::entropy;
 use featuregrid_base::log::{
-    EventLog, LastRecords, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds, TopicIdentity,
+    EventLog, LastRecords, LocalLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds,
+    TopicIdentity,
 };
 use featuregrid_base::retry::wait_until;
 use featuregrid_object_store::object::{BoxFuture, ObjectStore};
@@ -201,6 +202,10 @@ impl Faulty<Arc<dyn EventLog>> {
 }
 
 impl EventLog for Faulty<Arc<dyn EventLog>> {
+    fn local(&self) -> Option<&dyn LocalLog> {
+        self.inner.local()
+    }
+
     fn follow(&self, plan: &Plan) -> Result<(), LogError> {
         self.inner.follow(plan)
     }

@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
 use featuregrid_base::memory;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::manifest::SnapshotPart;
 use featuregrid_protocol::time::Span;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use redb::{Builder, Database};
@@ -48,6 +50,8 @@ struct State {
     forgotten: Vec<CacheEntry>,
     /// When a write failed, until one succeeds.
     failed: Option<MonotonicTime>,
+    /// Parts from before it may still be in the queue, and are left out.
+    erasure: ControlIndex,
 }
 
 impl std::fmt::Debug for PartFile {
@@ -83,6 +87,16 @@ impl PartFile {
 
     pub(super) fn holds(&self, key: &ObjectKey) -> bool {
         self.read_state().held.contains_key(key)
+    }
+
+    pub(super) fn keys(&self) -> Vec<ObjectKey> {
+        self.read_state().held.keys().cloned().collect()
+    }
+
+    pub(super) fn clear(&self, erasure: ControlIndex) -> Result<(), String> {
+        let mut state = self.write_state();
+        state.erasure = state.erasure.max(erasure);
+        self.begin(&mut state, true)
     }
 
     /// Removes a part from the index; the next write deletes it.
@@ -125,13 +139,14 @@ impl PartFile {
         // Reads continue during the write: evicted parts have left the index, and new ones are not in it yet.
         let state = self.read_state();
         let written = match &state.database {
+            _ if state.generation != generation => return,
             Some(database) => guarded(|| pieces::write(database, &gone, &new)),
             None => Err("the cache file cannot be opened".to_owned()),
         };
         drop(state);
         let mut state = self.write_state();
         match written {
-            // It was found to be damaged meanwhile.
+            // It was cleared, or found to be damaged, meanwhile.
             _ if state.generation != generation => {}
             Ok(()) => {
                 if state.failed.take().is_some() {
@@ -178,8 +193,8 @@ impl PartFile {
     }
 
     fn begin(&self, state: &mut State, anew: bool) -> Result<(), String> {
-        let State { database, generation, failed, .. } = std::mem::take(state);
-        (state.generation, state.failed) = (generation + 1, failed);
+        let State { database, generation, failed, erasure, .. } = std::mem::take(state);
+        *state = State { generation: generation + 1, failed, erasure, ..State::default() };
         let close = move || {
             drop(database);
             Ok::<_, CacheFileError>(())
@@ -216,7 +231,8 @@ impl State {
         let mut coming = 0;
         for (key, body) in parts {
             let bytes = body.len() as u64;
-            if coming + bytes <= budget && !self.held.contains_key(key) {
+            let is_older = matches!(key, ObjectKey::Part(_, name) if SnapshotPart::erasure_in(name) < self.erasure);
+            if coming + bytes <= budget && !is_older && !self.held.contains_key(key) {
                 coming += bytes;
                 new.push((CacheEntry { number: self.next, bytes }, key, body));
                 self.next += 1;

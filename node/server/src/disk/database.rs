@@ -1,7 +1,9 @@
 //! Opens and commits the redb files of the data folder so that damage is never taken for data.
 //!
 //! redb has a checksum for every page, but verifies them only on request. If its latest commit is damaged, it returns
-//! to the one before, because a crash during a commit looks the same.
+//! to the one before, because a crash during a commit looks the same. `replace` exchanges a file for its copy.
+
+mod replace;
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -23,6 +25,10 @@ pub(crate) struct DatabaseFile {
     path: PathBuf,
     cache_bytes: usize,
     state: Mutex<FileState>,
+    /// Held during a write, and while a copy takes the place of the file.
+    writing: Mutex<()>,
+    /// Held while a copy is made.
+    replacing: Mutex<()>,
     obstacle: ObstacleReporter,
 }
 
@@ -46,7 +52,14 @@ impl DatabaseFile {
             std::fs::rename(new, path)?;
         }
         let state = Mutex::new(FileState::Open(Arc::new(open(path, cache_bytes)?), Instant::now()));
-        Ok(Self { path: path.to_owned(), cache_bytes, state, obstacle: ObstacleReporter::new(ObstacleCause::Disk) })
+        Ok(Self {
+            path: path.to_owned(),
+            cache_bytes,
+            state,
+            writing: Mutex::default(),
+            replacing: Mutex::default(),
+            obstacle: ObstacleReporter::new(ObstacleCause::Disk),
+        })
     }
 
     /// Runs transactions that need no space.
@@ -66,6 +79,7 @@ impl DatabaseFile {
 
     /// Like [`Self::read`]. A success ends the obstacle.
     pub(crate) fn write<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
+        let _writing = self.writing.lock();
         self.read(act).inspect(|_| self.obstacle.clear())
     }
 

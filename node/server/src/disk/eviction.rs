@@ -36,6 +36,8 @@ pub struct EvictionFolder {
 #[derive(Debug)]
 struct EvictionFile {
     blocks: RecordBlocks,
+    /// During a copy, the file before this one. It still has the records with the lowest numbers.
+    older: Option<RecordBlocks>,
     folder: EvictionFolder,
     metrics: Arc<NodeMetrics>,
 }
@@ -43,20 +45,28 @@ struct EvictionFile {
 impl EvictionFolder {
     /// Creates an empty eviction file.
     pub fn open(&self, metrics: Arc<NodeMetrics>) -> io::Result<Box<dyn EvictionStore>> {
+        Ok(Box::new(EvictionFile::new(self.create()?, self.clone(), metrics)?))
+    }
+
+    fn create(&self) -> io::Result<Unsynced> {
         let path = self
             .path
             .join(format!("passive-{}", featuregrid_object_store::local::hex(&featuregrid_base::entropy::bytes())));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         // Unlink it now, so that the space is freed however the process exits.
         std::fs::remove_file(&path)?;
-        Ok(Box::new(EvictionFile::new(Unsynced(file), self.clone(), metrics)?))
+        Ok(Unsynced(file))
+    }
+
+    fn blocks_in(&self, file: impl StorageBackend) -> io::Result<RecordBlocks> {
+        let opened = Builder::new().set_cache_size(self.cache_bytes.min(CACHE_BYTES_MAX)).create_with_backend(file);
+        opened.map(RecordBlocks::new).map_err(io::Error::other)
     }
 }
 
 impl EvictionFile {
     fn new(file: impl StorageBackend, folder: EvictionFolder, metrics: Arc<NodeMetrics>) -> io::Result<Self> {
-        let opened = Builder::new().set_cache_size(folder.cache_bytes.min(CACHE_BYTES_MAX)).create_with_backend(file);
-        Ok(Self { blocks: RecordBlocks::new(opened.map_err(io::Error::other)?), folder, metrics })
+        Ok(Self { blocks: folder.blocks_in(file)?, older: None, folder, metrics })
     }
 }
 
@@ -66,18 +76,39 @@ impl EvictionStore for EvictionFile {
     }
 
     fn bytes(&self) -> u64 {
-        self.blocks.bytes()
+        self.blocks.bytes() + self.older.as_ref().map_or(0, RecordBlocks::bytes)
     }
 
     fn write(&mut self, records: &[(u64, Vec<u8>)], gone: &[u64]) -> io::Result<()> {
+        self.older.iter_mut().try_for_each(|older| older.write(&[], gone)).map_err(io::Error::other)?;
         self.blocks.write(records, gone).map_err(io::Error::other)
     }
 
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>> {
         let begin = clock::monotonic();
-        let records = self.blocks.read(numbers).map_err(io::Error::other)?;
+        let mut records = Vec::with_capacity(numbers.len());
+        if let Some(older) = &mut self.older {
+            let own = &numbers[..numbers.partition_point(|number| older.holds(*number))];
+            records.extend(older.read(own).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?);
+        }
+        let rest = self.blocks.read(&numbers[records.len()..]).map_err(io::Error::other)?;
+        records.extend(rest.ok_or(io::ErrorKind::NotFound)?);
         self.metrics.record_stage(PipelineStage::Activate, clock::monotonic() - begin);
-        records.ok_or_else(|| io::ErrorKind::NotFound.into())
+        Ok(records)
+    }
+
+    fn copy_slice(&mut self) -> io::Result<bool> {
+        let mut older = match self.older.take() {
+            Some(older) => older,
+            None => std::mem::replace(&mut self.blocks, self.folder.blocks_in(self.folder.create()?)?),
+        };
+        if self.blocks.take_from(&mut older).map_err(io::Error::other)? {
+            self.older = Some(older);
+        } else {
+            // Closing frees all blocks of the file, which takes too long for a shard.
+            tokio::task::spawn_blocking(move || drop(older));
+        }
+        Ok(self.older.is_some())
     }
 }
 
@@ -145,6 +176,23 @@ mod tests {
             }
         }
         assert!(failed > 100, "{failed} files failed");
+    }
+
+    #[tokio::test]
+    async fn copy_leaves_out_removed_records_while_the_file_is_used() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = EvictionFolder { path: folder.path().to_owned(), bytes: u64::MAX, cache_bytes: 1 << 20 };
+        let mut file = at.open(metrics()).unwrap();
+        file.write(&Vec::from_iter((0..600).map(record)), &[0]).unwrap();
+        let mut live = 1..600;
+        while file.copy_slice().unwrap() {
+            file.write(&[record(live.end)], &[live.start]).unwrap();
+            live = live.start + 1..live.end + 1;
+            let (numbers, records): (Vec<_>, Vec<_>) = live.clone().map(record).unzip();
+            assert!(file.read(&numbers).unwrap() == records);
+        }
+        assert!(live.start > 2, "it takes several slices");
+        assert_eq!((file.bytes(), file.read(&Vec::from_iter(live)).unwrap().len()), (599_000, 599));
     }
 
     #[test]

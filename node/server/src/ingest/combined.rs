@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use featuregrid_base::log::{
-    EventLog, LastRecords, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds, TopicIdentity,
+    EventLog, LastRecords, LocalLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds,
+    TopicIdentity,
 };
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::limits::SOURCES_MAX;
@@ -90,6 +91,10 @@ impl CombinedLog {
 impl EventLog for CombinedLog {
     fn is_embedded(&self) -> bool {
         self.topics.is_embedded()
+    }
+
+    fn local(&self) -> Option<&dyn LocalLog> {
+        self.topics.local()
     }
 
     fn follow(&self, plan: &Plan) -> Result<(), LogError> {

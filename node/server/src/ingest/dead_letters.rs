@@ -1,15 +1,16 @@
 //! Dead letters: late or unusable records, with the reason. `file` and `topic` store them, and `writer` batches the
-//! writes.
+//! writes. `erasure` leaves out those of erased keys.
 
 pub(crate) mod counted;
 mod entry;
+pub(crate) mod erasure;
 pub mod file;
 pub mod topic;
 pub mod writer;
 
 use std::borrow::Cow;
 
-use featuregrid_actors::decode::{DeadReason, RecordHeaders};
+use featuregrid_actors::decode::{DeadReason, RawRecord, RecordHeaders};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{LogError, NewRecord, RecordHeader};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -29,6 +30,8 @@ pub enum DeadLetterError {
     Damaged { path: String, error: redb::Error },
     #[error("dead letters: {0}")]
     Topic(#[from] LogError),
+    #[error("cannot tell whether a dead letter is erased: {0}")]
+    Schema(ClassifiedError),
 }
 
 impl From<DeadLetterError> for ClassifiedError {
@@ -36,6 +39,7 @@ impl From<DeadLetterError> for ClassifiedError {
         match error {
             DeadLetterError::File { .. } => Self::unavailable(error),
             DeadLetterError::Damaged { .. } => Self::damaged(error),
+            DeadLetterError::Schema(ref cause) => cause.clone().map_message(|_| error.to_string()),
             DeadLetterError::Topic(error) => Self::from(error).context("dead letters"),
         }
     }
@@ -58,6 +62,18 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
+    /// The record at its place in the log.
+    pub(crate) fn as_record(&self) -> RawRecord<'_> {
+        RawRecord {
+            offset: self.offset,
+            log_timestamp: self.timestamp,
+            payload: self.payload.as_deref(),
+            key: self.key.as_deref(),
+            headers: RecordHeaders::new(&self.headers),
+            ..RawRecord::default()
+        }
+    }
+
     /// The record that replays this one. It returns to its own partition, whichever partitioner its producer used,
     /// because the order of a key and the detection of duplicates hold only within a partition.
     #[must_use]

@@ -2,9 +2,10 @@
 //!
 //! Table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes); table `p<N>` of the first
 //! source, `s<M>p<N>` of others, maps an offset to a record (see `layout`). Offsets of a partition are dense here;
-//! nothing relies on it.
+//! nothing relies on it. `rewrite` replaces records after an erasure.
 
 mod layout;
+mod rewrite;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_base::log::{
-    EventLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, POLL_RECORDS_MAX, PartitionBounds,
+    EventLog, LocalLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, POLL_RECORDS_MAX, PartitionBounds,
 };
 use featuregrid_base::memory;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
@@ -192,6 +193,10 @@ fn unavailable(what: &str, error: &redb::Error) -> LogError {
     LogError::Unavailable { what: format!("{what}{state}"), why: error.to_string(), help }
 }
 
+fn truncated(partition: PartitionId, offset: Offset) -> redb::Error {
+    redb::Error::Corrupted(format!("record {offset} of {partition} is shorter than its header"))
+}
+
 /// Returns the topic id and partition count, initializing them in a new file.
 fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
     let transaction = database.begin_write()?;
@@ -235,6 +240,10 @@ fn ends(database: &Database, sources: usize, partitions: u32) -> Result<BTreeMap
 impl EventLog for EmbeddedLog {
     fn is_embedded(&self) -> bool {
         true
+    }
+
+    fn local(&self) -> Option<&dyn LocalLog> {
+        Some(self)
     }
 
     fn follow(&self, plan: &Plan) -> Result<(), LogError> {
@@ -292,7 +301,7 @@ impl EmbeddedConsumer {
         database: &Database,
         partition: PartitionId,
         Range { start: from, end }: Range<Offset>,
-        sink: &mut dyn FnMut(LogEvent<'_>),
+        mut take: impl FnMut(RawRecord<'_>),
     ) -> Result<Offset, redb::Error> {
         let transaction = database.begin_read()?;
         let name = table_name(partition);
@@ -301,10 +310,9 @@ impl EmbeddedConsumer {
         for row in rows.range(from..end)?.take(POLL_RECORDS_MAX) {
             let (offset, value) = row?;
             let offset = offset.value();
-            let (record, headers) = layout::decode(offset, value.value()).ok_or_else(|| {
-                redb::Error::Corrupted(format!("record {offset} of {partition} is shorter than its header"))
-            })?;
-            sink(LogEvent::Record(partition, RawRecord { headers: RecordHeaders::new(&headers), ..record }));
+            let (record, headers) =
+                layout::decode(offset, value.value()).ok_or_else(|| truncated(partition, offset))?;
+            take(RawRecord { headers: RecordHeaders::new(&headers), ..record });
             next = offset + 1;
         }
         Ok(next)
@@ -330,7 +338,8 @@ impl LogConsumer for EmbeddedConsumer {
             let (partition, next, reported_end) = self.next[at];
             let end = self.shared.end(partition);
             if next < end && !self.paused {
-                let read = self.shared.file.read(|database| Self::read(database, partition, next..end, sink));
+                let take = |record: RawRecord<'_>| sink(LogEvent::Record(partition, record));
+                let read = self.shared.file.read(|database| Self::read(database, partition, next..end, take));
                 self.next[at].1 = read.map_err(|error| LogError::Unavailable {
                     what: format!("{partition} of {}", self.shared.name),
                     why: error.to_string(),

@@ -1,4 +1,6 @@
 //! Explains stored dead letters by decoding them under the definitions in force, as a replay would.
+//!
+//! It changes their offsets, so the caller must have left out the erased ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +45,11 @@ impl DeadLetterExaminer {
     fn decode<'a>(&'a mut self, dead_letter: &'a DeadLetter) -> Option<DecodedLetter<'a>> {
         let partition = dead_letter.partition;
         let is_table = self.plan.source(partition.source())?.table.is_some();
-        let create = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0)).of_log();
+        let create = || {
+            RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0))
+                .of_log()
+                .without_erasures()
+        };
         let decoder = self.decoders.entry(partition).or_insert_with(create);
         let record = RawRecord {
             // A topic may hold dead letters in any order, and a decoder skips offsets that it has passed.

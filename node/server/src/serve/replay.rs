@@ -12,6 +12,7 @@ use tonic::Status;
 
 use super::reexamine::{DeadLetterExaminer, ImportOverlap};
 use super::rights::CallerRights;
+use crate::ingest::dead_letters::erasure::DeadLetterEraser;
 use crate::ingest::dead_letters::{DeadLetter, DeadLetterError};
 use crate::node::Node;
 
@@ -23,6 +24,7 @@ struct DeadLetterReplay<'a> {
     selection: &'a DeadLetterSelection,
     dry_run: bool,
     examiner: DeadLetterExaminer,
+    eraser: DeadLetterEraser,
     batch: Vec<DeadLetter>,
     matched: u64,
     replayed: u64,
@@ -30,6 +32,7 @@ struct DeadLetterReplay<'a> {
     after_import: u64,
     /// The records that were left out, because a later import has replaced them.
     replaced: u64,
+    erased: u64,
 }
 
 /// The dead letters that a caller asks for, and may have.
@@ -75,11 +78,13 @@ pub(super) fn replay(
         selection,
         dry_run,
         examiner,
+        eraser: DeadLetterEraser::latest(&node.plans, &node.objects),
         batch: Vec::new(),
         matched: 0,
         replayed: 0,
         after_import: 0,
         replaced: 0,
+        erased: 0,
     };
     let mut added = Ok(());
     node.dead_letters.for_each(&mut |dead_letter| {
@@ -107,6 +112,10 @@ impl DeadLetterReplay<'_> {
         {
             return Ok(());
         }
+        if self.eraser.remains(&dead_letter)?.is_some() {
+            self.erased += 1;
+            return Ok(());
+        }
         match self.examiner.import_overlap(&dead_letter) {
             Some(ImportOverlap::Replaced) if self.selection.filter.offset.is_none() => {
                 self.replaced += 1;
@@ -122,7 +131,23 @@ impl DeadLetterReplay<'_> {
         if self.batch.len() >= REPLAY_RECORDS { self.flush() } else { Ok(()) }
     }
 
+    /// An erasure may have come into force since the batch was begun.
+    fn follow_erasures(&mut self) -> Result<(), DeadLetterError> {
+        if self.eraser.is_latest(&self.node.plans) {
+            return Ok(());
+        }
+        self.eraser = DeadLetterEraser::latest(&self.node.plans, &self.node.objects);
+        let count = self.batch.len();
+        self.batch =
+            self.batch.drain(..).filter_map(|it| self.eraser.filter(it).transpose()).collect::<Result<_, _>>()?;
+        let erased = (count - self.batch.len()) as u64;
+        self.matched -= erased;
+        self.erased += erased;
+        Ok(())
+    }
+
     fn flush(&mut self) -> Result<(), DeadLetterError> {
+        self.follow_erasures()?;
         if self.batch.is_empty() {
             return Ok(());
         }
@@ -135,13 +160,14 @@ impl DeadLetterReplay<'_> {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let Self { after_import, replaced, .. } = *self;
+        let Self { after_import, replaced, erased, .. } = *self;
         let twice = (after_import > 0).then(|| format!(
             "{after_import} of the records lie in the time of an import; if its files have them too, they count twice, even with an `event_id`, and otherwise only while the event history or the topic has them; to settle that, import that time again with --from and --until"
         ));
         let left_out = (replaced > 0).then(|| format!(
             "{replaced} records are left out, because their time was imported after they had arrived; if the files lack one, select it with --partition and --offset"
         ));
-        twice.into_iter().chain(left_out).collect()
+        let erased = (erased > 0).then(|| format!("{erased} records are left out, because their keys were erased"));
+        twice.into_iter().chain(left_out).chain(erased).collect()
     }
 }

@@ -11,6 +11,8 @@ use redb::{Database, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, T
 const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");
 /// Leaves room for the headers in a page of redb.
 const BLOCK_BYTES: usize = 4000;
+/// What is copied at a time, in about a millisecond.
+const SLICE_BYTES: usize = 128 << 10;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
 /// Bit `n` stands for record `n` of the block.
@@ -74,11 +76,8 @@ impl RecordBlocks {
         }
         let mut smaller = Vec::new();
         if let Some(block) = table.get(first)? {
-            for (at, record) in split(block.value()).enumerate() {
-                let stays = live >> at & 1 == 1;
-                append(&mut smaller, if stays { record } else { &[] });
-                self.bytes -= if stays { 0 } else { record.len() as u64 };
-            }
+            smaller = only_live(block.value(), live);
+            self.bytes -= (block.value().len() - smaller.len()) as u64;
         }
         if live == 0 {
             table.remove(first)?;
@@ -92,6 +91,9 @@ impl RecordBlocks {
 
     /// The records with these ascending numbers; `None` if one is missing.
     pub(super) fn read(&mut self, numbers: &[u64]) -> Result<Option<Vec<Vec<u8>>>, redb::Error> {
+        if numbers.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
         let located = numbers.iter().map(|number| self.find(*number).map(|(first, _)| (first, number - first)));
         let Some(located) = located.collect::<Option<Vec<_>>>() else { return Ok(None) };
         let table = match &mut self.reading {
@@ -110,12 +112,52 @@ impl RecordBlocks {
         Ok(Some(records).filter(|records| records.len() == numbers.len()))
     }
 
+    /// Takes over the last blocks of `older`, without their removed records. Returns whether it has more.
+    pub(super) fn take_from(&mut self, older: &mut Self) -> Result<bool, redb::Error> {
+        self.reading = None;
+        let reading = older.database.begin_read()?;
+        let writing = self.database.begin_write()?;
+        let mut table = writing.open_table(BLOCKS)?;
+        let mut bytes = 0;
+        while bytes < SLICE_BYTES
+            && let Some((first, BlockRecords { live, .. })) = older.blocks.pop_last()
+        {
+            let stored = reading.open_table(BLOCKS)?;
+            let block = stored.get(first)?.ok_or_else(|| redb::Error::Corrupted("a block is missing".to_owned()))?;
+            let smaller = only_live(block.value(), live);
+            table.insert(first, &*smaller)?;
+            self.blocks.insert(first, BlockRecords { stored: live, live });
+            self.bytes += record_bytes(&smaller);
+            older.bytes -= record_bytes(block.value());
+            bytes += block.value().len();
+        }
+        drop(table);
+        writing.commit()?;
+        Ok(!older.blocks.is_empty())
+    }
+
+    pub(super) fn holds(&self, number: u64) -> bool {
+        self.find(number).is_some()
+    }
+
     /// The block of a record that is not removed.
     fn find(&self, number: u64) -> Option<(u64, BlockRecords)> {
         let (first, records) = self.blocks.range(..=number).next_back()?;
         let is_live = number - first < u64::BITS.into() && records.live >> (number - first) & 1 == 1;
         is_live.then_some((*first, *records))
     }
+}
+
+fn only_live(block: &[u8], live: u64) -> Vec<u8> {
+    let mut smaller = Vec::new();
+    for (at, record) in split(block).enumerate() {
+        append(&mut smaller, if live >> at & 1 == 1 { record } else { &[] });
+    }
+    smaller
+}
+
+fn record_bytes(block: &[u8]) -> u64 {
+    split(block).map(|record| record.len() as u64).sum()
 }
 
 fn append(block: &mut Vec<u8>, record: &[u8]) {

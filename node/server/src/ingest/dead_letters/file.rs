@@ -2,6 +2,9 @@
 //!
 //! The table `letters` has each [entry](super::entry) under its partition and its last offset. The entries of a
 //! partition never overlap, and a record that is read again replaces its dead letter. `replayed` has positions.
+//! `rewrite` removes dead letters after an erasure.
+
+mod rewrite;
 
 use std::path::Path;
 
@@ -9,8 +12,10 @@ use featuregrid_base::memory;
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId};
+use parking_lot::Mutex;
 use redb::{AccessGuard, Database, ReadableDatabase, ReadableTable, Table, TableDefinition};
 
+use self::rewrite::WrittenOffsets;
 use super::{DeadLetter, DeadLetterError, DeadLetterStore, entry};
 use crate::disk::database::{self, DatabaseFile};
 
@@ -23,6 +28,8 @@ pub struct DeadLetterFile {
     path: String,
     file: DatabaseFile,
     level: Box<dyn Fn() -> FormatLevel + Send + Sync>,
+    written_entries: Mutex<WrittenOffsets>,
+    written_marks: Mutex<WrittenOffsets>,
 }
 
 impl DeadLetterFile {
@@ -40,7 +47,13 @@ impl DeadLetterFile {
         };
         let opened = DatabaseFile::open(path, memory::share(256, CACHE_BYTES_MAX));
         match opened.and_then(|file| file.write(create_tables).map(|()| file)) {
-            Ok(file) => Ok(Self { path: path_text, file, level: Box::new(level) }),
+            Ok(file) => Ok(Self {
+                path: path_text,
+                file,
+                level: Box::new(level),
+                written_entries: Mutex::default(),
+                written_marks: Mutex::default(),
+            }),
             Err(error) => Err(file_error(path_text, error)),
         }
     }
@@ -70,7 +83,9 @@ impl DeadLetterFile {
                     table.insert((partition.0, *offset), ())?;
                 }
             }
-            database::commit(database, transaction)
+            database::commit(database, transaction)?;
+            self.written_marks.lock().add(dead_letters.iter().copied());
+            Ok(())
         };
         self.file.write(write).map_err(|error| file_error(self.path.clone(), error))
     }
@@ -95,7 +110,9 @@ impl DeadLetterStore for DeadLetterFile {
             let entries =
                 partitions.map(|letters| insert(&mut table, letters, (self.level)())).sum::<Result<_, _>>()?;
             drop(table);
-            database::commit(database, transaction).map(|()| entries)
+            database::commit(database, transaction)?;
+            self.written_entries.lock().add(dead_letters.iter().map(|it| (it.partition, it.offset)));
+            Ok(entries)
         };
         self.file.write(write).map_err(|error| file_error(self.path.clone(), error))
     }

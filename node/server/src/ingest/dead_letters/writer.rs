@@ -160,6 +160,7 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
             match error {
                 DeadLetterError::Topic(error) => error.report(&obstacle),
                 DeadLetterError::Damaged { .. } => obstacle.report(error.to_string(), "then restart"),
+                DeadLetterError::Schema(_) => obstacle.report(error.to_string(), "check the object store"),
                 DeadLetterError::File { path, error } => {
                     obstacle.report(format!("a write to {path}: {error}"), "check disk space and permissions");
                 }

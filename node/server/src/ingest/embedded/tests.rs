@@ -103,3 +103,32 @@ fn append_in_progress_does_not_block_reads() {
     assert_eq!(read.values().map(Vec::len).sum::<usize>(), 10);
     assert_eq!(log.ends().0.values().sum::<u64>(), 10);
 }
+
+#[test]
+fn rewrite_leaves_no_byte_of_a_record_and_loses_no_append() {
+    let folder = tempfile::tempdir().unwrap();
+    let has_key = || std::fs::read(folder.path().join("log.redb")).unwrap().windows(7).any(|it| it == b"7654321");
+    let log = open(folder.path());
+    log.append(&Vec::from_iter((0..100).chain([7_654_321]).map(append))).unwrap();
+    log.rewrite(&mut |_, _| anyhow::bail!("cancelled")).unwrap_err();
+    assert!(has_key());
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+
+    let mut expected = BTreeMap::new();
+    log.rewrite(&mut |_, record| {
+        if expected.is_empty() {
+            log.with_sources(2)?.append(&[append(101), NewRecord { source: SourceId(1), ..append(102) }])?;
+            expected = drain(&log, 0).0;
+        }
+        Ok((record.key == Some(b"u7654321")).then(Default::default))
+    })
+    .unwrap();
+    assert!(!has_key());
+    expected.values_mut().flatten().find(|row| row.1 == 7_654_321).unwrap().2 = None;
+    let later = log.append(&[append(105)]).unwrap()[0];
+    expected.entry(later.partition).or_default().push((later.offset, 105, None));
+    let topic = log.topic(later.partition);
+    drop(log);
+    let log = open(folder.path()).with_sources(2).unwrap();
+    assert_eq!((drain(&log, 0).0, log.topic(later.partition)), (expected, topic));
+}

@@ -96,6 +96,10 @@ impl TailCollector for NewestRecords {
             }
         });
         let Some(outcome) = outcome? else { return Ok(()) };
+        if is_erased(record, outcome, decoder) {
+            decoder.cut();
+            return Ok(());
+        }
         let payload = record.raw().and_then(|raw| raw.payload);
         let explanation = record.raw().and_then(|raw| decoder.explain(raw, outcome));
         let described = v1::RecentRecord {
@@ -113,6 +117,12 @@ impl TailCollector for NewestRecords {
         self.keep(partition, described);
         Ok(())
     }
+}
+
+/// The decoder does not skip a record with an unreadable payload, although its key or a header may tell whose it is.
+fn is_erased(record: &PastRecord<'_>, outcome: RecordOutcome, decoder: &mut RecordDecoder) -> bool {
+    let refused = record.raw().filter(|_| outcome.refusal().is_some());
+    decoder.erased().is_some() || refused.and_then(|raw| decoder.remains(raw)).is_some_and(|it| it.payload.is_none())
 }
 
 fn outcome_name(record: &PastRecord<'_>, outcome: RecordOutcome) -> &'static str {

@@ -61,7 +61,11 @@ pub(super) struct EventChecker(RecordDecoder);
 impl EventChecker {
     pub(super) fn new(plan: &Arc<Plan>, source: SourceId) -> Self {
         let partition = PartitionId::of(source, 0).unwrap_or_default();
-        Self(RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0)).without_row_view())
+        Self(
+            RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0))
+                .without_row_view()
+                .without_erasures(),
+        )
     }
 
     fn as_raw<'r>(&self, new: &'r NewRecord) -> RawRecord<'r> {
@@ -91,6 +95,9 @@ impl EventChecker {
         new: &mut NewRecord,
         mut inspect: impl FnMut(&ParsedRecord<'_>),
     ) -> Result<CheckedEvent, String> {
+        if let Some((name, _)) = new.headers.iter().find(|(name, _)| name.starts_with(RecordHeaders::ERASED)) {
+            return Err(format!("the header `{name}` is reserved for erased records; use another name"));
+        }
         let record = self.as_raw(new);
         let decoder = &mut self.0;
         let mut times: Option<(Timestamp, Timestamp)> = None;

@@ -1,0 +1,81 @@
+//! Removes erased entities from the eviction store, in slices (PROTOCOLS X R6).
+//!
+//! Each record from before the erasure is read, and reloaded if it has an erased page. Then the store copies the rest.
+
+use std::io;
+
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::limits::RELOAD_BATCH_MAX;
+use featuregrid_protocol::range::RangeId;
+
+use super::{BoundedShard, MemoryBound};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CleanupProgress {
+    More,
+    /// A range has not switched to the erasure, or a snapshot scan still needs the old records.
+    Waiting,
+    Done,
+}
+
+/// It stays with the shard, so a caller may stop after any slice.
+#[derive(Debug, Default)]
+pub(super) struct EvictionCleanup {
+    /// The erasure of the running cleanup, or else of the last one.
+    erasure: ControlIndex,
+    stage: CleanupStage,
+}
+
+#[derive(Debug, Default)]
+enum CleanupStage {
+    #[default]
+    Idle,
+    /// What is left to read.
+    Reading {
+        ranges: Vec<RangeId>,
+        hashes: Vec<KeyHash>,
+    },
+    Copying,
+}
+
+impl BoundedShard {
+    /// Runs the next slice of the cleanup for the erasures up to this one.
+    ///
+    /// # Errors
+    /// As [`BoundedShard::enforce_limit`].
+    pub fn clean(&mut self, erasure: ControlIndex) -> io::Result<CleanupProgress> {
+        let Self { shard, cleanup, bound: Some(MemoryBound { store, .. }), .. } = self else {
+            return Ok(CleanupProgress::Done);
+        };
+        match &mut cleanup.stage {
+            CleanupStage::Idle if cleanup.erasure >= erasure => return Ok(CleanupProgress::Done),
+            CleanupStage::Idle if !shard.has_switched_to(erasure) => return Ok(CleanupProgress::Waiting),
+            CleanupStage::Idle if !shard.has_ever_evicted() => cleanup.erasure = erasure,
+            CleanupStage::Idle => {
+                let stage = CleanupStage::Reading { ranges: shard.ranges().collect(), hashes: Vec::new() };
+                *cleanup = EvictionCleanup { erasure, stage };
+            }
+            CleanupStage::Reading { hashes, .. } if !hashes.is_empty() => {
+                let numbers = shard.evicted_records(hashes.drain(hashes.len().saturating_sub(RELOAD_BATCH_MAX)..));
+                let mut records = self.read(&numbers)?;
+                records.retain(|record| self.shard.has_erased_page(record));
+                self.shard.reload(records).map_err(io::Error::other)?;
+            }
+            CleanupStage::Reading { ranges, hashes } => match ranges.pop() {
+                Some(range) => *hashes = shard.evicted_before(range, cleanup.erasure),
+                None if shard.is_scanning_records() => return Ok(CleanupProgress::Waiting),
+                None => {
+                    store.write(&[], &shard.take_obsolete_records())?;
+                    cleanup.stage = CleanupStage::Copying;
+                }
+            },
+            CleanupStage::Copying => {
+                if !store.copy_slice()? {
+                    cleanup.stage = CleanupStage::Idle;
+                }
+            }
+        }
+        Ok(CleanupProgress::More)
+    }
+}

@@ -1,0 +1,63 @@
+//! Tells whether stored pages belong to some keys, for the verification of an erasure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use featuregrid_protocol::erasure::ErasureKey;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::row::packed_bytes;
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::snapshot::SnapshotPage;
+use featuregrid_protocol::table_log::RecordVersion;
+
+use super::InstallError;
+use super::install::decode_page;
+use super::layout::PlanLayout;
+use crate::decode::{RawRecord, RecordDecoder};
+use crate::entity::EntityPage;
+use crate::schemas::NeededSchema;
+
+pub struct PageOwners {
+    layout: PlanLayout,
+    /// For the records in row views.
+    decoders: BTreeMap<SourceId, RecordDecoder>,
+}
+
+impl PageOwners {
+    /// For pages that follow `plan`.
+    #[must_use]
+    pub fn new(plan: &Plan, keys: &[ErasureKey]) -> Self {
+        Self { layout: PlanLayout::new(Arc::new(plan.searching(keys))), decoders: BTreeMap::new() }
+    }
+
+    /// By a part of its key, or in a row view also by its record.
+    pub fn is_of_keys<E: From<InstallError>>(
+        &mut self,
+        range: RangeId,
+        page: &SnapshotPage,
+        schema: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
+    ) -> Result<bool, E> {
+        let plan = &self.layout.plan;
+        let view = plan.all_views().find(|view| view.id == page.view);
+        let view = view.ok_or(InstallError::Unknown { range, view: page.view, ladder: page.ladder })?;
+        let has_key = plan.erases_entity(view, &page.key, ControlIndex(0));
+        if has_key || !view.is_row_view() {
+            return Ok(has_key);
+        }
+        let (ladder, mut memory) = decode_page(range, &self.layout, page)?;
+        let row = EntityPage::open(&self.layout.shapes[ladder], &mut memory);
+        let Some(current) = row.versions().last().filter(|it| !it.words.is_empty()) else { return Ok(false) };
+        let version = RecordVersion::decode(&packed_bytes(current.words));
+        let version = version.map_err(|damaged| InstallError::Damaged { range, damaged })?;
+        let decoder = self.decoders.entry(view.source).or_insert_with(|| {
+            let partition = PartitionId::of_table(view.source);
+            RecordDecoder::without_views(Arc::clone(plan), partition, PartitionPosition::start(0))
+        });
+        let record = RawRecord::from(&version.record);
+        decoder.load_schemas(&record, schema)?;
+        Ok(decoder.erasure_of(&record).is_some())
+    }
+}

@@ -1,0 +1,210 @@
+//! Decides what remains of each record of a topic in the embedded log (PROTOCOLS X R6).
+//!
+//! A source of events and several tables may read the same records. With `row_key`, an erased record may have replaced
+//! one that stays, and a deletion may not tell whose row it ends. So such a topic is surveyed before it is rewritten.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{PartitionId, SourceId, TopicId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::table_log::TableRecord;
+use featuregrid_protocol::time::Timestamp;
+
+use super::topic_decoder::TopicDecoder;
+use crate::decode::{ChangedRow, DeadReason, RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
+use crate::schemas::NeededSchema;
+
+pub struct TopicEraser {
+    plan: Arc<Plan>,
+    /// Empty unless the partitions are those of a source of events.
+    events: BTreeMap<PartitionId, RecordDecoder>,
+    tables: Vec<TableOfTopic>,
+}
+
+/// A reading of the whole topic before its rewrite. With two, only the rows of erased records are in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TopicSurvey {
+    ErasedRows,
+    SharedRows,
+}
+
+struct TableOfTopic {
+    loader: TopicDecoder,
+    /// One for each format that the table has had, newest first. No offset of the topic tells when it changed.
+    decoders: Vec<RecordDecoder>,
+    /// The index of the decoder of the current record.
+    format: usize,
+    /// With `row_key`, the rows that have an erased record.
+    erased_rows: BTreeSet<Vec<u8>>,
+    /// Those of them that also have a version that stays.
+    shared_rows: BTreeSet<Vec<u8>>,
+}
+
+impl TopicEraser {
+    /// `tables` are all that read the topic. `plan` must have the earlier formats of its sources.
+    #[must_use]
+    pub fn new(plan: &Arc<Plan>, topic: TopicId, tables: &[SourceId]) -> Self {
+        let tables = tables.iter().map(|table| TableOfTopic::new(plan, *table, topic)).collect();
+        Self { plan: Arc::clone(plan), events: BTreeMap::new(), tables }
+    }
+
+    /// Those that must precede [`Self::remains`], in their order.
+    #[must_use]
+    pub fn surveys(&self) -> &'static [TopicSurvey] {
+        let has_row_key = self.tables.iter().any(|table| table.loader.row_header.is_some());
+        if has_row_key { &[TopicSurvey::ErasedRows, TopicSurvey::SharedRows] } else { &[] }
+    }
+
+    /// Loads the schemas of a record. It must precede each other call with that record.
+    pub fn prepare<E>(
+        &mut self,
+        partition: PartitionId,
+        record: &RawRecord<'_>,
+        mut get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
+    ) -> Result<(), E> {
+        if !self.plan.has_segments(partition.source()) {
+            let create = || decoder(Arc::clone(&self.plan), partition).of_log();
+            self.events.entry(partition).or_insert_with(create).load_schemas(record, &mut get)?;
+        }
+        self.tables.iter_mut().try_for_each(|table| table.prepare(record, &mut get))
+    }
+
+    /// Whether the record is from before an erasure of one of its keys. It stays if it has arrived during that erasure,
+    /// so that one of its sources counts it as later.
+    pub fn is_erased(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
+        let mut before = None;
+        let mut after = None;
+        let mut note = |index, precedes: bool, decoder: &RecordDecoder| match precedes {
+            true => before = before.max(Some(index)),
+            false if decoder.source_plan().past.is_pending => {}
+            false => after = after.max(Some(index)),
+        };
+        if let Some(decoder) = self.events.get_mut(&partition)
+            && let Some(erasure) = decoder.erasure_of(record)
+        {
+            note(erasure.index, decoder.remains(record).is_some(), decoder);
+        }
+        for TableOfTopic { loader, decoders, format, .. } in &mut self.tables {
+            let decoder = &mut decoders[*format];
+            if let Some(erasure) = decoder.erasure_of(&record.with_content(&record.without_loader_headers())) {
+                note(erasure.index, loader.precedes(&erasure, partition.number(), record), decoder);
+            }
+        }
+        before > after && !record.is_erased()
+    }
+
+    pub fn survey(&mut self, survey: TopicSurvey, partition: PartitionId, record: &RawRecord<'_>) {
+        let is_erased = record.is_erased() || self.is_erased(partition, record);
+        if is_erased != (survey == TopicSurvey::ErasedRows) {
+            return;
+        }
+        for table in &mut self.tables {
+            let Some(row) = table.changed_row(record) else { continue };
+            if is_erased {
+                table.erased_rows.insert(row.key);
+            } else if !row.is_deleted && table.erased_rows.contains(&row.key) {
+                table.shared_rows.insert(row.key);
+            }
+        }
+    }
+
+    /// What takes the place of a record; `None` if it stays as it is.
+    pub fn remains(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> Option<TableRecord> {
+        if !(record.is_erased() || self.is_erased(partition, record) || self.deletes_erased_row(partition, record)) {
+            return None;
+        }
+        let mut remains = TableRecord::default();
+        match self.events.get_mut(&partition).filter(|_| !record.is_erased()) {
+            Some(decoder) => remains = decoder.remains_of_any(record),
+            None => {
+                remains
+                    .add_header(RecordHeaders::ERASED, record.headers.last(RecordHeaders::ERASED).unwrap_or_default());
+            }
+        }
+        for table in &mut self.tables {
+            let shared = table.changed_row(record).filter(|row| table.shared_rows.contains(&row.key));
+            if let Some((name, row)) = table.loader.row_header.clone().zip(shared) {
+                remains.add_header(name, row.key);
+            }
+        }
+        Some(remains)
+    }
+
+    /// Whether all that the record does is to delete a row of which no version stays.
+    fn deletes_erased_row(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
+        let Some(last) = self.plan.erasures.all().last() else { return false };
+        let is_event = record.payload.is_some() && self.events.contains_key(&partition);
+        let is_needless = |table: &mut TableOfTopic| {
+            table.loader.precedes(last, partition.number(), record)
+                && table.changed_row(record).is_some_and(|ChangedRow { key, is_deleted, .. }| {
+                    is_deleted && table.erased_rows.contains(&key) && !table.shared_rows.contains(&key)
+                })
+        };
+        !is_event && !self.tables.is_empty() && self.tables.iter_mut().all(is_needless)
+    }
+}
+
+impl TableOfTopic {
+    fn new(plan: &Arc<Plan>, table: SourceId, topic: TopicId) -> Self {
+        let at = usize::from(table.0);
+        let earlier = plan.sources[at].past.earlier_formats.iter().rev().map(|earlier| &earlier.format);
+        let decoders = std::iter::once(&plan.sources[at].format).chain(earlier).map(|format| {
+            let mut plan = Plan::clone(plan);
+            plan.sources[at].format = format.clone();
+            plan.sources[at].past.earlier_formats.clear();
+            decoder(Arc::new(plan), PartitionId::of_table(table)).without_erasures()
+        });
+        Self {
+            loader: TopicDecoder::new(plan, table, topic, Timestamp::MAX),
+            decoders: decoders.collect(),
+            format: 0,
+            erased_rows: BTreeSet::new(),
+            shared_rows: BTreeSet::new(),
+        }
+    }
+
+    /// Selects the newest format in which the record is valid.
+    fn prepare<E>(
+        &mut self,
+        record: &RawRecord<'_>,
+        mut get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
+    ) -> Result<(), E> {
+        let oldest = self.decoders.len() - 1;
+        for (format, decoder) in self.decoders.iter_mut().enumerate() {
+            self.format = format;
+            decoder.load_schemas(&RawRecord { offset: decoder.position().next, ..*record }, &mut get)?;
+            if format == oldest || classify(decoder, record) != Some(RecordOutcome::Dead(DeadReason::Undecodable)) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` without `row_key`.
+    fn changed_row(&mut self, record: &RawRecord<'_>) -> Option<ChangedRow> {
+        let header = self.loader.row_header.as_ref()?;
+        if record.is_erased() {
+            let key = record.headers.last(header)?.to_vec();
+            return Some(ChangedRow { key, is_deleted: true, since: record.log_timestamp, is_linked: false });
+        }
+        let decoder = &mut self.decoders[self.format];
+        classify(decoder, record);
+        decoder.changed_row().cloned()
+    }
+}
+
+fn decoder(plan: Arc<Plan>, partition: PartitionId) -> RecordDecoder {
+    RecordDecoder::without_views(plan, partition, PartitionPosition::start(0))
+}
+
+/// As the loader would.
+fn classify(decoder: &mut RecordDecoder, record: &RawRecord<'_>) -> Option<RecordOutcome> {
+    let content = record.without_loader_headers();
+    decoder.record(&RawRecord { offset: decoder.position().next, ..record.with_content(&content) })
+}
+
+#[cfg(test)]
+mod tests;

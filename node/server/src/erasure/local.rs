@@ -1,0 +1,110 @@
+//! Removes erased records from the data folder of this node (PROTOCOLS X R6).
+//!
+//! `log` applies a plan to the embedded log, and `search` looks for keys in all that the node has.
+
+mod log;
+mod search;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use featuregrid_base::background;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_protocol::erasure::Erasure;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
+
+use self::log::LogEraser;
+use crate::disk::DataDir;
+use crate::ingest::dead_letters::erasure::{DeadLetterEraser, ErasingLetters};
+use crate::ingest::dead_letters::file::DeadLetterFile;
+use crate::services::NodeServices;
+
+/// After this time, a shard that still waits for its switch or for a snapshot is reported.
+const SHARD_WAIT: Duration = Duration::from_secs(60);
+
+#[derive(Clone)]
+pub(crate) struct LocalData {
+    pub(crate) services: Arc<NodeServices>,
+    pub(crate) data: Arc<DataDir>,
+    pub(crate) dead_letters: Arc<ErasingLetters>,
+    /// With a dead-letter topic, it may still have those of earlier starts.
+    pub(crate) dead_letter_file: Arc<DeadLetterFile>,
+}
+
+impl LocalData {
+    /// Removes the records of the erasures up to this one. The local replicas, all manifests and the history must
+    /// have passed it, because other entities need these records until then.
+    pub(crate) async fn clean(&self, erasure: ControlIndex) -> Result<(), ClassifiedError> {
+        let history = self.services.plans.wait_for(erasure).await;
+        let marked = std::fs::read_to_string(self.data.last_erasure()).unwrap_or_default();
+        if history.latest().plan.erasures.all().iter().any(|it| it.index >= erasure && mark(it) == marked) {
+            return Ok(());
+        }
+        let plan = history.plan(erasure).cloned();
+        let plan = plan.ok_or_else(|| ClassifiedError::internal(format!("erasure {erasure} was not activated")))?;
+        self.clean_shards(erasure).await?;
+        let this = self.clone();
+        let cleaned = background::run_cancellable(move |is_cancelled| this.clean_files(&plan, is_cancelled));
+        cleaned.await.map_err(ClassifiedError::internal)?
+    }
+
+    /// One at a time, because each needs disk space for a copy.
+    async fn clean_shards(&self, erasure: ControlIndex) -> Result<(), ClassifiedError> {
+        for shard in self.services.router.handles() {
+            let mut backoff = RetryPolicy::TRANSITION.backoff();
+            let mut deadline = None;
+            while !shard.clean(erasure).await.map_err(ClassifiedError::unavailable)? {
+                if !backoff.pause_before(*deadline.get_or_insert_with(|| Instant::now() + SHARD_WAIT)).await {
+                    let why = "a shard has not reached the erasure, or is taking snapshots; see `featuregrid status`";
+                    return Err(ClassifiedError::unavailable(why));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn clean_files(&self, plan: &Plan, is_cancelled: &AtomicBool) -> Result<(), ClassifiedError> {
+        let NodeServices { plans, objects, log, .. } = &*self.services;
+        let Some(erasure) = plan.erasures.all().last() else { return Ok(()) };
+
+        self.dead_letters.await_write();
+        let mut eraser = DeadLetterEraser::new(plan, &plans.history(), objects);
+        self.dead_letter_file.rewrite(|it| check(is_cancelled).and_then(|()| Ok(eraser.filter(it)?)))?;
+
+        if let Some(log) = log.local() {
+            LogEraser::new(&self.services, plan, is_cancelled)?.rewrite(log)?;
+        }
+
+        let cache = self.data.parts();
+        let cleared = match objects.snapshot_cache() {
+            Some(open) => open.clear(erasure.index),
+            // An earlier start had other settings.
+            None if cache.exists() => std::fs::remove_file(&cache),
+            None => Ok(()),
+        };
+        // The removal must be durable before the mark is. A lost or torn mark only repeats the work.
+        let synced = cleared.and_then(|()| std::fs::File::open(self.data.folder())?.sync_all());
+        synced.map_err(|error| disk_error(&cache, &error))?;
+        let path = self.data.last_erasure();
+        std::fs::write(&path, mark(erasure)).map_err(|error| disk_error(&path, &error))
+    }
+}
+
+/// In a restored store, another erasure may get the same index.
+fn mark(erasure: &Erasure) -> String {
+    format!("{} {}\n", erasure.index.0, erasure.request.time.0)
+}
+
+fn check(is_cancelled: &AtomicBool) -> anyhow::Result<()> {
+    anyhow::ensure!(!is_cancelled.load(Ordering::Relaxed), "cancelled");
+    Ok(())
+}
+
+fn disk_error(path: &Path, error: &io::Error) -> ClassifiedError {
+    ClassifiedError::unavailable(format!("{}: {error}; check disk space and permissions", path.display()))
+}

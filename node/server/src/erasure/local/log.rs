@@ -1,0 +1,70 @@
+//! Applies the erasures of a plan to the records of the embedded log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::tables::TopicEraser;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::log::{LocalLog, LogError};
+use featuregrid_files::schemas::OfflineSchemas;
+use featuregrid_protocol::ids::{PartitionId, SourceId, TopicId};
+use featuregrid_protocol::plan::Plan;
+
+use super::check;
+use crate::services::NodeServices;
+
+pub(super) struct LogEraser<'a> {
+    /// By the source that has the partitions.
+    topics: BTreeMap<SourceId, TopicEraser>,
+    schemas: OfflineSchemas,
+    is_cancelled: &'a AtomicBool,
+}
+
+impl<'a> LogEraser<'a> {
+    pub(super) fn new(services: &NodeServices, plan: &Plan, is_cancelled: &'a AtomicBool) -> Result<Self, LogError> {
+        let plan = Arc::new(services.plans.history().with_earlier_formats(plan));
+        let mut tables: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
+        let mut topic = TopicId::default();
+        for id in (0..plan.sources.len() as u16).map(SourceId) {
+            tables.entry(id).or_default();
+            if plan.is_table(id) {
+                let (log, holder) = services.table_sources.producer(&plan, id)?;
+                topic = log.topic(PartitionId::of_table(holder));
+                tables.entry(holder).or_default().push(id);
+            }
+        }
+        Ok(Self {
+            topics: tables.iter().map(|(id, tables)| (*id, TopicEraser::new(&plan, topic, tables))).collect(),
+            schemas: OfflineSchemas::new(Some(Arc::clone(&services.objects)), None),
+            is_cancelled,
+        })
+    }
+
+    /// The eraser of a record, ready for it; `None` for a source that was added after the plan.
+    pub(super) fn prepare(
+        &mut self,
+        partition: PartitionId,
+        record: &RawRecord<'_>,
+    ) -> anyhow::Result<Option<&mut TopicEraser>> {
+        check(self.is_cancelled)?;
+        let Some(topic) = self.topics.get_mut(&partition.source()) else { return Ok(None) };
+        topic.prepare(partition, record, |needed| self.schemas.get(needed))?;
+        Ok(Some(topic))
+    }
+
+    pub(super) fn rewrite(mut self, log: &dyn LocalLog) -> Result<(), ClassifiedError> {
+        let surveys = self.topics.iter().flat_map(|(source, topic)| topic.surveys().iter().map(|it| (*source, *it)));
+        for (source, survey) in Vec::from_iter(surveys) {
+            let surveyed = log.for_each(source, &mut |partition, record| {
+                self.prepare(partition, record)?.into_iter().for_each(|topic| topic.survey(survey, partition, record));
+                Ok(())
+            });
+            surveyed.map_err(|error| ClassifiedError::of(&error))?;
+        }
+        Ok(log.rewrite(&mut |partition, record| {
+            Ok(self.prepare(partition, record)?.and_then(|topic| topic.remains(partition, record)))
+        })?)
+    }
+}

@@ -1,0 +1,163 @@
+//! Looks for keys in the state, the dead-letter file, the embedded log and the snapshot cache of this node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use anyhow::{Context as _, ensure};
+use featuregrid_actors::shard::{PageOwners, RangeSnapshot};
+use featuregrid_base::background;
+use featuregrid_erasure::{ErasureFindings, MentionSearch};
+use featuregrid_files::schemas::OfflineSchemas;
+use featuregrid_protocol::erasure::ErasureKey;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::snapshot::SnapshotPage;
+
+use super::log::LogEraser;
+use super::{LocalData, check};
+use crate::ingest::dead_letters::erasure::DeadLetterEraser;
+use crate::ingest::dead_letters::{DeadLetter, DeadLetterStore as _};
+
+const DEAD_LETTERS: &str = "dead letters";
+const LOG: &str = "log";
+const CACHE: &str = "snapshot cache";
+
+struct LocalSearch<'a> {
+    local: &'a LocalData,
+    keys: &'a [ErasureKey],
+    is_cancelled: &'a AtomicBool,
+    plan: Arc<Plan>,
+    mentions: MentionSearch,
+    schemas: OfflineSchemas,
+    findings: ErasureFindings,
+}
+
+impl LocalData {
+    /// All that the keys have now, also from after an erasure.
+    pub(crate) async fn search(&self, keys: &[ErasureKey]) -> ErasureFindings {
+        let local = self.clone();
+        let keys = keys.to_vec();
+        let searched =
+            background::run_cancellable(move |is_cancelled| LocalSearch::new(&local, &keys, is_cancelled).run());
+        searched.await.unwrap_or_else(|error| ErasureFindings {
+            problems: vec![self.place(&format!("the search failed: {error}"))],
+            ..ErasureFindings::default()
+        })
+    }
+
+    fn place(&self, what: &str) -> String {
+        let name = self.services.cluster_members.as_ref().map_or("0", |members| members.name());
+        format!("node {name}: {what}")
+    }
+}
+
+impl<'a> LocalSearch<'a> {
+    fn new(local: &'a LocalData, keys: &'a [ErasureKey], is_cancelled: &'a AtomicBool) -> Self {
+        Self {
+            local,
+            keys,
+            is_cancelled,
+            plan: local.services.plans.latest(),
+            mentions: MentionSearch::new(keys),
+            schemas: OfflineSchemas::new(Some(Arc::clone(&local.services.objects)), None),
+            findings: ErasureFindings::default(),
+        }
+    }
+
+    fn run(mut self) -> ErasureFindings {
+        let results =
+            [("state", self.state()), (DEAD_LETTERS, self.dead_letters()), (LOG, self.log()), (CACHE, self.cache())];
+        for (what, result) in results {
+            self.findings.problems.extend(result.err().map(|error| format!("{}: {error:#}", self.local.place(what))));
+        }
+        self.findings
+    }
+
+    fn count(&mut self, what: &str, is_found: bool, is_mentioned: impl FnOnce(&MentionSearch) -> bool) {
+        if is_found {
+            self.findings.add_found(self.local.place(what), 1);
+        } else if is_mentioned(&self.mentions) {
+            self.findings.add_mentions(self.local.place(what), 1);
+        }
+    }
+
+    /// Counts each entity one time, whatever its ladders are. Its pages must be adjacent.
+    fn count_pages<'p>(
+        &mut self,
+        what: &str,
+        owners: &mut PageOwners,
+        range: RangeId,
+        pages: impl Iterator<Item = &'p SnapshotPage>,
+    ) -> anyhow::Result<()> {
+        check(self.is_cancelled)?;
+        for entity in Vec::from_iter(pages).chunk_by(|one, other| one.view == other.view && one.key == other.key) {
+            let is_found = owners.is_of_keys(range, entity[0], |needed| self.schemas.get(needed))?;
+            self.count(what, is_found, |it| entity.iter().any(|page| it.is_in(&page.key) || it.is_in(&page.bytes)));
+        }
+        Ok(())
+    }
+
+    fn state(&mut self) -> anyhow::Result<()> {
+        let services = &self.local.services;
+        ensure!(services.router.replicas().view().is_restored(), "it is still being restored; try again");
+        let plan = Arc::clone(&self.plan);
+        let mut owners = PageOwners::new(&plan, self.keys);
+        for shard in services.router.handles() {
+            for range in services.runtime.block_on(shard.status())?.ranges.into_keys() {
+                let pages = services.runtime.block_on(shard.all_pages(range))?;
+                let is_known = |page: &SnapshotPage| plan.all_views().any(|view| view.id == page.view);
+                ensure!(pages.iter().all(is_known), "the definitions have changed during the search; try again");
+                for view in plan.all_views() {
+                    let own = pages.iter().filter(|page| page.view == view.id);
+                    self.count_pages(&format!("state of {}", view.name), &mut owners, range, own)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn dead_letters(&mut self) -> anyhow::Result<()> {
+        let LocalData { services, dead_letter_file, .. } = self.local;
+        let mut eraser =
+            DeadLetterEraser::new(&self.plan.searching(self.keys), &services.plans.history(), &services.objects);
+        let mut count = |dead_letter: DeadLetter| {
+            let is_found = eraser.remains(&dead_letter)?.is_some();
+            self.count(DEAD_LETTERS, is_found, |mentions| mentions.is_in_record(&dead_letter.as_record()));
+            check(self.is_cancelled)
+        };
+        let mut counted = Ok(());
+        dead_letter_file.for_each(&mut |dead_letter| {
+            counted = count(dead_letter);
+            counted.is_ok()
+        })?;
+        counted
+    }
+
+    fn log(&mut self) -> anyhow::Result<()> {
+        let services = &self.local.services;
+        let Some(log) = services.log.local() else { return Ok(()) };
+        let mut eraser = LogEraser::new(services, &self.plan.searching(self.keys), self.is_cancelled)?;
+        (0..self.plan.sources.len() as u16).map(SourceId).try_for_each(|source| {
+            log.for_each(source, &mut |partition, record| {
+                let is_found = eraser.prepare(partition, record)?.is_some_and(|it| it.is_erased(partition, record));
+                self.count(LOG, is_found, |mentions| mentions.is_in_record(record));
+                Ok(())
+            })
+        })
+    }
+
+    fn cache(&mut self) -> anyhow::Result<()> {
+        let services = &self.local.services;
+        let mut owners = BTreeMap::new();
+        for part in services.objects.snapshot_cache().into_iter().flat_map(|cache| cache.parts()) {
+            let RangeSnapshot { head, pages } = RangeSnapshot::decode(&part)?;
+            let history = services.plans.history();
+            let plan = history.plan(head.index).context("it has a part of another cluster; delete parts.redb")?;
+            let owners = owners.entry(head.index).or_insert_with(|| PageOwners::new(plan, self.keys));
+            self.count_pages(CACHE, owners, head.range, pages.iter())?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,118 @@
+//! Reads all records of the embedded log, and replaces some of them in a copy of its file.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use featuregrid_actors::decode::{RawRecord, RecordHeaders};
+use featuregrid_base::log::{LocalLog, LogError, NewRecord, VisitRecord};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::table_log::TableRecord;
+use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, TableError};
+
+use super::{EmbeddedConsumer, EmbeddedLog, META, VERSION_WITH_HEADERS, layout, table, table_name, unavailable};
+use crate::disk::database;
+
+/// Of one transaction. The commits of pushes share the disk with its commit.
+const COMMIT_BYTES: usize = 32 << 20;
+
+struct LogCopy<'a, 'f> {
+    /// Per source.
+    partitions: u32,
+    next: BTreeMap<PartitionId, Offset>,
+    replace: &'a mut VisitRecord<'f, Option<TableRecord>>,
+}
+
+impl LocalLog for EmbeddedLog {
+    fn for_each(&self, source: SourceId, visit: &mut VisitRecord<'_, ()>) -> anyhow::Result<()> {
+        for (partition, end) in self.ends().0.into_iter().filter(|(partition, _)| partition.source() == source) {
+            let mut next = 0;
+            while next < end {
+                let mut visited = Ok(());
+                let take = |record: RawRecord<'_>| {
+                    if visited.is_ok() {
+                        visited = visit(partition, &record);
+                    }
+                };
+                let read = self.shared.file.read(|file| EmbeddedConsumer::read(file, partition, next..end, take));
+                next = read.map_err(|error| self.failed(&error))?;
+                visited?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rewrite(&self, replace: &mut VisitRecord<'_, Option<TableRecord>>) -> Result<(), LogError> {
+        let mut copy = LogCopy { partitions: self.shared.partitions, next: BTreeMap::new(), replace };
+        self.shared.file.replace(|old, new| copy.pass(old, new)).map_err(|error| self.failed(&error))
+    }
+}
+
+impl EmbeddedLog {
+    fn failed(&self, error: &redb::Error) -> LogError {
+        unavailable(&format!("log file {}", self.shared.name), error)
+    }
+}
+
+impl LogCopy<'_, '_> {
+    fn pass(&mut self, old: &Database, new: &Database) -> Result<usize, redb::Error> {
+        let reading = old.begin_read()?;
+        let mut all = 0;
+        loop {
+            let bytes = self.commit_next(&reading, new)?;
+            all += bytes;
+            if bytes < COMMIT_BYTES {
+                return Ok(all);
+            }
+        }
+    }
+
+    fn commit_next(&mut self, reading: &ReadTransaction, new: &Database) -> Result<usize, redb::Error> {
+        let writing = new.begin_write()?;
+        let mut meta = writing.open_table(META)?;
+        for entry in reading.open_table(META)?.iter()? {
+            let (name, value) = entry?;
+            meta.insert(name.value(), value.value())?;
+        }
+        meta.insert("version", VERSION_WITH_HEADERS.to_le_bytes().as_slice())?;
+        drop(meta);
+
+        let mut bytes = 0;
+        let count = self.partitions;
+        // The file may have more sources than this process has asked for.
+        for partition in (0..).map_while(|at: u32| PartitionId::of(SourceId((at / count) as u16), at % count)) {
+            let name = table_name(partition);
+            let rows = match reading.open_table(table(&name)) {
+                Err(TableError::TableDoesNotExist(_)) => break,
+                opened => opened?,
+            };
+            let mut copied = writing.open_table(table(&name))?;
+            let mut rows = rows.range(self.next.get(&partition).copied().unwrap_or(0)..)?;
+            while bytes < COMMIT_BYTES
+                && let Some((offset, stored)) = rows.next().transpose()?
+            {
+                let replaced = self.replacement(partition, offset.value(), stored.value())?;
+                copied.insert(offset.value(), replaced.as_deref().unwrap_or(stored.value()))?;
+                self.next.insert(partition, offset.value() + 1);
+                bytes += stored.value().len();
+            }
+        }
+        database::commit(new, writing).map(|()| bytes)
+    }
+
+    fn replacement(
+        &mut self,
+        partition: PartitionId,
+        offset: Offset,
+        stored: &[u8],
+    ) -> Result<Option<Vec<u8>>, redb::Error> {
+        let (record, headers) = layout::decode(offset, stored).ok_or_else(|| super::truncated(partition, offset))?;
+        let content = (self.replace)(partition, &RawRecord { headers: RecordHeaders::new(&headers), ..record });
+        let content = content.map_err(|error| io::Error::other(format!("{error:#}")))?;
+        Ok(content.map(|TableRecord { key, payload, headers }| {
+            let RawRecord { log_timestamp: timestamp, admit, .. } = record;
+            let mut bytes = Vec::new();
+            layout::encode(&NewRecord { key, payload, headers, timestamp, admit, ..NewRecord::default() }, &mut bytes);
+            bytes
+        }))
+    }
+}

@@ -11,7 +11,7 @@ WRAPPER = """#!/usr/bin/env bash
 case " $1 " in " get ") set -- "$@" {deadline} ;; esac
 case " $* " in
   *" --address "*) ;;
-  " get "* | " push "* | " status "* | " dlq "* | " snapshot "*) set -- "$@" --address {address} ;;
+  " get "* | " push "* | " status "* | " dlq "* | " snapshot "* | " erase "*) set -- "$@" --address {address} ;;
   " apply "* | " plan "* | " import "* | " usage "* | " tables "*) set -- "$@" --address {address} ;;
 esac
 exec {program} "$@"

@@ -193,7 +193,7 @@ impl FeatureProfile {
         let number = match value.measured {
             MeasuredValue::Number(number) => number,
             MeasuredValue::TextHash(hash) => {
-                self.details.texts.add((hash >> 32) as u32, weight);
+                self.details.texts.add(upper_half(hash), weight);
                 (hash % TEXT_BUCKETS) as f64
             }
             MeasuredValue::Vector(vector) => {
@@ -211,6 +211,17 @@ impl FeatureProfile {
         self.values.merge(&other.values);
         self.details.texts.merge(&other.details.texts);
         self.details.vectors.merge(&other.details.vectors);
+    }
+
+    /// All that a profile can have of a text.
+    #[must_use]
+    pub fn text_hash(text: &str) -> u32 {
+        upper_half(xxh3_64(text.as_bytes()))
+    }
+
+    /// The [`Self::text_hash`] of some of its values.
+    pub fn text_hashes(&self) -> impl Iterator<Item = u32> {
+        self.details.texts.hashes()
     }
 
     /// For texts and vectors: false if some values were stored below format level 4.
@@ -252,6 +263,10 @@ impl FeatureProfile {
             && self.details.vectors.is_consistent()
             && self.values.total() <= self.rows()
     }
+}
+
+fn upper_half(hash: u64) -> u32 {
+    (hash >> 32) as u32
 }
 
 /// A feature under one definition.

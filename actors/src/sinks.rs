@@ -29,6 +29,7 @@ mod status;
 pub use self::command::{
     DeliveryOutcome, RangeGrant, SinkBatch, SinkCommand, SinkError, SinkReply, SinkTicket, SinkTransaction,
 };
+pub use self::dead_letters::is_erased_dead_letter;
 pub use self::engine::{SinkEngine, SinkEnvironment};
 pub use self::evaluator::{RangeEvaluation, RangeTask, SinkEvaluator, TriggerOutcome, including_time};
 pub use self::feed::{SinkFeed, SourcePartition, TriggerChunk};

@@ -1,8 +1,11 @@
 //! Erasures, which remove the entities and the earlier records of some keys (PROTOCOLS X).
 //!
 //! The control log has a digest of each key, and every later plan has all of them in a `list`.
+//! `progress` has the stored records of the work in the background.
 
 mod list;
+pub mod rewritten;
+mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 pub use self::list::ErasureList;
+pub use self::progress::{ErasureProgress, NodeErasureProgress};
 use crate::ids::{ControlIndex, Offset, SourceId, TopicId};
 use crate::position::OffsetVector;
 use crate::time::Timestamp;

@@ -38,6 +38,10 @@ impl TextProfile {
         self.bound();
     }
 
+    pub(super) fn hashes(&self) -> impl Iterator<Item = u32> {
+        self.frequent.keys().chain(self.sample.keys()).copied()
+    }
+
     fn bound(&mut self) {
         while self.frequent.len() > TEXTS_MAX {
             let least = self.frequent.values().copied().min().unwrap_or(0);

@@ -95,6 +95,12 @@ impl HistorySegment {
         self.interpreter.advance_towards(next, later);
     }
 
+    /// The visibility time of the last event.
+    #[must_use]
+    pub fn applied_at(&self) -> Timestamp {
+        self.to.applied
+    }
+
     /// The first unprocessed offset.
     #[must_use]
     pub fn next(&self) -> Offset {

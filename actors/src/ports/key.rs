@@ -28,6 +28,8 @@
 //! derived/00003/0000001/00000000000000012345   the same for partition 1 of the derived source 3
 //! lookups/enriched/5f1c09a2d4e3b876       lookups that a fill has computed
 //! lookups/enriched/fill-00000000000000000007   lists those that count after the fill of entry 7
+//! erasure/progress                        up to which erasure snapshots and objects are done
+//! erasure/node/0000000002                 the same for the replicas and the data folder of node 2
 //! copy/record                             in a copy of a store: whether it is complete
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
@@ -102,6 +104,10 @@ pub enum ObjectKey {
     HealthReference,
     /// When features were last read.
     Usage,
+    /// How far erasures have got in the store.
+    ErasureProgress,
+    /// How far they have got on a node.
+    NodeErasure(NodeId),
     /// Written by `featuregrid store copy`.
     CopyRecord,
 }
@@ -138,6 +144,7 @@ pub enum ObjectPrefix {
     /// The blocks and the indexes of all fills.
     Lookups,
     Health,
+    NodeNames,
 }
 
 impl ObjectKey {
@@ -180,7 +187,22 @@ impl ObjectKey {
         )
     }
 
-    /// Whether the object keeps its content for as long as it exists.
+    /// Whether an erasure may replace the object under its name.
+    #[must_use]
+    pub fn is_erasable(&self) -> bool {
+        matches!(
+            self,
+            Self::History(_)
+                | Self::Import(_, _, Some(_))
+                | Self::Segment(..)
+                | Self::DerivedSegment(..)
+                | Self::LookupBlock(..)
+                | Self::SinkFile(..)
+                | Self::SinkDeadLetters(..)
+        )
+    }
+
+    /// Whether the object keeps its content for as long as it exists, apart from [erasures](Self::is_erasable).
     #[must_use]
     pub fn is_write_once(&self) -> bool {
         matches!(
@@ -277,6 +299,8 @@ impl ObjectKey {
                     None => Self::LookupBlock(source.into(), BlockId(u64::from_str_radix(object, 16).ok()?)),
                 }
             }
+            "erasure" if name == "progress" => Self::ErasureProgress,
+            "erasure" => Self::NodeErasure(NodeId(name.strip_prefix("node/")?.parse().ok()?)),
             "usage" if name == "reads" => Self::Usage,
             "health" if name == "reference" => Self::HealthReference,
             "health" => {
@@ -336,6 +360,8 @@ impl fmt::Display for ObjectKey {
             Self::LookupBlock(source, id) => write!(f, "lookups/{source}/{:016x}", id.0),
             Self::FillIndex(source, index) => write!(f, "lookups/{source}/fill-{:020}", index.0),
             Self::Health(hour, by) => write!(f, "health/{hour:010}/{:010}-{:020}", by.node.0, by.boot),
+            Self::ErasureProgress => write!(f, "erasure/progress"),
+            Self::NodeErasure(node) => write!(f, "erasure/node/{:010}", node.0),
             Self::HealthReference => write!(f, "health/reference"),
             Self::Usage => write!(f, "usage/reads"),
             Self::CopyRecord => write!(f, "copy/record"),
@@ -368,6 +394,7 @@ impl ObjectPrefix {
                 format!("derived/{:05}/{:07}/", partition.source().0, partition.number())
             }
             Self::Lookups => "lookups/".to_owned(),
+            Self::NodeNames => "node/".to_owned(),
             Self::Health => "health/".to_owned(),
             Self::SinkPositions => "sink-position/".to_owned(),
             Self::SinkDeadLetters => "sink-dead/".to_owned(),
@@ -404,6 +431,7 @@ mod tests {
             any::<(u16, [u8; 16])>().prop_map(|(n, guid)| {
                 (ObjectKey::SchemaUse(SourceId(n), SchemaId::Guid(guid)), ObjectPrefix::SchemaUses(SourceId(n)))
             }),
+            any::<u32>().prop_map(|n| (ObjectKey::NodeErasure(NodeId(n)), ObjectPrefix::All)),
             ranges().prop_map(|range| (ObjectKey::Manifest(range), ObjectPrefix::Manifests)),
             (ranges(), any::<u64>())
                 .prop_map(|(range, n)| (ObjectKey::Part(range, ObjectKey::part_name(Nonce(n))), ObjectPrefix::Parts)),

@@ -5,12 +5,14 @@ use std::ops::Range;
 
 use featuregrid_protocol::codec;
 use featuregrid_protocol::limits::SINK_RECORD_BYTES_MAX;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkFailure, SinkRecord};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::SinkCommand;
 use super::encode::memory_bytes;
 use super::engine::TickContext;
+use crate::ownership::control::ActivationHistory;
 use crate::ports::write::ConditionalWrite;
 use crate::ports::{MonotonicTime, ObjectKey, PutCondition, StoreReply};
 
@@ -26,6 +28,14 @@ pub(super) fn without_values(record: &SinkRecord, reason: SinkFailure, explanati
         None => DeadLetterContent::Intervals(record.at - Span::TICK..record.at),
     };
     SinkDeadLetter { reason, explanation: explanation.to_owned(), content }
+}
+
+/// Whether an erasure of `plan` concerns a dead letter of a sink, which may have been changed or removed since.
+#[must_use]
+pub fn is_erased_dead_letter(plan: &Plan, history: &ActivationHistory, sink: &str, dead: &SinkDeadLetter) -> bool {
+    let DeadLetterContent::Record(record) = &dead.content else { return false };
+    let sink = history.plan(record.index).and_then(|then| then.sink(sink));
+    sink.is_some_and(|sink| plan.erases_sink_record(sink, record))
 }
 
 pub(super) fn of_record(record: &SinkRecord, reason: SinkFailure, explanation: String) -> SinkDeadLetter {
@@ -72,13 +82,15 @@ impl DeadLetterQueue {
                 self.bytes -= bytes(&next);
                 object.0.push(next);
             }
+            let count = object.0.len() as u64;
+            object.0.retain(|dead| !is_erased_dead_letter(&context.history.latest().plan, context.history, sink, dead));
             let Ok(body) = codec::encode(&object) else {
                 unreachable!("an encoding is smaller than the value in memory")
             };
             let id = context.tickets.next_id();
             let name = format!("{:020}-{:016x}-{}", context.wall.max(Timestamp(0)).0, id.engine_id, id.count);
             let key = ObjectKey::SinkDeadLetters(sink.to_owned(), name);
-            self.writing = Some((ConditionalWrite::new(key, body.into(), PutCondition::Absent), object.0.len() as u64));
+            self.writing = Some((ConditionalWrite::new(key, body.into(), PutCondition::Absent), count));
             self.last_write = Some(context.now);
         }
         if let Some((write, _)) = &mut self.writing {

@@ -6,6 +6,7 @@ mod values;
 
 use std::sync::Arc;
 
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, ROW_VERSIONS_MAX};
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -161,6 +162,15 @@ impl SinkEvaluator {
             "table `{name}` no longer has its rows for the time of the event, because `keep` is {keep} and a key has at most {ROW_VERSIONS_MAX} past versions; raise `keep`; `featuregrid training-set` computes these values"
         ));
         TriggerOutcome::skipped(record, explanation.as_deref().unwrap_or(BEHIND_SLACK))
+    }
+
+    pub(super) fn is_erased(&self, record: &SinkRecord) -> bool {
+        self.plan.erases_sink_record(&self.sink, record)
+    }
+
+    /// Whether an entity of the sink was erased after entry `since`.
+    pub(super) fn is_entity_erased(&self, key: &[u8], since: ControlIndex) -> bool {
+        self.plan.erases_entity(&self.plan.views[self.sink.views[0].view], key, since)
     }
 
     /// Adds the features of the sink's own views at `record.at`.

@@ -11,7 +11,7 @@ mod start;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::sink::{ConditionStage, SinkPlan};
@@ -55,6 +55,7 @@ struct RangeCursor {
 struct PendingEvaluation {
     ticket: SinkTicket,
     began: MonotonicTime,
+    index: ControlIndex,
     /// Ranges that advance without a task.
     unchanged: Vec<RangeEvaluation>,
 }
@@ -112,6 +113,12 @@ impl SinkRunner {
             self.restart();
             self.outbox.count_dropped(lost);
         }
+        let since = self.evaluator.plan.index;
+        for cursor in self.cursors.values_mut().filter(|_| evaluator.plan.erasures.last_index() > since) {
+            for entities in [Arc::make_mut(&mut cursor.expired), &mut cursor.expiring] {
+                entities.retain(|(_, key)| !evaluator.is_entity_erased(key, since));
+            }
+        }
         self.evaluator = evaluator;
     }
 
@@ -132,13 +139,13 @@ impl SinkRunner {
     pub(super) fn tick(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
         if !self.sink().follows_log() {
             self.outbox.advance(&self.evaluator, context);
-            self.outbox.send(&self.evaluator.sink, context);
+            self.outbox.send(&self.evaluator, context);
             return None;
         }
         self.follow_rights(context);
         self.outbox.advance(&self.evaluator, context);
         if context.view.rights.is_leased(context.now) && self.start_ranges(context) {
-            self.outbox.send(&self.evaluator.sink, context);
+            self.outbox.send(&self.evaluator, context);
             let has_room = self.outbox.bytes() < context.buffer_bytes && !context.is_stopping;
             // The frames of a backlog wait for the evaluation, so a pause would collect no more events.
             let is_due = self.next_evaluation <= context.now || context.feed.is_holding();
@@ -175,7 +182,8 @@ impl SinkRunner {
             }
         }
         let ticket = context.tickets.next_id();
-        self.evaluation = Some(PendingEvaluation { ticket, began: context.now, unchanged });
+        self.evaluation =
+            Some(PendingEvaluation { ticket, began: context.now, index: self.evaluator.plan.index, unchanged });
         if tasks.is_empty() {
             self.on_evaluated(context.now, Vec::new(), None);
         } else {
@@ -193,7 +201,7 @@ impl SinkRunner {
         evaluations: Vec<RangeEvaluation>,
         mut model: Option<&mut ModelPredictor>,
     ) {
-        let Some(PendingEvaluation { began, unchanged, .. }) = self.evaluation.take() else { return };
+        let Some(PendingEvaluation { began, index, unchanged, .. }) = self.evaluation.take() else { return };
         let has_scanned = !self.scans_next && !evaluations.is_empty();
         self.next_evaluation = if has_scanned { now } else { began + EVALUATE_EVERY };
         let mut checkpoint = SinkCheckpoint::new();
@@ -206,7 +214,8 @@ impl SinkRunner {
                 let outcome = if is_dropped { TriggerOutcome::Filtered } else { outcome };
                 self.outbox.push(now, outcome, Some(cursor.grant), model.as_deref_mut());
             }
-            cursor.expiring.extend(expiring.into_iter().map(|key| (KeyHash::of(&key), key)));
+            let expiring = expiring.into_iter().filter(|key| !self.evaluator.is_entity_erased(key, index));
+            cursor.expiring.extend(expiring.map(|key| (KeyHash::of(&key), key)));
             if position.interval.map(|it| it.closed) != cursor.position.interval.map(|it| it.closed) {
                 cursor.expired = Arc::new(std::mem::take(&mut cursor.expiring));
             }

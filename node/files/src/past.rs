@@ -13,6 +13,7 @@ pub mod checksums;
 mod error;
 mod fill;
 mod history_file;
+pub mod history_format;
 mod import;
 mod listing;
 mod offline;

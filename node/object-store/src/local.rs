@@ -5,7 +5,7 @@
 //! Processes on one machine may share a folder; one that is suspended during a write blocks the writes of all.
 //!
 //! An etag is the hash of the content, which contains a nonce to distinguish otherwise equal writes. Data objects are
-//! large and written once; their etag comes from file metadata, so that a range read need not read the whole file.
+//! large and rarely replaced; their etag comes from file metadata, so that a range read need not read the whole file.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -30,6 +30,8 @@ use super::object::{BoxFuture, ObjectStore};
 
 /// The writers' lock file. No key has this name.
 const LOCK: &str = "LOCK";
+/// The extension of a temporary file.
+const TEMPORARY: &str = "writing";
 /// The threads that read manifests, and those that wait to write. A node claims all ranges at once, and the allocator
 /// keeps megabytes for each thread.
 const THREADS_MAX: usize = 4;
@@ -125,8 +127,12 @@ impl StoreFolder {
 
     fn list(&self, prefix: ObjectPrefix) -> ListOutcome {
         let mut listed = Vec::new();
-        match walk(&self.root, Path::new(prefix.path().trim_end_matches('/')), &mut listed) {
+        let mut temporary = Vec::new();
+        match walk(&self.root, Path::new(prefix.path().trim_end_matches('/')), &mut listed, &mut temporary) {
             Ok(()) => {
+                if prefix == ObjectPrefix::All && !temporary.is_empty() {
+                    self.remove_leftovers(&temporary, &mut listed);
+                }
                 listed.sort_by_cached_key(|listed| listed.key.path());
                 ListOutcome::Objects(listed)
             }
@@ -135,6 +141,15 @@ impl StoreFolder {
                 ListOutcome::Unavailable
             }
         }
+    }
+
+    /// A temporary file that exists between two writes is from a crash, and may have records that are erased since.
+    /// A reader may lack the right to remove it.
+    fn remove_leftovers(&self, temporary: &[PathBuf], listed: &mut Vec<ListedObject>) {
+        for path in temporary {
+            drop(self.locked(|| fs::remove_file(self.root.join(path))));
+        }
+        listed.retain(|listed| !temporary.contains(&listed.key.path().into()));
     }
 
     fn put(&self, key: &ObjectKey, body: &[u8], condition: &PutCondition) -> PutOutcome {
@@ -261,7 +276,7 @@ pub(super) fn replace(path: &Path, body: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;
     // Under the lock one temporary name is enough. No key has this extension, so listings skip leftovers of a crash.
-    let part = path.with_extension("writing");
+    let part = path.with_extension(TEMPORARY);
     let mut file = File::create(&part)?;
     let written = file.write_all(body).and_then(|()| file.sync_all());
     if let Err(error) = written.and_then(|()| fs::rename(&part, path)) {
@@ -272,7 +287,7 @@ pub(super) fn replace(path: &Path, body: &[u8]) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-fn walk(root: &Path, below: &Path, listed: &mut Vec<ListedObject>) -> io::Result<()> {
+fn walk(root: &Path, below: &Path, listed: &mut Vec<ListedObject>, temporary: &mut Vec<PathBuf>) -> io::Result<()> {
     let entries = match fs::read_dir(root.join(below)) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -281,12 +296,16 @@ fn walk(root: &Path, below: &Path, listed: &mut Vec<ListedObject>) -> io::Result
     for entry in entries {
         let entry = entry?;
         let path = below.join(entry.file_name());
+        // The name of a topic may end in anything.
+        if path.extension().is_some_and(|it| it == TEMPORARY) && !path.starts_with("topic") {
+            temporary.push(path.clone());
+        }
         if entry.file_type()?.is_dir() {
             // The root of a file system has such a folder, which only its administrator can read.
             if path == Path::new("lost+found") {
                 continue;
             }
-            walk(root, &path, listed)?;
+            walk(root, &path, listed, temporary)?;
         } else if let Some(key) = path.to_str().and_then(ObjectKey::parse) {
             let metadata = match entry.metadata() {
                 // It was deleted during the listing.

@@ -57,6 +57,8 @@ pub struct NodeServices {
     pub schemas: Arc<SchemaCatalog>,
     pub table_sources: Arc<TableSources>,
     pub table_logs: Arc<TableLogs>,
+    /// False if it writes the history only of the sources that need one.
+    pub has_history: bool,
     /// Makes this node write the event history of all partitions now.
     pub history_flush: Arc<AtomicBool>,
 

@@ -2,17 +2,19 @@
 //!
 //! ```text
 //! index   the blocks that count after one fill, also those of earlier fills
-//! block   zstd of, for each record: its offset, the length of its lookups, and these
+//! block   zstd of, for each record: its offset, the length of its lookups, and these; a skippable frame with its place
 //! ```
 //!
 //! A block is named by its hash, and an index is created if absent. So all readers of a fill get the same values.
+//! An erasure empties the entries of its records. So no two places may share a block, even if their values are equal.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::codec::{CodecError, StoredRecord};
+use crate::codec::{self, CodecError, StoredRecord};
+use crate::erasure::rewritten;
 use crate::ids::{Offset, PartitionId};
 use crate::import::ImportId;
 use crate::plan::SourcePlan;
@@ -20,6 +22,8 @@ use crate::varint::{ByteReader, CorruptState, put};
 
 /// About half a megabyte of usual lookups. A repair writes whole blocks again.
 const BLOCK_OFFSETS: Offset = 1 << 14;
+/// The magic number of a skippable frame of zstd.
+const PLACE_FRAME: [u8; 4] = [0x5d, 0x2a, 0x4d, 0x18];
 
 /// Records whose numbers never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,7 +48,21 @@ impl BlockPlace {
             Some(interval) => (RecordSequence::Import(interval.id), interval.stored_row(offset)),
             None => (RecordSequence::Partition(partition.number()), offset),
         };
+        Self::in_sequence(sequence, offset)
+    }
+
+    /// Like [`Self::of`], by the number that the record is stored with.
+    #[must_use]
+    pub fn in_sequence(sequence: RecordSequence, offset: Offset) -> (Self, Offset) {
         (Self { sequence, number: offset / BLOCK_OFFSETS }, offset % BLOCK_OFFSETS)
+    }
+
+    /// The argument of [`LookupBlock::encode_at`].
+    #[must_use]
+    pub fn of_block(stored: &[u8]) -> Option<Self> {
+        let content = rewritten::unseal(stored).map_or(stored, |file| file.content);
+        let frame = content.get(zstd::zstd_safe::find_frame_compressed_size(content).ok()?..)?;
+        codec::decode_body(frame.strip_prefix(&PLACE_FRAME)?.get(size_of::<u32>()..)?, LookupBlock::NAME).ok()
     }
 }
 
@@ -98,10 +116,19 @@ impl LookupBlock {
         zstd::bulk::compress(&plain, 1).map_err(|_| CodecError::Body(Self::NAME))
     }
 
+    /// The stored form.
+    ///
+    /// # Errors
+    /// As [`Self::encode`].
+    pub fn encode_at(&self, place: BlockPlace) -> Result<Vec<u8>, CodecError> {
+        let place = codec::encode_body(&place, Self::NAME)?;
+        Ok([&self.encode()?[..], &PLACE_FRAME, &(place.len() as u32).to_le_bytes(), &place].concat())
+    }
+
     /// # Errors
     /// The bytes are not those of the block `id`.
     pub fn decode(id: BlockId, bytes: &[u8]) -> Result<Self, CodecError> {
-        if BlockId::of(bytes) != id {
+        if !rewritten::has_checksum(bytes, id.0) {
             return Err(CodecError::Damaged(Self::NAME));
         }
         zstd::decode_all(bytes).ok().and_then(|plain| Self::take(&plain).ok()).ok_or(CodecError::Body(Self::NAME))
@@ -122,6 +149,22 @@ impl LookupBlock {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn equal_blocks_of_two_places_have_two_names() {
+        let block = LookupBlock([(3, vec![1])].into());
+        let [one, other] = [0, 1].map(|number| {
+            let (place, _) = BlockPlace::in_sequence(RecordSequence::Partition(number), 3);
+            let stored = block.encode_at(place).unwrap();
+            let id = BlockId::of(&stored);
+            for stored in [stored.clone(), rewritten::seal(stored, id.0)] {
+                assert_eq!(BlockPlace::of_block(&stored), Some(place));
+                assert_eq!(LookupBlock::decode(id, &stored).unwrap(), block);
+            }
+            id
+        });
+        assert_ne!(one, other);
+    }
 
     #[test]
     fn block_decodes_only_under_its_own_name() {

@@ -243,6 +243,12 @@ impl Plan {
         sources
     }
 
+    /// These definitions with [`Self::sources_as_under`].
+    #[must_use]
+    pub fn as_under(&self, in_force: &Self) -> Self {
+        Self { sources: self.sources_as_under(in_force), ..self.clone() }
+    }
+
     #[must_use]
     pub fn backfill(&self) -> Option<&BackfillPlan> {
         self.backfills.running.as_deref()

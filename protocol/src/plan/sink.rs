@@ -6,12 +6,14 @@
 
 mod body;
 mod destination;
+mod erasure;
 mod model;
 
 pub use self::body::{BodyTemplate, BodyValue};
 pub use self::destination::{
     EntityKeyType, HttpDestination, KafkaDestination, RedisDestination, RedisLayout, SinkDestination, SinkFormat,
 };
+pub use self::erasure::SinkKey;
 pub use self::model::{ModelErrorPolicy, ModelPlan, ModelProtocol, TensorType};
 use super::{JoinKey, Plan, ResultType};
 use crate::control::ActivationPoint;
@@ -133,6 +135,9 @@ impl SinkPlan {
     pub const AS_OF: &str = "as_of";
     /// The name of a header, and of its slot.
     pub const TOKENS: &str = "featuregrid-tokens";
+    /// In the metadata of a Parquet file: the latest erasure that its writer has applied, if there was one. All its
+    /// rows are from before any later erasure.
+    pub const LAST_ERASURE: &str = "featuregrid-erasure";
     pub const PREDICTION: &str = "prediction";
     /// Whether any reading of a record has that flag.
     pub const INEXACT_INPUT: &str = "inexact_input";

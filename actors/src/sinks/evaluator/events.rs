@@ -44,9 +44,11 @@ impl SinkEvaluator {
             }
         };
         record.event = Some(Position { partition: *partition, offset: head.place.offset() });
-        if !record.is_correction
-            && let Err((reason, why)) = self.fill_inputs(&trigger.row, &mut record)
-        {
+        let filled = if record.is_correction { Ok(()) } else { self.fill_inputs(&trigger.row, &mut record) };
+        if self.is_erased(&record) {
+            return Some(TriggerOutcome::Filtered);
+        }
+        if let Err((reason, why)) = filled {
             return Some(TriggerOutcome::Failed(without_values(&record, reason, &why)));
         }
         Some(if self.passes(&record, ConditionStage::Event) {

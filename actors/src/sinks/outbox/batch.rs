@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::sink::{HttpDestination, SinkDestination, SinkPlan};
 use featuregrid_protocol::time::Span;
 
@@ -10,7 +11,7 @@ use super::{Entry, SinkOutbox};
 use crate::ports::MonotonicTime;
 use crate::sinks::dead_letters::of_record;
 use crate::sinks::engine::TickContext;
-use crate::sinks::{DeliveryOutcome, SinkBatch, SinkCommand, SinkError, SinkTicket, SinkTransaction};
+use crate::sinks::{DeliveryOutcome, SinkBatch, SinkCommand, SinkError, SinkEvaluator, SinkTicket, SinkTransaction};
 
 /// Few enough to be acknowledged well within the lease.
 const BATCH_RECORDS: usize = 4096;
@@ -27,19 +28,36 @@ pub(super) struct OpenBatch {
     pub(super) ticket: Option<SinkTicket>,
     /// How many dead letters must be stored before its checkpoints count.
     dead_letters: u64,
+    /// It has no record that this erasure or an earlier one concerns.
+    last_erasure: ControlIndex,
 }
 
 impl SinkOutbox {
-    pub(in crate::sinks) fn send(&mut self, sink: &Arc<SinkPlan>, context: &mut TickContext<'_>) {
+    pub(in crate::sinks) fn send(&mut self, evaluator: &SinkEvaluator, context: &mut TickContext<'_>) {
+        let sink = &evaluator.sink;
         if self.batch.is_none() {
             let entries: VecDeque<Entry> = self.ready.drain(..self.batch_length(sink, context)).collect();
             self.batch = (!entries.is_empty()).then_some(OpenBatch {
                 entries,
                 ticket: None,
                 dead_letters: self.dead_letters.added,
+                last_erasure: ControlIndex(0),
             });
         }
         let Some(open) = self.batch.as_mut().filter(|open| open.ticket.is_none()) else { return };
+        if open.last_erasure < evaluator.plan.erasures.last_index() {
+            open.last_erasure = evaluator.plan.erasures.last_index();
+            open.entries.retain(|entry| {
+                let is_erased = entry.record().is_some_and(|record| evaluator.is_erased(record));
+                if is_erased {
+                    self.bytes -= entry.bytes();
+                    self.counts.filtered += 1;
+                    // It may have been all that failed, and then no reply would end the obstacle.
+                    self.retry.succeed();
+                }
+                !is_erased
+            });
+        }
         let records: Vec<_> = open.entries.iter().filter_map(Entry::record).cloned().collect();
         if records.is_empty() && !sink.is_transactional() {
             return self.finish_batch();

@@ -72,8 +72,12 @@ impl SharedSchemas {
         })
     }
 
+    pub fn get(&self, needed: &NeededSchema) -> anyhow::Result<Arc<ParsedSchema>> {
+        self.0.lock()(needed)
+    }
+
     pub fn load(&self, decoder: &mut RecordDecoder, raw: &RawRecord<'_>) -> anyhow::Result<()> {
-        decoder.load_schemas(raw, |needed| self.0.lock()(needed))
+        decoder.load_schemas(raw, |needed| self.get(needed))
     }
 
     /// Gives a decoder the format and the schemas of its next record.

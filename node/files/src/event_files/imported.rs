@@ -3,6 +3,7 @@
 //! A file is zstd. It holds one frame for each row: the event time (i64), a length (u32), both little-endian, and an
 //! [`ImportedRow`] in bincode. A row of a table has all its cells, so that later definitions can use other columns.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportTable;
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +54,15 @@ impl<'a> ImportedRow<'a> {
         }
     }
 
+    fn replace(encoded: &'a [u8], new: &'a TableRecord) -> anyhow::Result<Vec<u8>> {
+        let (is_json, log_timestamp) = match codec::decode_body(encoded, ROW)? {
+            Self::Record { is_json, log_timestamp, .. } => (is_json, log_timestamp),
+            Self::Cells { .. } => (false, None),
+        };
+        let [payload, key] = [&new.payload, &new.key].map(Option::as_deref);
+        Self::Record { payload, is_json, key, headers: new.headers.clone(), log_timestamp }.encode()
+    }
+
     pub(crate) fn encode(&self) -> anyhow::Result<Vec<u8>> {
         Ok(codec::encode_body(self, ROW)?)
     }
@@ -66,20 +77,30 @@ pub(crate) fn write_frame(out: &mut impl Write, time: Timestamp, row: &[u8]) -> 
 /// Interprets encoded rows under one plan.
 pub struct ImportReader<'p> {
     source: SourceId,
-    /// For each table, its number of typed columns and the place of each slot.
-    tables: Vec<(usize, Vec<Result<FieldColumn<'p>, String>>)>,
+    tables: Vec<TablePlaces<'p>>,
+}
+
+struct TablePlaces<'p> {
+    /// The number of typed columns.
+    typed: usize,
+    slots: Vec<Result<FieldColumn<'p>, String>>,
+    former: Vec<Option<FieldColumn<'p>>>,
 }
 
 impl<'p> ImportReader<'p> {
     pub fn new(plan: &'p Plan, source: SourceId, tables: &[ImportTable]) -> Self {
         let declared = &plan.sources[usize::from(plan.root_source(source).0)];
-        let places = |table: &ImportTable| (table.typed, FieldColumn::each(plan, source, declared, &table.columns));
+        let places = |table: &ImportTable| TablePlaces {
+            typed: table.typed,
+            slots: FieldColumn::each(plan, source, declared, &table.columns),
+            former: FieldColumn::former(plan, source, declared, &table.columns),
+        };
         Self { source, tables: tables.iter().map(places).collect() }
     }
 
     /// The columns that a table lacks. Their fields are null.
     pub fn missing_columns(&self) -> impl Iterator<Item = &String> {
-        self.tables.iter().flat_map(|(_, places)| places).filter_map(|place| place.as_ref().err())
+        self.tables.iter().flat_map(|table| &table.slots).filter_map(|place| place.as_ref().err())
     }
 
     /// Passes on row number `offset` of the import, which is known from `time` on.
@@ -104,12 +125,13 @@ impl<'p> ImportReader<'p> {
                 visitor.record(self.source, &FileRecord { payload, is_json, key, headers, log_timestamp, ..place }, row)
             }
             ImportedRow::Cells { table, cells } => {
-                let (typed, places) = self.tables.get(table).context("its table is not in the index")?;
+                let TablePlaces { typed, slots, former } =
+                    self.tables.get(table).context("its table is not in the index")?;
                 let field = |place: &FieldColumn<'_>| {
                     Some(place.read_cell(cells.get(place.column)?.clone(), place.column >= *typed))
                 };
-                let fields =
-                    places.iter().map(|place| place.as_ref().ok().and_then(field).unwrap_or(DecodedField::Missing));
+                let places = slots.iter().map(|place| place.as_ref().ok()).chain(former.iter().map(Option::as_ref));
+                let fields = places.map(|place| place.and_then(field).unwrap_or(DecodedField::Missing));
                 visitor.event(self.source, &place, &fields.collect::<Vec<_>>(), row)
             }
         }
@@ -150,6 +172,26 @@ impl<'p> ImportBlock<'p> {
 
     pub fn row_count(&self) -> usize {
         self.rows.len()
+    }
+
+    /// Empty unless the row is from a table.
+    #[must_use]
+    pub fn cells(&self, row: usize) -> Vec<TableCell<'_>> {
+        match codec::decode_body(&self.frames[self.rows[row].1.clone()], ROW) {
+            Ok(ImportedRow::Cells { cells, .. }) => cells,
+            _ => Vec::new(),
+        }
+    }
+
+    /// The file with other records in some rows, which keep their times.
+    pub fn encode_with(&self, replacements: &BTreeMap<Offset, TableRecord>) -> anyhow::Result<Vec<u8>> {
+        let mut frames = Vec::with_capacity(self.frames.len());
+        for (number, (time, place)) in (self.first_row..).zip(&self.rows) {
+            let stored = &self.frames[place.clone()];
+            let new = replacements.get(&number).map(|new| ImportedRow::replace(stored, new)).transpose()?;
+            write_frame(&mut frames, *time, new.as_deref().unwrap_or(stored))?;
+        }
+        Ok(zstd::bulk::compress(&frames, zstd::DEFAULT_COMPRESSION_LEVEL)?)
     }
 
     /// The time of each row.

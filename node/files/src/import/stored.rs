@@ -11,12 +11,12 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{get, list, try_list};
 use featuregrid_object_store::write::{create, try_delete};
 use featuregrid_protocol::codec;
+use featuregrid_protocol::erasure::rewritten::has_checksum;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::import::{ImportFile, ImportId, ImportIndex, ImportInterval, ImportTable, ImportedPast};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 use futures_util::future::join_all;
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event_files::{ImportBlock, ImportReader};
 use crate::stored::DamagedObject;
@@ -167,7 +167,7 @@ async fn read_index(
 
 async fn read_checked(store: &dyn ObjectStore, key: ObjectKey, checksum: u64) -> anyhow::Result<Vec<u8>> {
     let problem = match get(store, &key, None).await? {
-        Some(object) if xxh3_64(&object.bytes) == checksum => return Ok(object.bytes.to_vec()),
+        Some(object) if has_checksum(&object.bytes, checksum) => return Ok(object.bytes.to_vec()),
         Some(_) => "is damaged",
         None => "is gone",
     };
@@ -186,7 +186,7 @@ pub(crate) async fn damaged_imports(
     let mut damaged = Vec::new();
     let mut read = async |key: ObjectKey, checksum: u64| {
         let Some(object) = get(store, &key, None).await? else { return Ok(None) };
-        if xxh3_64(&object.bytes) != checksum {
+        if !has_checksum(&object.bytes, checksum) {
             damaged.push(DamagedObject::new(store, key, "is damaged".to_owned(), remedy));
             return Ok(None);
         }

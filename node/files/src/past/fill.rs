@@ -171,7 +171,7 @@ impl FilledLookups {
 
     fn close(&mut self, open: &OpenBlock) -> Result<(), PastError> {
         if open.has_changed {
-            let encoded = open.block.encode().map_err(ClassifiedError::internal)?;
+            let encoded = open.block.encode_at(open.place).map_err(ClassifiedError::internal)?;
             let id = BlockId::of(&encoded);
             self.blocks.put(id, encoded)?;
             self.index.blocks.insert(open.place, id);

@@ -1,16 +1,19 @@
 //! Fetches one file of the event history, or its footer, and checks it.
 
+use anyhow::bail;
 use bytes::Bytes;
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_actors::training::{EventOrder, TrainingMode};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::get;
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName};
 use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
 use serde::{Deserialize, Serialize};
 
 use super::PastError;
-use crate::event_files::{EventFeed, EventFile};
-use crate::input::InputFile;
+use crate::event_files::{EventFeed, EventFile, InputPiece, RecordBlock, SharedSchemas};
+use crate::input::{InputFile, TableNotation};
 use crate::past::checksums::{check_file, check_footer};
 use crate::stored::DamagedObject;
 
@@ -23,7 +26,7 @@ pub struct ListedHistoryFile {
     pub bytes: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct CheckedHistoryFile {
     /// For messages.
     pub location: String,
@@ -39,7 +42,12 @@ impl ListedHistoryFile {
     pub async fn fetch(&self, store: &dyn ObjectStore) -> Result<CheckedHistoryFile, PastError> {
         let key = self.key();
         let object = get(store, &key, None).await?.ok_or_else(|| gone(store, &key))?;
-        let content = Bytes::from_owner(object.bytes);
+        self.check(store, Bytes::from_owner(object.bytes))
+    }
+
+    /// Like [`Self::fetch`], for a caller that has the content.
+    pub fn check(&self, store: &dyn ObjectStore, content: Bytes) -> Result<CheckedHistoryFile, PastError> {
+        let key = self.key();
         let footer = check_file(&content).and_then(|footer| self.check_name(footer)).map_err(|why| {
             let remedy = "restore it from a copy of the object store, or delete it and add --allow-gap";
             DamagedObject::new(store, &key, format!("is damaged: {why}"), remedy)
@@ -47,7 +55,7 @@ impl ListedHistoryFile {
         Ok(CheckedHistoryFile { location: format!("{}/{key}", store.location()), content, footer })
     }
 
-    /// Fetches only the end of the file, unless that does not suffice.
+    /// Fetches only the end of the file, unless that does not suffice, or an erasure has changed its size.
     pub async fn footer(&self, store: &dyn ObjectStore) -> Result<HistoryFileMetadata, PastError> {
         if self.bytes > TAIL_BYTES
             && let Some(tail) = get(store, &self.key(), Some(self.bytes - TAIL_BYTES..self.bytes)).await?
@@ -73,6 +81,25 @@ pub(super) fn gone(store: &dyn ObjectStore, object: impl ToString) -> DamagedObj
 }
 
 impl CheckedHistoryFile {
+    /// Like [`Self::send`], for a caller that reads each block at once, and loads the schemas of its records.
+    pub fn for_each_block(
+        self,
+        plan: &Plan,
+        source: SourceId,
+        mut read: impl FnMut(&RecordBlock<'_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let feed = &mut EventFeed {
+            plan,
+            mode: TrainingMode::AsKnown,
+            reads_all_columns: false,
+            order: Some(EventOrder::Arrival),
+            notation: &TableNotation::default(),
+            schemas: SharedSchemas::new(|_| bail!("the receiver of the records loads their schemas")),
+            send: &mut |piece| if let InputPiece::Records(block) = piece { read(&block) } else { Ok(()) },
+        };
+        self.send(source, feed)
+    }
+
     /// Splits its records into blocks.
     pub fn send(self, source: SourceId, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
         if self.footer.events == 0 {

@@ -1,6 +1,6 @@
 //! The contiguous sequence of history files of one partition.
 //!
-//! A file's name is derived from the end of its predecessor, and files are never overwritten. If two writers race, the
+//! A file's name is derived from the end of its predecessor, and no writer replaces a file. If two writers race, the
 //! first write wins and the other writer continues from the end of that file, so there are no overlaps or gaps. A write
 //! with an unknown outcome needs no cleanup: if it lands later, it either wins or has no effect.
 

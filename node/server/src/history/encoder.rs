@@ -13,7 +13,7 @@ use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord};
 use featuregrid_base::memory;
-use featuregrid_files::past::checksums;
+use featuregrid_files::past::{checksums, history_format};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;
@@ -21,11 +21,8 @@ use featuregrid_protocol::number::{NumericDomain, ParsedNumber, WIDE_DIGITS};
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use parquet::arrow::ArrowWriter;
-use parquet::basic::{Compression, Encoding, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::schema::types::ColumnPath;
 
 use super::raw_columns::RawColumns;
 
@@ -33,9 +30,6 @@ use super::raw_columns::RawColumns;
 const BATCH_ROWS: usize = 8192;
 /// Bytes of payloads handed to the writer at a time, unless one is larger: a column of text ends at 2 GiB.
 const BATCH_BYTES_MAX: usize = 16 << 20;
-/// Limits of a row group: the minimum that a Parquet reader loads, and the maximum buffered here uncompressed.
-const GROUP_ROWS: usize = 1 << 17;
-const GROUP_BYTES_MAX: usize = 32 << 20;
 /// The decimal precision that holds any `i64`.
 const DIGITS: u8 = 19;
 const UTC: &str = "UTC";
@@ -54,8 +48,6 @@ const RESERVED_COLUMNS: [&str; 10] = [
     "source",
     "day",
 ];
-/// Nearly monotonic columns, which delta encoding reduces to a few bits per row.
-const DELTA_COLUMNS: [&str; 4] = ["event_timestamp", "offset", "log_timestamp", "applied_at"];
 
 pub(super) struct EventEncoder {
     writer: ArrowWriter<Vec<u8>>,
@@ -127,7 +119,7 @@ impl EventEncoder {
         columns.extend(RawColumns::schema(source));
         let schema = Arc::new(Schema::new(columns));
         Ok(Self {
-            writer: ArrowWriter::try_new(Vec::new(), Arc::clone(&schema), Some(properties()?))?,
+            writer: ArrowWriter::try_new(Vec::new(), Arc::clone(&schema), Some(history_format::properties()?))?,
             schema,
             partition: partition.number() as i32,
             fields,
@@ -184,6 +176,14 @@ impl EventEncoder {
         } else {
             Ok(())
         }
+    }
+
+    /// Appends the only line of an erased record.
+    pub(super) fn push_remains(&mut self, remains: &RawRecord<'_>, applied_at: Timestamp) -> Result<(), ParquetError> {
+        let RawRecord { offset, log_timestamp, admit, .. } = *remains;
+        let event_time = Some(remains.erased_times().map_or(applied_at, |times| times.newest));
+        let fields = vec![DecodedField::Missing; self.id_slot.map_or(self.declared.len(), |slot| slot + 1)];
+        self.push(&ParsedRecord { offset, log_timestamp, admit, event_time, fields: &fields }, applied_at, 0, remains)
     }
 
     /// The approximate size of the file so far.
@@ -284,26 +284,4 @@ fn number(field: &DecodedField<'_>, domain: NumericDomain) -> Option<i64> {
         ParsedNumber::Unscaled(unscaled) => Some(unscaled),
         ParsedNumber::Bad | ParsedNumber::NotANumber => None,
     }
-}
-
-fn properties() -> Result<WriterProperties, ParquetError> {
-    let mut properties = WriterProperties::builder()
-        .set_created_by(checksums::WRITER.to_owned())
-        .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
-        .set_max_row_group_row_count(Some(GROUP_ROWS))
-        .set_max_row_group_bytes(Some(memory::share(64, GROUP_BYTES_MAX)))
-        .set_statistics_enabled(EnabledStatistics::Chunk);
-    for name in DELTA_COLUMNS {
-        let column = ColumnPath::from(name);
-        properties = properties
-            .set_column_dictionary_enabled(column.clone(), false)
-            .set_column_encoding(column, Encoding::DELTA_BINARY_PACKED);
-    }
-    // Payloads are unique, so neither a dictionary nor min/max statistics help.
-    for column in ["payload", "payload_bytes"].map(ColumnPath::from) {
-        properties = properties
-            .set_column_dictionary_enabled(column.clone(), false)
-            .set_column_statistics_enabled(column, EnabledStatistics::None);
-    }
-    Ok(properties.build())
 }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::history::{HistorySegment, SegmentStep};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 use parquet::errors::ParquetError;
 
@@ -18,6 +19,8 @@ use super::encoder::EventEncoder;
 pub struct HistoryFileBuilder {
     passage: HistorySegment,
     encoder: EventEncoder,
+    /// Knows the erasures that have followed the records.
+    eraser: Option<RecordDecoder>,
     /// The size at which the file is closed.
     bytes_max: usize,
     is_open: bool,
@@ -45,21 +48,39 @@ impl HistoryFileBuilder {
         let source = plan.source(partition.source()).ok_or(EventHistoryError::NoSource(partition))?;
         let encoder = EventEncoder::new(source, partition)?;
         let passage = HistorySegment::new(Arc::clone(plan), partition, from);
-        Ok(Self { passage, encoder, bytes_max, is_open: true, failed: None })
+        Ok(Self { passage, encoder, eraser: None, bytes_max, is_open: true, failed: None })
+    }
+
+    /// Leaves out the records that the erasures of a `later` plan concern.
+    pub(super) fn apply_erasures(&mut self, later: &Plan) {
+        let own = self.passage.decoder();
+        // Segments are rewritten themselves, and a derived record is needed until its fills are.
+        if later.erasures.last_index() > own.plan().index && !later.has_segments(own.partition().source()) {
+            let plan = Arc::new(later.as_under(own.plan()));
+            self.eraser = Some(RecordDecoder::without_views(plan, own.partition(), PartitionPosition::start(0)));
+        }
     }
 
     /// Adds the next record, visible since `applied_at`, and returns whether the file accepts more. A record of a later
     /// day closes the file and is not added.
     pub fn record(&mut self, record: &RawRecord<'_>, applied_at: Timestamp) -> bool {
+        let remains = self.eraser.as_mut().and_then(|eraser| eraser.remains(record));
         let encoder = &mut self.encoder;
         let failed = &mut self.failed;
         let mut row = 0;
         let step = self.passage.record(record, applied_at, |event, applied| {
-            if failed.is_none() {
+            if failed.is_none() && remains.is_none() {
                 *failed = encoder.push(event, applied, row, record).err();
+                row += 1;
             }
-            row += 1;
         });
+        if step == SegmentStep::Archived
+            && row == 0
+            && failed.is_none()
+            && let Some(remains) = remains.or_else(|| self.passage.decoder().erased().cloned())
+        {
+            *failed = encoder.push_remains(&record.with_content(&remains), self.passage.applied_at()).err();
+        }
         self.is_open = step != SegmentStep::NextDay && self.failed.is_none() && self.encoder.bytes() < self.bytes_max;
         self.is_open
     }
@@ -70,7 +91,8 @@ impl HistoryFileBuilder {
         record: &RawRecord<'_>,
         schemas: &mut OfflineSchemas,
     ) -> Result<(), EventHistoryError> {
-        let loaded = self.passage.decoder().load_schemas(record, |needed| schemas.get(needed));
+        let mut decoders = [self.passage.decoder()].into_iter().chain(&mut self.eraser);
+        let loaded = decoders.try_for_each(|decoder| decoder.load_schemas(record, |needed| schemas.get(needed)));
         loaded.map_err(|error| EventHistoryError::Schema(format!("{error:#}")))
     }
 

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use arrow_array::ArrayRef;
 use arrow_array::builder::{BinaryBuilder, ListBuilder, StringBuilder, StructBuilder};
-use arrow_schema::{DataType, Field as Column, Fields};
+use arrow_schema::{DataType, Field as Column};
 use featuregrid_actors::decode::RawRecord;
+use featuregrid_files::past::history_format::header_members;
 use featuregrid_protocol::plan::SourcePlan;
 
 pub(super) struct RawColumns {
@@ -16,10 +17,6 @@ pub(super) struct RawColumns {
     payload_bytes: BinaryBuilder,
     key: BinaryBuilder,
     headers: ListBuilder<StructBuilder>,
-}
-
-fn header_members() -> Fields {
-    vec![Column::new("name", DataType::Utf8, false), Column::new("value", DataType::Binary, true)].into()
 }
 
 impl RawColumns {

@@ -5,14 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
-use featuregrid_actors::training::{EventOrder, TrainingMode};
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{LogError, LogEvent};
-use featuregrid_files::event_files::{EventFeed, InputPiece, SharedSchemas};
 use featuregrid_files::import::StoredImport;
-use featuregrid_files::input::TableNotation;
 use featuregrid_files::past::{CheckedHistoryFile, ListedHistoryFile, PastError, fetch_import_file};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
@@ -75,24 +71,11 @@ impl<'a> PastReader<'a> {
         take: &mut TakeRecord<'_>,
     ) -> Result<ControlFlow<()>, PastError> {
         let mut rows = StoredRows { plan: self.plan, take, flow: ControlFlow::Continue(()) };
-        let feed = &mut EventFeed {
-            plan: self.plan,
-            mode: TrainingMode::AsKnown,
-            reads_all_columns: false,
-            order: Some(EventOrder::Arrival),
-            notation: &TableNotation::default(),
-            schemas: SharedSchemas::new(|_| bail!("the receiver of the records loads their schemas")),
-            send: &mut |piece| {
-                check(self.is_cancelled)?;
-                match piece {
-                    InputPiece::Records(block) if rows.flow.is_continue() => {
-                        block.read(0..block.row_count(), &mut rows)
-                    }
-                    _ => Ok(()),
-                }
-            },
-        };
-        file.send(source, feed).map_err(PastError::of)?;
+        let read = file.for_each_block(self.plan, source, |block| {
+            check(self.is_cancelled)?;
+            if rows.flow.is_continue() { block.read(0..block.row_count(), &mut rows) } else { Ok(()) }
+        });
+        read.map_err(PastError::of)?;
         Ok(rows.flow)
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_actors::sinks::encode::json;
-use featuregrid_actors::sinks::{SinkEvaluator, TriggerOutcome};
+use featuregrid_actors::sinks::{SinkEvaluator, TriggerOutcome, is_erased_dead_letter};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::{clock, entropy};
 use featuregrid_object_store::read;
@@ -86,6 +86,7 @@ impl NodeSinks {
                 "the records were not delivered in time; see `featuregrid sinks`",
             ));
         }
+        let remaining = self.without_erased(&key, remaining);
         if let ObjectKey::SinkDeadLetters(_, name) = &key
             && !remaining.is_empty()
         {
@@ -121,7 +122,16 @@ impl NodeSinks {
     async fn load(&self, key: &ObjectKey) -> Result<Vec<SinkDeadLetter>, ClassifiedError> {
         let Some(object) = read::get(&*self.context.services.objects, key, None).await? else { return Ok(Vec::new()) };
         let damaged = |error| ClassifiedError::damaged(error).context(key);
-        Ok(codec::decode::<SinkDeadLetters>(&object.bytes).map_err(damaged)?.0)
+        Ok(self.without_erased(key, codec::decode::<SinkDeadLetters>(&object.bytes).map_err(damaged)?.0))
+    }
+
+    /// An erasure is in force before it has rewritten the object.
+    fn without_erased(&self, key: &ObjectKey, mut all: Vec<SinkDeadLetter>) -> Vec<SinkDeadLetter> {
+        let history = self.context.services.plans.history();
+        if let ObjectKey::SinkDeadLetters(sink, _) = key {
+            all.retain(|dead| !is_erased_dead_letter(&history.latest().plan, &history, sink, dead));
+        }
+        all
     }
 
     fn describe(&self, sink: &str, dead: &SinkDeadLetter) -> v1::UndeliveredRecord {

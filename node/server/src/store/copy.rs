@@ -7,8 +7,10 @@
 //! list -> each manifest with its parts -> other replaced objects -> list -> same control log? -> write-once objects
 //! ```
 //! A round that a change overtakes is repeated, and skips what is there. `target` has the rules for the copy, `transfer`
-//! moves objects, and `without_objects` shows the copy as it will be after the cleanup.
+//! moves objects, and `without_objects` shows the copy as it will be after the cleanup. `erasures` has the rules for
+//! the objects that these rewrite.
 
+mod erasures;
 mod target;
 mod transfer;
 mod without_objects;
@@ -87,7 +89,7 @@ pub async fn copy_store(
         if let Some(objects) = copy_round(&transfer, &mut target).await? {
             let unused = &transfer.present() - &objects;
             let hidden = unused.iter().cloned().chain([ObjectKey::CopyRecord]).collect();
-            let mut damage = Vec::new();
+            let mut damage = transfer.unrefreshed();
             progress.set_verifying(true);
             let cleaned = WithoutObjects::hide(Arc::clone(&target.store), hidden);
             verify_store(&cleaned, &mut |line| damage.push(line)).await?;
@@ -115,6 +117,7 @@ async fn copy_round(
 ) -> anyhow::Result<Option<BTreeSet<ObjectKey>>> {
     let source = &*transfer.source;
     let before = list(source, ObjectPrefix::All).await?;
+    let erasure_progress = erasures::new_progress(transfer, &before).await?;
     let ranges = inventory::current_ranges(&before).into_iter().map(|(range, _)| copy_parts(transfer, range));
     let manifests: Vec<Manifest> = stream::iter(ranges).buffer_unordered(OBJECTS_MAX).try_collect().await?;
     let mut objects = BTreeSet::new();
@@ -147,7 +150,13 @@ async fn copy_round(
     let mut left: Vec<ListedObject> = after.into_iter().filter(is_left).collect();
     // Segments are deleted an hour after they were passed, and all others much later.
     left.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..)));
-    let copies = left.iter().map(|listed| transfer.copy(&listed.key, listed.bytes));
+    let may_be_rewritten = erasure_progress.is_some();
+    let copies = left.iter().map(|listed| async move {
+        match may_be_rewritten {
+            true => transfer.refresh(&listed.key, listed.bytes).await,
+            false => transfer.copy(&listed.key, listed.bytes).await,
+        }
+    });
     let found: Vec<bool> = stream::iter(copies).buffered(OBJECTS_MAX).try_collect().await?;
     for (listed, was_found) in left.into_iter().zip(found) {
         match listed.key {
@@ -157,6 +166,13 @@ async fn copy_round(
             _ => {}
         }
     }
+    if erasures::have_overtaken(source, &manifests, &objects).await? {
+        return Ok(None);
+    }
+    replaced.extend(
+        erasure_progress.filter(|_| transfer.unrefreshed().is_empty()).map(|body| (ObjectKey::ErasureProgress, body)),
+    );
+    objects.extend(before.into_iter().map(|listed| listed.key).filter(|key| *key == ObjectKey::ErasureProgress));
     let writes = replaced.iter().map(|(key, body)| transfer.write(key, Arc::clone(body)));
     stream::iter(writes).buffer_unordered(OBJECTS_MAX).try_collect::<()>().await?;
     objects.extend(replaced.into_keys());
@@ -198,11 +214,15 @@ async fn copy_parts(transfer: &ObjectTransfer<'_>, range: RangeId) -> anyhow::Re
     }
 }
 
-/// Leases and the starts of the history are read later, and the source may be a copy with a record of its own.
+/// Leases and the starts of the history are read later, and the progress of erasures earlier. The source may be a copy
+/// with a record of its own.
 fn is_small_and_replaced(key: &ObjectKey) -> bool {
     !key.is_write_once()
         && !key.is_data()
-        && !matches!(key, ObjectKey::Lease(_) | ObjectKey::HistoryStarts | ObjectKey::CopyRecord)
+        && !matches!(
+            key,
+            ObjectKey::Lease(_) | ObjectKey::HistoryStarts | ObjectKey::ErasureProgress | ObjectKey::CopyRecord
+        )
 }
 
 /// The objects of which a round must not miss a new one.

@@ -9,8 +9,9 @@ use featuregrid_actors::sinks::encode::to_i64;
 use featuregrid_actors::sinks::{DeliveryOutcome, SinkBatch};
 use featuregrid_base::{background, clock, entropy};
 use featuregrid_files::arrow;
-use featuregrid_object_store::write::create;
+use featuregrid_object_store::write::overwrite;
 use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::ResultType;
 use featuregrid_protocol::plan::sink::{SinkDestination, SinkPlan};
 use featuregrid_protocol::sinks::SinkRecord;
@@ -18,6 +19,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
+use parquet::file::metadata::KeyValue;
 use parquet::file::properties::WriterProperties;
 
 use crate::sinks::{SinkContext, duration};
@@ -30,12 +32,26 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
         batch.records.iter().zip(&outcomes).filter(|(_, it)| it.is_ok()).map(|(it, _)| Arc::clone(it)).collect();
     let path = format!("day={:.10}/{}-{:016x}.parquet", now.to_string(), now.0, entropy::number());
     let key = ObjectKey::SinkFile(sink.name.clone(), path);
-    let file = background::run(move || encode(&sink, &records, now)).await??;
-    if let Err(error) = context.check_rights(&batch) {
-        return Ok(vec![Err(error); outcomes.len()]);
+    let mut version = None;
+    loop {
+        let plan = context.services.plans.latest();
+        let last_erasure = plan.erasures.last_index();
+        let sink = Arc::clone(&sink);
+        let mut records = records.clone();
+        records.retain(|record| !plan.erases_sink_record(&sink, record));
+        let file = background::run(move || encode(&plan, &sink, &records, now)).await??;
+        if version.is_none()
+            && let Err(error) = context.check_rights(&batch)
+        {
+            return Ok(vec![Err(error); outcomes.len()]);
+        }
+        let written = overwrite(&*context.services.objects, &key, file.into(), version, duration(key.deadline())).await;
+        version = Some(written.ok().context("the object store does not answer")?);
+        // An erasure during the write may have listed the files without this one.
+        if context.services.plans.latest().erasures.last_index() == last_erasure {
+            return Ok(outcomes);
+        }
     }
-    let written = create(&*context.services.objects, &key, file.into(), duration(key.deadline())).await;
-    written.ok().map(|_| outcomes).context("the object store does not answer")
 }
 
 fn check(sink: &SinkPlan, record: &SinkRecord) -> DeliveryOutcome {
@@ -45,7 +61,7 @@ fn check(sink: &SinkPlan, record: &SinkRecord) -> DeliveryOutcome {
         .try_for_each(|(column, value)| arrow::unfit_int(column.of, value).map_or(Ok(()), |int| to_i64(int).map(drop)))
 }
 
-fn encode(sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timestamp) -> anyhow::Result<Vec<u8>> {
+fn encode(plan: &Plan, sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timestamp) -> anyhow::Result<Vec<u8>> {
     let has_native_lists = matches!(sink.destination, SinkDestination::Parquet { has_native_lists: true, .. });
     let array = |of, values: Vec<&Value>| arrow::array(of, has_native_lists, &values);
     let mut columns = Vec::new();
@@ -68,5 +84,8 @@ fn encode(sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timestamp) -> anyho
     let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
     let mut writer = ArrowWriter::try_new(Vec::new(), table.schema(), Some(properties))?;
     writer.write(&table)?;
+    if let Some(last) = plan.erasures.all().last() {
+        writer.append_key_value_metadata(KeyValue::new(SinkPlan::LAST_ERASURE.to_owned(), last.index.0.to_string()));
+    }
     Ok(writer.into_inner()?)
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_erasure::is_valid_replacement;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::get;
 use featuregrid_object_store::write::{delete, overwrite};
@@ -54,9 +55,10 @@ impl CopyProgress {
 
 pub(super) struct ObjectTransfer<'p> {
     pub(super) source: Arc<dyn ObjectStore>,
-    target: Arc<dyn ObjectStore>,
+    pub(super) target: Arc<dyn ObjectStore>,
     /// The objects of the target.
     present: Mutex<BTreeSet<ObjectKey>>,
+    unrefreshed: Mutex<BTreeSet<ObjectKey>>,
     memory: Semaphore,
     progress: &'p CopyProgress,
 }
@@ -68,7 +70,14 @@ impl<'p> ObjectTransfer<'p> {
         present: BTreeSet<ObjectKey>,
         progress: &'p CopyProgress,
     ) -> Self {
-        Self { source, target, present: Mutex::new(present), memory: Semaphore::new(BYTES_MAX as usize), progress }
+        Self {
+            source,
+            target,
+            present: Mutex::new(present),
+            unrefreshed: Mutex::default(),
+            memory: Semaphore::new(BYTES_MAX as usize),
+            progress,
+        }
     }
 
     pub(super) fn present(&self) -> BTreeSet<ObjectKey> {
@@ -84,6 +93,33 @@ impl<'p> ObjectTransfer<'p> {
         let _reserved = self.memory.acquire_many(bytes.min(BYTES_MAX.into()) as u32).await?;
         let Some(object) = get(&*self.source, key, None).await? else { return Ok(false) };
         self.write(key, object.bytes).await.map(|()| true)
+    }
+
+    /// Like [`Self::copy`], for an object that an erasure may have rewritten since the target got it.
+    pub(super) async fn refresh(&self, key: &ObjectKey, bytes: u64) -> anyhow::Result<bool> {
+        if !key.is_erasable() || !key.is_write_once() || !self.present.lock().contains(key) {
+            return self.copy(key, bytes).await;
+        }
+        let _reserved = self.memory.acquire_many((2 * bytes).min(BYTES_MAX.into()) as u32).await?;
+        let Some(object) = get(&*self.source, key, None).await? else { return Ok(false) };
+        if get(&*self.target, key, None).await?.is_none_or(|copied| copied.bytes != object.bytes) {
+            match is_valid_replacement(key, &object.bytes) {
+                true => self.write(key, object.bytes).await?,
+                false => _ = self.unrefreshed.lock().insert(key.clone()),
+            }
+        }
+        Ok(true)
+    }
+
+    /// A line for each object that [`Self::refresh`] has left as it was.
+    pub(super) fn unrefreshed(&self) -> Vec<String> {
+        let describe = |key| {
+            format!(
+                "{}/{key} differs from its copy, which may have erased records, and one of them is damaged; `featuregrid store verify` tells which",
+                self.source.location()
+            )
+        };
+        self.unrefreshed.lock().clone().into_iter().map(describe).collect()
     }
 
     pub(super) async fn write(&self, key: &ObjectKey, body: Arc<[u8]>) -> anyhow::Result<()> {

@@ -1,0 +1,88 @@
+//! Searches the objects that no pass rewrites. New bases take the place of snapshot parts. Health profiles have no
+//! entity, and of a served text only 32 bits of a hash, which tell less than the digest in the erasure itself.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Context;
+use featuregrid_actors::health::{FeatureProfile, ProfileRecord};
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ports::ListedObject;
+use featuregrid_actors::shard::PageOwners;
+use featuregrid_files::event_files::SharedSchemas;
+use featuregrid_protocol::erasure::ErasureKey;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::snapshot::{FOOTER_BYTES, PartFooter, PartIndex};
+
+use crate::mentions::MentionSearch;
+use crate::store::{ObjectReport, PassStore};
+
+/// A few MiB.
+const BLOCKS_PER_REQUEST: usize = 128;
+
+pub(crate) struct AggregateSearch<'a> {
+    pub(crate) mentions: MentionSearch,
+    history: &'a ActivationHistory,
+    keys: &'a [ErasureKey],
+    owners: RefCell<BTreeMap<ControlIndex, PageOwners>>,
+    text_hashes: BTreeSet<u32>,
+}
+
+impl<'a> AggregateSearch<'a> {
+    pub(crate) fn new(history: &'a ActivationHistory, keys: &'a [ErasureKey]) -> Self {
+        Self {
+            mentions: MentionSearch::new(keys),
+            history,
+            keys,
+            owners: RefCell::default(),
+            text_hashes: keys.iter().map(|key| FeatureProfile::text_hash(&key.value)).collect(),
+        }
+    }
+
+    /// A part that is deleted meanwhile has nothing.
+    pub(crate) fn part(
+        &self,
+        store: PassStore<'_>,
+        schemas: &SharedSchemas,
+        part: &ListedObject,
+    ) -> anyhow::Result<ObjectReport> {
+        let get = |bytes| store.get(&part.key, Some(bytes));
+        let mut report = ObjectReport::default();
+        let Some(footer) = get(part.bytes.saturating_sub(FOOTER_BYTES)..part.bytes)? else { return Ok(report) };
+        let footer = PartFooter::read(&footer, part.bytes)?;
+        let Some(index) = get(footer.index())? else { return Ok(report) };
+        let index = PartIndex::read(&footer, &index)?;
+        let plan = self.history.plan(index.head.index).context("the control log lacks its definitions")?;
+        let mut owners = self.owners.borrow_mut();
+        let owners = owners.entry(plan.index).or_insert_with(|| PageOwners::new(plan, self.keys));
+        for (first, blocks) in (0..).step_by(BLOCKS_PER_REQUEST).zip(index.blocks.chunks(BLOCKS_PER_REQUEST)) {
+            let start = blocks[0].stored.start;
+            let Some(bytes) = get(start..blocks[blocks.len() - 1].stored.end)? else {
+                return Ok(ObjectReport::default());
+            };
+            for (number, block) in (first..).zip(blocks) {
+                let within = (block.stored.start - start) as usize..(block.stored.end - start) as usize;
+                let pages = index.read_block(number, bytes.get(within).unwrap_or_default())?;
+                for entity in pages.chunk_by(|one, other| one.view == other.view && one.key == other.key) {
+                    if owners.is_of_keys(index.head.range, &entity[0], |needed| schemas.get(needed))? {
+                        report.found += 1;
+                    } else if entity
+                        .iter()
+                        .any(|page| self.mentions.is_in(&page.key) || self.mentions.is_in(&page.bytes))
+                    {
+                        report.mentions += 1;
+                    }
+                }
+            }
+        }
+        Ok(report)
+    }
+
+    /// Counts the features that have had a key as their value.
+    pub(crate) fn profiles<T: ProfileRecord>(&self, content: &[u8]) -> anyhow::Result<ObjectReport> {
+        let mut record = T::decode(content)?;
+        let mentions =
+            record.profiles().filter(|it| it.text_hashes().any(|hash| self.text_hashes.contains(&hash))).count();
+        Ok(ObjectReport { mentions: mentions as u64, ..ObjectReport::default() })
+    }
+}

@@ -1,0 +1,127 @@
+//! The stored lookups of one derived source. An entry has no key: only its record tells to whom it belongs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Context;
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::erasure::rewritten;
+use featuregrid_protocol::ids::{ControlIndex, Offset};
+use featuregrid_protocol::lookups::{BlockId, BlockPlace, FillIndex, LookupBlock, RecordSequence};
+
+use crate::mentions::MentionSearch;
+use crate::store::{ObjectReport, PassStore};
+
+pub(crate) struct SourceFills<'a> {
+    store: PassStore<'a>,
+    source: String,
+    places: BTreeMap<BlockId, BlockPlace>,
+    /// Those of the fill that backfills read.
+    in_force: BTreeSet<BlockId>,
+    open_place: Option<BlockPlace>,
+    open: BTreeMap<BlockId, LookupBlock>,
+    /// The entries that belong to the keys, and are still stored.
+    found: BTreeMap<BlockId, BTreeSet<Offset>>,
+}
+
+/// What one fill has looked up for a record.
+pub(crate) struct FillEntry {
+    block: BlockId,
+    offset: Offset,
+    pub(crate) is_in_force: bool,
+    /// Empty if it was erased.
+    pub(crate) lookups: Vec<u8>,
+}
+
+impl<'a> SourceFills<'a> {
+    pub(crate) fn new(store: PassStore<'a>, source: &str) -> Self {
+        Self {
+            store,
+            source: source.to_owned(),
+            places: BTreeMap::new(),
+            in_force: BTreeSet::new(),
+            open_place: None,
+            open: BTreeMap::new(),
+            found: BTreeMap::new(),
+        }
+    }
+
+    fn key(&self, block: BlockId) -> ObjectKey {
+        ObjectKey::LookupBlock(self.source.clone(), block)
+    }
+
+    pub(crate) fn add_index(&mut self, entry: ControlIndex, is_in_force: bool) -> anyhow::Result<()> {
+        let Some(bytes) = self.store.get(&ObjectKey::FillIndex(self.source.clone(), entry), None)? else {
+            return Ok(());
+        };
+        for (place, block) in codec::decode::<FillIndex>(&bytes)?.blocks {
+            self.places.insert(block, place);
+            self.in_force.extend(is_in_force.then_some(block));
+        }
+        Ok(())
+    }
+
+    /// Must follow the indexes. A fill that has not ended has left blocks that none of them names.
+    pub(crate) fn add_block(&mut self, block: BlockId) -> anyhow::Result<()> {
+        if !self.places.contains_key(&block)
+            && let Some(bytes) = self.store.get(&self.key(block), None)?
+        {
+            LookupBlock::decode(block, &bytes)?;
+            self.places.insert(block, BlockPlace::of_block(&bytes).context("it belongs to no fill")?);
+        }
+        Ok(())
+    }
+
+    /// Only the blocks of one place are in memory, so records should come in their order.
+    pub(crate) fn entries(&mut self, sequence: RecordSequence, offset: Offset) -> anyhow::Result<Vec<FillEntry>> {
+        let (place, offset) = BlockPlace::in_sequence(sequence, offset);
+        if self.open_place != Some(place) {
+            self.open = self.load(place)?;
+            self.open_place = Some(place);
+        }
+        let entries = self.open.iter().filter_map(|(&block, entries)| {
+            let lookups = entries.0.get(&offset)?.clone();
+            Some(FillEntry { block, offset, is_in_force: self.in_force.contains(&block), lookups })
+        });
+        Ok(entries.collect())
+    }
+
+    fn load(&self, place: BlockPlace) -> anyhow::Result<BTreeMap<BlockId, LookupBlock>> {
+        let mut blocks = BTreeMap::new();
+        for (&block, _) in self.places.iter().filter(|(_, own)| **own == place) {
+            if let Some(bytes) = self.store.get(&self.key(block), None)? {
+                let decoded = LookupBlock::decode(block, &bytes);
+                blocks.insert(block, decoded.map_err(|error| self.store.damaged(&self.key(block), error))?);
+            }
+        }
+        Ok(blocks)
+    }
+
+    pub(crate) fn mark_found(&mut self, entry: &FillEntry) {
+        self.found.entry(entry.block).or_default().insert(entry.offset);
+    }
+
+    /// Empties the entries that were found.
+    pub(crate) fn erase_found(&mut self) -> anyhow::Result<()> {
+        for (id, offsets) in std::mem::take(&mut self.found) {
+            self.open_place = None;
+            self.store.update(&self.key(id), |bytes| {
+                let mut block = LookupBlock::decode(id, &bytes)?;
+                block.0.extend(offsets.iter().map(|offset| (*offset, Vec::new())));
+                let replacement = Some(rewritten::seal(block.encode_at(self.places[&id])?, id.0));
+                Ok(ObjectReport { replacement, ..ObjectReport::default() })
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Must follow all records.
+    pub(crate) fn search(&mut self, id: BlockId, mentions: &MentionSearch) -> anyhow::Result<ObjectReport> {
+        let found = self.found.remove(&id).unwrap_or_default();
+        self.store.update(&self.key(id), |bytes| {
+            let others = LookupBlock::decode(id, &bytes)?.0.into_iter().filter(|(offset, _)| !found.contains(offset));
+            let mentions = others.filter(|(_, lookups)| mentions.is_in(lookups)).count() as u64;
+            Ok(ObjectReport { found: found.len() as u64, mentions, replacement: None })
+        })
+    }
+}

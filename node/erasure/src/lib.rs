@@ -1,0 +1,33 @@
+//! Finds the records of keys in the object store, and removes those of erased keys (PROTOCOLS X R5).
+//!
+//! Both are one [`ObjectPass`]: a search is an erasure of everything that the keys have, which writes nothing. Which
+//! records belong to a key is decided only by the decoder, so a reader gets the same rows before and after a rewrite.
+//!
+//! | file | content |
+//! |---|---|
+//! | `pass` | lists the store, and chooses the objects |
+//! | `history_file`, `import_file`, `sink_objects`, `parquet_file` | the formats that are written again |
+//! | `aggregates` | snapshots and health profiles, which are only searched |
+//! | `records` | decides on each record of an object |
+//! | `fills` | the lookups that fills have stored for a derived record |
+//! | `store` | reads an object, and replaces it unless it has changed |
+//! | `findings`, `mentions` | the result of a search; the text of keys in the data of others |
+
+mod aggregates;
+mod fills;
+mod findings;
+mod history_file;
+mod import_file;
+mod mentions;
+mod parquet_file;
+mod pass;
+mod records;
+mod sink_objects;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use self::findings::ErasureFindings;
+pub use self::import_file::{ImportFileEraser, RewrittenObject};
+pub use self::mentions::MentionSearch;
+pub use self::pass::{ObjectPass, is_valid_replacement};

@@ -1,0 +1,110 @@
+//! The Parquet files and the dead letters of one sink, also of a removed one. Erased records leave nothing there.
+
+use std::collections::BTreeSet;
+
+use arrow_array::RecordBatch;
+use bytes::Bytes;
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::sinks::is_erased_dead_letter;
+use featuregrid_files::input::cell::TableCell;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::sink::{SinkKey, SinkPlan};
+use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters};
+use parquet::basic::Compression;
+use parquet::file::properties::WriterProperties;
+
+use crate::mentions::MentionSearch;
+use crate::parquet_file::StoredParquet;
+use crate::store::ObjectReport;
+
+pub(crate) struct SinkObjects<'a> {
+    plan: &'a Plan,
+    history: &'a ActivationHistory,
+    name: &'a str,
+    search: Option<&'a MentionSearch>,
+    /// Those with an erased value, under all definitions that the sink has had.
+    keys: Vec<SinkKey<'a>>,
+}
+
+impl<'a> SinkObjects<'a> {
+    /// `None` if there is no reason to read them.
+    pub(crate) fn new(
+        plan: &'a Plan,
+        history: &'a ActivationHistory,
+        name: &'a str,
+        search: Option<&'a MentionSearch>,
+    ) -> Option<Self> {
+        let all = history.iter().filter_map(|then| Some(then.plan.sink_keys(then.plan.sink(name)?))).flatten();
+        let mut keys = Vec::new();
+        for key in all.filter(|key| plan.erasures.join_keys().contains(key.name)) {
+            if !keys.contains(&key) {
+                keys.push(key);
+            }
+        }
+        (search.is_some() || !keys.is_empty()).then_some(Self { plan, history, name, search, keys })
+    }
+
+    pub(crate) fn dead_letters(&self, content: &[u8]) -> anyhow::Result<ObjectReport> {
+        let mut stored: SinkDeadLetters = codec::decode(content)?;
+        let erased = stored.0.extract_if(.., |dead| is_erased_dead_letter(self.plan, self.history, self.name, dead));
+        let mut report = ObjectReport { found: erased.count() as u64, ..ObjectReport::default() };
+        match self.search {
+            Some(search) => report.mentions = stored.0.iter().filter(|dead| mentions(dead, search)).count() as u64,
+            None if report.found > 0 => report.replacement = Some(codec::encode(&stored)?),
+            None => {}
+        }
+        Ok(report)
+    }
+
+    pub(crate) fn file(&self, content: Bytes) -> anyhow::Result<ObjectReport> {
+        let file = StoredParquet::open(content)?;
+        let applied = ControlIndex(file.schema.metadata().get(SinkPlan::LAST_ERASURE).map_or(Ok(0), |it| it.parse())?);
+        let mut report = ObjectReport::default();
+        for batch in file.batches()? {
+            let batch = batch?;
+            let erased = self.erased_rows(&batch, applied);
+            report.found += erased.len() as u64;
+            let Some(search) = self.search else { continue };
+            let is_mention = |row: &usize| batch.columns().iter().any(|it| search.is_in_cell(TableCell::of(it, *row)));
+            report.mentions +=
+                (0..batch.num_rows()).filter(|row| !erased.contains(row)).filter(is_mention).count() as u64;
+        }
+        if report.found > 0 && self.search.is_none() {
+            report.replacement = Some(self.rewrite(&file, applied)?);
+        }
+        Ok(report)
+    }
+
+    /// The writer has left out the rows from before the erasures up to `applied`, so their keys are new entities here.
+    fn erased_rows(&self, batch: &RecordBatch, applied: ControlIndex) -> BTreeSet<usize> {
+        let mut rows = BTreeSet::new();
+        for key in &self.keys {
+            let Some(column) = batch.column_by_name(key.name) else { continue };
+            let erasure =
+                |row| key.erasure(&self.plan.erasures, &TableCell::of(column, row).with_whole_floats().into_text());
+            rows.extend((0..batch.num_rows()).filter(|row| erasure(*row).is_some_and(|it| it.index > applied)));
+        }
+        rows
+    }
+
+    fn rewrite(&self, file: &StoredParquet, applied: ControlIndex) -> anyhow::Result<Vec<u8>> {
+        let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
+        let mut writer = file.writer(file.schema.clone(), properties)?;
+        for batch in file.batches()? {
+            let batch = batch?;
+            let mut next = 0;
+            for end in self.erased_rows(&batch, applied).into_iter().chain([batch.num_rows()]) {
+                writer.write(&batch.slice(next, end - next))?;
+                next = end + 1;
+            }
+        }
+        Ok(writer.into_inner()?)
+    }
+}
+
+fn mentions(dead: &SinkDeadLetter, search: &MentionSearch) -> bool {
+    let values = if let DeadLetterContent::Record(record) = &dead.content { &record.values[..] } else { &[] };
+    search.is_in(dead.explanation.as_bytes()) || values.iter().any(|value| search.is_in(value.to_string().as_bytes()))
+}

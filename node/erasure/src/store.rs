@@ -1,0 +1,84 @@
+//! The object store as a pass uses it. Everything here blocks.
+
+use std::fmt::Display;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use bytes::Bytes;
+use featuregrid_actors::ports::write::WriteVerdict;
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix, PutCondition};
+use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_files::past::PastError;
+use featuregrid_files::stored::DamagedObject;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::{read, write};
+use tokio::runtime::Handle;
+
+/// Long enough for two attempts to write the largest object.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The other writer is the pass of an earlier coordinator, which writes an object one time.
+const ATTEMPTS_MAX: usize = 4;
+
+#[derive(Clone, Copy)]
+pub(crate) struct PassStore<'a> {
+    pub(crate) objects: &'a dyn ObjectStore,
+    pub(crate) runtime: &'a Handle,
+    pub(crate) is_cancelled: &'a AtomicBool,
+}
+
+/// What one object has of the keys.
+#[derive(Default)]
+pub(crate) struct ObjectReport {
+    pub(crate) found: u64,
+    /// Only a search counts them.
+    pub(crate) mentions: u64,
+    /// `None` in a search, and if nothing was found.
+    pub(crate) replacement: Option<Vec<u8>>,
+}
+
+impl PassStore<'_> {
+    fn run<T, E: Into<anyhow::Error>>(self, request: impl Future<Output = Result<T, E>>) -> anyhow::Result<T> {
+        ensure!(!self.is_cancelled.load(Ordering::Relaxed), PastError::Cancelled);
+        self.runtime.block_on(request).map_err(Into::into)
+    }
+
+    pub(crate) fn damaged(self, key: &ObjectKey, why: impl Display) -> DamagedObject {
+        let remedy = "restore it from a copy of the object store, or delete it if nothing needs it";
+        DamagedObject::new(self.objects, key, format!("cannot be read: {why}"), remedy)
+    }
+
+    pub(crate) fn list(self) -> anyhow::Result<Vec<ListedObject>> {
+        self.run(read::list(self.objects, ObjectPrefix::All))
+    }
+
+    pub(crate) fn get(self, key: &ObjectKey, bytes: Option<Range<u64>>) -> anyhow::Result<Option<Bytes>> {
+        Ok(self.run(read::get(self.objects, key, bytes))?.map(|object| Bytes::from_owner(object.bytes)))
+    }
+
+    pub(crate) fn delete(self, key: &ObjectKey) -> anyhow::Result<()> {
+        self.run(write::delete(self.objects, key))
+    }
+
+    /// Stores the replacement that `examine` returns. An object that is deleted meanwhile stays deleted.
+    pub(crate) fn update(
+        self,
+        key: &ObjectKey,
+        mut examine: impl FnMut(Bytes) -> anyhow::Result<ObjectReport>,
+    ) -> anyhow::Result<ObjectReport> {
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(object) = self.run(read::get(self.objects, key, None))? else {
+                return Ok(ObjectReport::default());
+            };
+            let mut report = examine(Bytes::from_owner(object.bytes))?;
+            let Some(body) = report.replacement.take() else { return Ok(report) };
+            let request = write::put(self.objects, key, body.into(), PutCondition::Matches(object.etag), WRITE_TIMEOUT);
+            if let WriteVerdict::Done { .. } = self.run(request)? {
+                crash::at(CrashPoint::DuringErasureRewrite);
+                return Ok(report);
+            }
+        }
+        bail!("another writer has replaced it {ATTEMPTS_MAX} times")
+    }
+}

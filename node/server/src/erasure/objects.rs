@@ -1,0 +1,127 @@
+//! When the objects of the store can be rewritten, and the passes over them (PROTOCOLS X R5).
+
+use std::sync::Arc;
+
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_base::background;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_erasure::{ErasureFindings, ObjectPass};
+use featuregrid_files::past::PastError;
+use featuregrid_object_store::read::list;
+use featuregrid_object_store::record::get_stored;
+use featuregrid_protocol::erasure::{Erasure, ErasureKey};
+use featuregrid_protocol::history::HistoryCoverage;
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::sinks::SinkPositions;
+
+use crate::past::read_in_background;
+use crate::services::NodeServices;
+
+pub(super) struct RewriteOutcome {
+    /// A record counts for each object that had it.
+    pub(super) records: u64,
+    /// Unless it is empty, the pass must be repeated.
+    pub(super) problems: Vec<String>,
+}
+
+/// What may still write records from before the erasure.
+pub(super) async fn obstacle(services: &NodeServices, erasure: &Erasure) -> Option<String> {
+    let plan = services.plans.latest();
+    let checks = async {
+        check_history(services, &plan, erasure).await?;
+        check_sinks(services, &plan, erasure).await
+    };
+    checks.await.err().map(|error| error.to_string())
+}
+
+/// The activation offsets of the partitions that have records before them.
+fn ends(services: &NodeServices, erasure: &Erasure) -> impl Iterator<Item = (PartitionId, Offset)> {
+    let all = services.progress.partitions().into_iter().map(|partition| (partition, erasure.at.get(partition)));
+    all.filter(|(partition, end)| services.progress.start_offset(*partition) < *end)
+}
+
+async fn check_history(services: &NodeServices, plan: &Plan, erasure: &Erasure) -> Result<(), ClassifiedError> {
+    let coverage: HistoryCoverage =
+        get_stored(&*services.objects, &ObjectKey::HistoryCoverage).await?.unwrap_or_default();
+    for (partition, end) in ends(services, erasure) {
+        let id = partition.source();
+        let Some(source) = plan.source(id).filter(|_| services.has_history || plan.needs_history(id)) else { continue };
+        let is_removed = source.derived.is_some() && plan.declaring(id).next().is_none();
+        if !is_removed && coverage.sources.get(&source.name).is_none_or(|written| written.end(partition.number()) < end)
+        {
+            let name = plan.partition_name(partition);
+            return Err(ClassifiedError::unavailable(format!("waiting for the event history of {name}")));
+        }
+    }
+    Ok(())
+}
+
+async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) -> Result<(), ClassifiedError> {
+    let mut stored = SinkPositions::default();
+    for listed in list(&*services.objects, ObjectPrefix::SinkPositions).await? {
+        stored.merge(get_stored(&*services.objects, &listed.key).await?.unwrap_or_default());
+    }
+    // A sink that is behind reads segments again, also for the records of other entities.
+    let is_concerned = |sink: &SinkPlan| {
+        plan.has_segments(sink.source) || plan.sink_keys(sink).any(|key| plan.erasures.join_keys().contains(key.name))
+    };
+    for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && sink.since < erasure.index && is_concerned(sink))
+    {
+        let table = stored.0.remove(&(sink.name.clone(), sink.since)).unwrap_or_default();
+        let delivered = |range, partition| {
+            let cursor = table.get(range).and_then(|(_, position)| position.cursors.get(&partition));
+            cursor.map_or(sink.start.offsets.get(partition), |cursor| cursor.next)
+        };
+        let ranges = || RangeId::split_evenly(services.router.ranges()).into_iter();
+        let mut own = ends(services, erasure).filter(|(partition, _)| partition.source() == sink.source);
+        if own.any(|(partition, end)| ranges().any(|range| delivered(range, partition) < end)) {
+            let why = format!("waiting for sink `{}` to deliver earlier records; see `featuregrid sinks`", sink.name);
+            return Err(ClassifiedError::unavailable(why));
+        }
+    }
+    Ok(())
+}
+
+/// Serves this erasure and all earlier ones. Dropping the future ends the pass.
+pub(super) async fn rewrite(services: &NodeServices, erasure: ControlIndex) -> RewriteOutcome {
+    let history = services.plans.wait_for(erasure).await;
+    let began = history.latest().index;
+    let rewrite = move |pass: &ObjectPass<'_>| {
+        pass.rewrite(pass.history.plan(erasure).ok_or_else(|| ClassifiedError::internal("the erasure has no plan"))?)
+    };
+    let ErasureFindings { found, mut problems, .. } = match has_fill(&history, began) {
+        true => ErasureFindings::default(),
+        false => run(services, history, rewrite).await,
+    };
+    if has_fill(&services.plans.history(), began) {
+        problems.push("waiting for a backfill of a derived source to end".to_owned());
+    }
+    RewriteOutcome { records: found.values().sum(), problems }
+}
+
+/// A fill copies entries into new blocks, which a pass has not listed.
+fn has_fill(history: &ActivationHistory, since: ControlIndex) -> bool {
+    history.iter().filter(|it| it.index >= since).filter_map(|it| it.plan.backfill()).any(|it| !it.fills.is_empty())
+}
+
+pub(super) async fn search(services: &NodeServices, keys: &[ErasureKey]) -> ErasureFindings {
+    let keys = keys.to_vec();
+    run(services, services.plans.history(), move |pass| pass.search(&keys)).await
+}
+
+async fn run(
+    services: &NodeServices,
+    history: Arc<ActivationHistory>,
+    work: impl FnOnce(&ObjectPass<'_>) -> Result<ErasureFindings, PastError> + Send + 'static,
+) -> ErasureFindings {
+    let objects = Arc::clone(&services.objects);
+    let pass = read_in_background(move |is_cancelled| {
+        work(&ObjectPass { objects: &objects, runtime: &background::handle(), history: &history, is_cancelled })
+    });
+    pass.await
+        .unwrap_or_else(|error| ErasureFindings { problems: vec![error.to_string()], ..ErasureFindings::default() })
+}

@@ -1,0 +1,64 @@
+//! The checksums of zstd files that are known by their hash, and that an erasure rewrites under their name.
+//!
+//! ```text
+//! zstd frames | skippable frame: xxh3 of the original file, xxh3 of all bytes before this number
+//! ```
+
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The magic number of a skippable frame, and its length.
+const FRAME_HEAD: [u8; 8] = [0x5e, 0x2a, 0x4d, 0x18, 16, 0, 0, 0];
+
+/// Makes `content` stand for the file with the hash `original`.
+#[must_use]
+pub fn seal(mut content: Vec<u8>, original: u64) -> Vec<u8> {
+    content.extend(FRAME_HEAD);
+    content.extend(original.to_le_bytes());
+    content.extend(xxh3_64(&content).to_le_bytes());
+    content
+}
+
+/// The arguments of [`seal`].
+pub struct RewrittenFile<'f> {
+    pub content: &'f [u8],
+    pub original: u64,
+}
+
+/// `None` if the file was never rewritten, or is damaged.
+#[must_use]
+pub fn unseal(file: &[u8]) -> Option<RewrittenFile<'_>> {
+    let (checked, checksum) = file.split_last_chunk()?;
+    let (before, original) = checked.split_last_chunk()?;
+    let content = before.strip_suffix(&FRAME_HEAD)?;
+    (xxh3_64(checked).to_le_bytes() == *checksum)
+        .then_some(RewrittenFile { content, original: u64::from_le_bytes(*original) })
+}
+
+/// The hash of the file, or of the one that it stands for.
+#[must_use]
+pub fn checksum(file: &[u8]) -> u64 {
+    unseal(file).map_or_else(|| xxh3_64(file), |rewritten| rewritten.original)
+}
+
+/// Whether it is the file with this hash, or an undamaged replacement of it.
+#[must_use]
+pub fn has_checksum(file: &[u8], expected: u64) -> bool {
+    checksum(file) == expected
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rewritten_file_is_zstd_and_shows_any_damage() {
+        let file = seal(zstd::bulk::compress(b"rows", 1).unwrap(), 7);
+        assert_eq!(zstd::decode_all(&file[..]).unwrap(), b"rows");
+        assert!(has_checksum(&file, 7) && !has_checksum(&file, 8));
+        for at in 0..file.len() {
+            let mut damaged = file.clone();
+            damaged[at] ^= 1;
+            assert!(!has_checksum(&damaged, 7) && !has_checksum(&file[..at], 7), "byte {at}");
+        }
+    }
+}

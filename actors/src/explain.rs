@@ -114,7 +114,7 @@ impl EntityReplay {
             backfills: BackfillLog::default(),
             ..plan.clone()
         });
-        let mut shard = Shard::new(Arc::clone(&plan));
+        let mut shard = Shard::new(plan.without_erasures());
         shard.add_range(RangeId::WHOLE, PartitionPositions::new());
         Self {
             plan,

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::limits::SEGMENT_BYTES;
 use featuregrid_protocol::lookups::{DerivedCursor, LookupMark, LookupValue, RecordLookups, RecordPlace};
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -30,6 +30,9 @@ pub(super) struct PartitionLoader {
     next_switch: Offset,
     /// For each evaluator, a decoder if its definitions have other fields than that plan.
     decoders: Vec<Option<RecordDecoder>>,
+    /// Has the keys of the derived source, while an erasure lies ahead.
+    eraser: Option<RecordDecoder>,
+    source: SourceId,
     pub(super) pending: VecDeque<PendingRecord>,
     pub(super) bytes: usize,
     /// Up to the position of `parent`.
@@ -64,6 +67,8 @@ impl PartitionLoader {
             parent,
             next_switch: 0,
             decoders: Vec::new(),
+            eraser: None,
+            source: partition.source(),
             pending: VecDeque::new(),
             bytes: 0,
         }
@@ -83,14 +88,19 @@ impl PartitionLoader {
             self.parent =
                 RecordDecoder::without_views(Arc::clone(plan), partition, self.parent.position().clone()).of_log();
             self.next_switch = history.next_switch(partition, record.offset).map_or(Offset::MAX, |(at, _)| at);
+            let decoder_of = |definitions: &Plan, partition| {
+                let own = Plan { sources: definitions.sources_as_under(plan), ..definitions.clone() };
+                RecordDecoder::without_views(Arc::new(own), partition, PartitionPosition::start(0))
+            };
+            let erasing = evaluators.last().filter(|it| it.definitions.erasures.last_index() > plan.index);
+            self.eraser = erasing.map(|it| decoder_of(&it.definitions, partition.in_source(self.source)));
             let decoders = evaluators.iter().map(|LookupEvaluator { definitions, .. }| {
                 definitions.source(partition.source()).filter(|it| it.fields != self.parent.source_plan().fields)?;
-                let own = Plan { sources: definitions.sources_as_under(plan), ..Plan::clone(definitions) };
-                Some(RecordDecoder::without_views(Arc::new(own), partition, PartitionPosition::start(0)))
+                Some(decoder_of(definitions, partition))
             });
             self.decoders = decoders.collect();
         }
-        let mut all = self.decoders.iter_mut().flatten().chain([&mut self.parent]);
+        let mut all = self.decoders.iter_mut().flatten().chain(&mut self.eraser).chain([&mut self.parent]);
         all.try_for_each(|decoder| decoder.load_schemas(record, &mut schemas))
     }
 
@@ -115,7 +125,14 @@ impl PartitionLoader {
         let RawRecord { offset, log_timestamp, admit, key, payload, .. } = *record;
         let mut headers = record.headers.to_vec();
         headers.retain(|(name, _)| !name.starts_with(RecordLookups::HEADER));
-        let record = TableRecord { key: key.map(<[u8]>::to_vec), payload: payload.map(<[u8]>::to_vec), headers };
+        let copy = TableRecord { key: key.map(<[u8]>::to_vec), payload: payload.map(<[u8]>::to_vec), headers };
+        // A key that is looked up itself is left to the readers and to the rewriting of the segment.
+        let remains =
+            self.parent.erased().cloned().or_else(|| self.eraser.as_mut()?.remains(&record.with_content(&copy)));
+        if remains.is_some() {
+            events.iter_mut().for_each(Vec::clear);
+        }
+        let record = remains.unwrap_or(copy);
         let bytes = size_of::<PendingRecord>()
             + record.bytes()
             + events.iter().flatten().map(EventLookups::bytes).sum::<usize>();
@@ -149,7 +166,10 @@ impl PartitionLoader {
             let PendingRecord { place, mut record, events, .. } = pending;
             self.bytes -= pending.bytes;
             self.advance(LogCursor { next: place.offset + 1, max: pending.max_after }, pending.refused_before);
-            record.add_header(RecordLookups::HEADER, self.note(evaluators, place.offset, events).encode());
+            let lookups = self.note(evaluators, place.offset, events);
+            if !RawRecord::from(&record).is_erased() {
+                record.add_header(RecordLookups::HEADER, lookups.encode());
+            }
             bytes += record.bytes();
             segment.records.push(record);
             segment.places.push(place);

@@ -56,6 +56,8 @@ pub struct HistoryFacts {
     pub partitions: BTreeMap<PartitionId, PartitionSpan>,
     /// By index in the plan.
     pub views: Vec<ViewEvents>,
+    /// The records that were skipped for an erasure.
+    pub erased: BTreeMap<SourceId, u64>,
     pub(super) rounding: BTreeMap<SourceId, RoundingTally>,
     /// The newest event of each source that the input is known to lack, its import included.
     pub(super) newest_missing: BTreeMap<SourceId, Timestamp>,
@@ -84,6 +86,7 @@ impl HistoryFacts {
             view.sample_key = view.sample_key.take().or(sample_key);
             times.into_iter().flat_map(<[Timestamp; 2]>::from).for_each(|time| view.add_time(time));
         }
+        later.erased.iter().for_each(|(source, records)| *self.erased.entry(*source).or_default() += records);
         later.rounding.iter().for_each(|(source, tally)| self.rounding.entry(*source).or_default().add(tally));
         later.newest_missing.into_iter().for_each(|(source, time)| self.add_missing(source, time));
         later
@@ -119,6 +122,7 @@ impl HistoryFacts {
 
     /// Drops the counts of the sources of which `other` has records too, here and in `report`.
     pub fn uncount(&mut self, report: &mut InputReport, other: &Self) {
+        self.erased.retain(|source, _| !other.erased.contains_key(source));
         for (source, _) in other.counters.iter().filter(|(_, counters)| counters.records > 0) {
             self.rounding.remove(source);
             report.uncount(*source, &self.counters.remove(source).unwrap_or_default());

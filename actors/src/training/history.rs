@@ -233,6 +233,7 @@ pub struct TrainingHistory {
     /// That of the drafters, which have seen each record one time.
     rounding: BTreeMap<SourceId, RoundingTally>,
     current_rows: BTreeMap<SourceId, CurrentRows>,
+    erased: BTreeMap<SourceId, u64>,
 }
 
 impl TrainingHistory {
@@ -249,6 +250,7 @@ impl TrainingHistory {
             retention: RowRetention { order: EventOrder::Arrival, filter, views, rows },
             rounding: BTreeMap::new(),
             current_rows: BTreeMap::new(),
+            erased: BTreeMap::new(),
         }
     }
 
@@ -399,6 +401,11 @@ impl TrainingHistory {
         let outcome =
             outcome.ok_or_else(|| TrainingHistoryError::OutOfOrder { partition: partition.name(), offset, next })?;
         partition.note(offset, applied_at, self.known);
+        if partition.decoder.erased().is_some() {
+            *self.erased.entry(id.source()).or_default() += 1;
+            let remaining = partition.decoder.erased_times().filter(|_| outcome.is_accepted());
+            times = remaining.map(|it| DraftTimes { oldest: it.oldest, newest: it.newest });
+        }
         if let Some(times) = times {
             partition.note_times(offset, times, self.retention.order);
         }
@@ -454,7 +461,7 @@ impl TrainingHistory {
     pub fn finish(mut self) -> Result<(RowBuckets, HistoryFacts), TrainingHistoryError> {
         self.flush_all();
         self.spill_if_full()?;
-        let mut facts = HistoryFacts { views: self.retention.views, ..HistoryFacts::default() };
+        let mut facts = HistoryFacts { views: self.retention.views, erased: self.erased, ..HistoryFacts::default() };
         for (id, mut partition) in self.partitions {
             let mut counters = partition.decoder.position().counters.clone();
             if partition.decoder.source_plan().repeats_parent() {

@@ -87,7 +87,7 @@ impl<'a> TrainingReplay<'a> {
     pub fn new_shard(&self) -> ReplayShard {
         let plan = &self.queries.plan;
         ReplayShard {
-            shard: Shard::new(Arc::clone(plan)),
+            shard: Shard::new(plan.without_erasures()),
             selections: (0..plan.views.len()).map(|view| ResultSelection::whole(plan, view)).collect(),
             results: ResultBatch::default(),
         }

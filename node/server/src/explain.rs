@@ -60,6 +60,8 @@ impl ScanBounds {
 #[derive(Debug, Default)]
 pub(crate) struct ScanReport {
     pub(crate) records: u64,
+    /// Those of them that were erased. They may have been of any entity.
+    pub(crate) erased: u64,
     /// Why records that can matter were not read.
     pub(crate) gap: Option<String>,
     /// Whether some records were written under other definitions.

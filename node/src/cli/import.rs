@@ -11,7 +11,7 @@ use featuregrid_base::{clock, say};
 use featuregrid_files::import::{ImportCounts, ImportOptions, PreparedImport, find_source};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::import::ImportId;
+use featuregrid_protocol::import::{ImportId, ImportIndex};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
@@ -99,9 +99,14 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
         complete: arguments.complete,
         from_micros: (from > Timestamp::MIN).then_some(from.0),
         append: arguments.append,
+        last_erasure: 0,
     };
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let checked = client.import(request.clone()).await.map_err(ClassifiedError::from)?.into_inner();
+    let request = ImportRequest { dry_run: *dry_run, last_erasure: checked.last_erasure, ..request };
+    let erased =
+        if *dry_run && request.last_erasure > 0 { upload(&mut client, &request, &prepared, &[]).await? } else { 0 };
+    print_warnings(about_erased(erased).as_slice());
     let has_until = arguments.until.is_some();
     let warnings = checked.change.as_ref().filter(|_| has_until).map_or(&[][..], |change| &change.warnings);
     let mut report = report(&prepared.counts, &checked);
@@ -117,7 +122,8 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
         print_warnings(warnings);
         if *dry_run {
             report["changes"] = changes_json(checked.change.as_ref().map_or(&[], |change| &change.changes));
-            report["warnings"] = warnings.into();
+            report["warnings"] = warnings.iter().cloned().chain(about_erased(erased)).collect();
+            report["erased"] = erased.into();
             say!("{report}");
         }
     }
@@ -128,14 +134,17 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     if checked.change.as_ref().is_some_and(|change| change.needs_confirmation) {
         arguments.confirm.ask()?;
     }
-    upload(&mut client, &request, &prepared, &checked.stored_files).await?;
-    let begun =
-        client.import(ImportRequest { dry_run: false, ..request }).await.map_err(ClassifiedError::from)?.into_inner();
+    let erased = upload(&mut client, &request, &prepared, &checked.stored_files).await?;
+    report["erased"] = erased.into();
+    print_warnings(about_erased(erased).as_slice());
+    let begun = client.import(request).await.map_err(ClassifiedError::from)?.into_inner();
     if begun.is_in_force && *output == OutputFormat::Table {
         say!("this import is in force already");
         return Ok(ExitCode::SUCCESS);
     }
-    arguments.waiting.finish(&mut client, &arguments.address, begun.change.unwrap_or_default(), *output, report).await
+    let mut change = begun.change.unwrap_or_default();
+    change.warnings.extend(about_erased(erased));
+    arguments.waiting.finish(&mut client, &arguments.address, change, *output, report).await
 }
 
 struct PreparedFiles {
@@ -225,27 +234,44 @@ fn start_of_append(earlier: &[ImportedInterval], until: Timestamp) -> anyhow::Re
     }
 }
 
+/// Returns the number of erased rows. Only the cluster can recognize them, so after an erasure it gets all files.
 async fn upload(
     client: &mut AdminClient<NodeChannel>,
     request: &ImportRequest,
     prepared: &PreparedImport,
     stored: &[u64],
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u64> {
     let mut line = ProgressLine::default();
-    let import = ImportId::of(&request.index).0;
+    let common = PutImportFileRequest {
+        source: request.source.clone(),
+        import: ImportId::of(&request.index).0,
+        columns: codec::encode(&ImportIndex { files: Vec::new(), ..prepared.index.clone() })?,
+        dry_run: request.dry_run,
+        ..PutImportFileRequest::default()
+    };
+    let has_erasures = request.last_erasure > 0;
+    if has_erasures && !request.dry_run {
+        put(client, PutImportFileRequest { is_index: true, content: request.index.clone(), ..common.clone() }).await?;
+    }
+    let stored = if has_erasures { &[] } else { stored };
+    let done = if request.dry_run { "checked" } else { "stored" };
+    let mut erased = 0;
     let files = &prepared.index.files;
     for (number, file) in files.iter().enumerate().filter(|(_, file)| stored.binary_search(&file.first_row).is_err()) {
-        line.show(|| format!("{number} of {} files are stored", files.len()));
+        line.show(|| format!("{number} of {} files are {done}", files.len()));
         let content = prepared.file(number)?;
-        let request =
-            PutImportFileRequest { source: request.source.clone(), import, first_row: file.first_row, content };
-        client
-            .put_import_file(request)
-            .await
-            .map_err(ClassifiedError::from)
-            .context("the import is not complete; the same command continues it")?;
+        erased += put(client, PutImportFileRequest { first_row: file.first_row, content, ..common.clone() }).await?;
     }
-    Ok(())
+    Ok(erased)
+}
+
+async fn put(client: &mut AdminClient<NodeChannel>, file: PutImportFileRequest) -> anyhow::Result<u64> {
+    let reply = client.put_import_file(file).await.map_err(ClassifiedError::from);
+    Ok(reply.context("the import is not complete; the same command continues it")?.into_inner().erased_rows)
+}
+
+fn about_erased(rows: u64) -> Option<String> {
+    (rows > 0).then(|| format!("{rows} rows belong to erased keys, and are left out; remove them from the files too"))
 }
 
 fn report(counts: &ImportCounts, checked: &ImportResponse) -> Value {

@@ -143,7 +143,7 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         print_warnings(&arguments.checks().judge(&findings, &events)?);
         let past = StoredPast::read(&plan, &events)?;
         past.limit_tokens(&mut rows, &findings.passes);
-        let plan = Arc::new(past.apply(&plan));
+        let plan = Arc::new(past.apply(&plan, &events)?);
         let earlier = findings.passes.drain(..).map(|pass| EarlierPlan::of(pass, &plan, &events));
         let earlier = earlier.collect::<anyhow::Result<Vec<_>>>()?;
         let mut set = build_with_progress(&plan, &earlier, rows, &events, options.clone(), &progress)?;
@@ -267,7 +267,7 @@ fn print(
     found: Option<&TrainingComparison>,
     findings: &HistoryFindings,
 ) {
-    let TrainingReport { counters, applied, duplicate, spilled_bytes, warnings, summary } = report;
+    let TrainingReport { counters, applied, duplicate, erased, spilled_bytes, warnings, summary } = report;
     print_warnings(warnings);
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = counters;
     for line in found.iter().flat_map(|found| &found.shown) {
@@ -299,6 +299,7 @@ fn print(
         // The passes over the events for lack of memory, of which older releases made several.
         "parts": 1,
     });
+    result["erased"] = (*erased).into();
     summary::add_to(&mut result, summary);
     if let Some(found) = found {
         result["compared"] = found.compared.into();

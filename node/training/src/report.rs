@@ -21,6 +21,8 @@ pub struct TrainingReport {
     pub applied: usize,
     /// Rows with a duplicate event id.
     pub duplicate: u64,
+    /// Records that were skipped for an erasure. Most count as unmatched too.
+    pub erased: u64,
     /// What was written to temporary files for lack of memory.
     pub spilled_bytes: u64,
     /// Why records did not count, and what else suggests a mistake in the input.
@@ -70,6 +72,7 @@ impl TrainingTotals {
             bail!(lines.join("\n"));
         }
         lines.extend(warnings::about_counts(&counters));
+        lines.extend(warnings::about_erasures(plan, &facts));
         lines.extend_from_slice(&self.summary.warnings);
         let (summary, causes) = self.summary.finish(plan, known, &facts, &self.replay);
         lines.extend(causes.into_iter().filter(|_| counters.records > 0));
@@ -77,6 +80,7 @@ impl TrainingTotals {
             counters,
             applied: self.replay.applied,
             duplicate: self.replay.duplicates,
+            erased: facts.erased.values().sum(),
             spilled_bytes: self.spilled_bytes,
             warnings: lines,
             summary,

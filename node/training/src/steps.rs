@@ -104,7 +104,11 @@ impl StepTask<'_> {
             past.limit_tokens(&mut spine, &[]);
             Ok(spine)
         };
-        StepTask { plan: Arc::new(past.apply(&self.plan)), spine: &spine, ..self }.run_with(step, inbox, outbox)
+        let plan = match step {
+            TrainingStep::Decode => past.apply(&self.plan, self.events)?,
+            _ => past.apply_without_erasures(&self.plan),
+        };
+        StepTask { plan: Arc::new(plan), spine: &spine, ..self }.run_with(step, inbox, outbox)
     }
 
     fn run_with(&self, step: TrainingStep, inbox: StepInbox, outbox: &Path) -> anyhow::Result<StepOutcome> {

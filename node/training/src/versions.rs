@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use featuregrid_actors::training::{ImportStages, import_of};
 use featuregrid_files::past::HistoryReader;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;
-use featuregrid_protocol::plan::{DerivedPast, EarlierFormat, FeaturePlan, Plan, SourcePast, ViewPlan};
+use featuregrid_protocol::plan::{DerivedPast, EarlierFormat, FeaturePlan, Plan, SourcePast, SourcePlan, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -48,7 +49,11 @@ fn is_part_of(plan: &Plan, served: &Plan) -> bool {
     let is_served = |view: &ViewPlan| {
         served.view(&view.name).is_some_and(|it| *view == ViewPlan { source: view.source, ..it.clone() })
     };
-    plan.sources.iter().all(|source| served.sources.contains(source))
+    // The keys in its past depend on the other sources and entities.
+    let has_source = |source: &SourcePlan| {
+        served.sources.iter().any(|it| *source == SourcePlan { past: source.past.clone(), ..it.clone() })
+    };
+    plan.sources.iter().all(has_source)
         && plan.views.iter().all(is_served)
         && definition::redefined_results(plan, served).is_empty()
 }
@@ -87,6 +92,15 @@ pub struct StoredPast {
     imports: BTreeMap<SourceId, ImportStages>,
     /// The last entry of the control log that is active.
     latest: Option<ControlIndex>,
+    erasures: Option<ErasingPlan>,
+}
+
+/// Where the erasures are. Their digests are too many for a message to every task.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct ErasingPlan {
+    /// Its number among the event histories.
+    history: usize,
+    index: ControlIndex,
 }
 
 /// Rows of the spine, and the plan with the imports that they were served with.
@@ -114,9 +128,12 @@ impl StoredPast {
     /// The store does not answer, or an entry is damaged.
     pub fn read(plan: &Plan, events: &[EventInput]) -> anyhow::Result<Self> {
         let mut past = Self::default();
-        for reader in histories(events) {
+        for (number, reader) in histories(events).enumerate() {
             let Some(history) = reader.activations()? else { continue };
             past.latest = Some(history.latest().index);
+            if !history.latest().plan.erasures.is_empty() {
+                past.erasures = Some(ErasingPlan { history: number, index: history.latest().index });
+            }
             let loads = TableLoads::read(plan, reader, &replaced_tables(plan, events))?;
             let mut backlog = reader.first_backlog()?;
             for (served_id, served) in (0..).map(SourceId).zip(&history.latest().plan.sources) {
@@ -146,8 +163,27 @@ impl StoredPast {
     }
 
     /// `plan` with this past, and so with partial coverage where its topics had deleted records.
-    #[must_use]
-    pub fn apply(&self, plan: &Plan) -> Plan {
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn apply(&self, plan: &Plan, events: &[EventInput]) -> anyhow::Result<Plan> {
+        let mut plan = self.apply_without_erasures(plan);
+        let Some(ErasingPlan { history, index }) = self.erasures else { return Ok(plan) };
+        let activations = histories(events).nth(history).map(HistoryReader::activations).transpose()?.flatten();
+        let served = activations.and_then(|it| it.plan(index));
+        plan.adopt_erasures(served.context("the control log with the erasures is gone")?);
+        // The offsets in a file are not those of the cluster.
+        let of_files = BTreeSet::from_iter(events.iter().filter_map(|input| input.source(&plan)));
+        for at in 0..plan.sources.len() {
+            if of_files.contains(&plan.root_source(SourceId(at as u16))) {
+                plan.sources[at].past.keys.log = None;
+            }
+        }
+        Ok(plan)
+    }
+
+    /// For a step that decodes no records. It needs no store.
+    pub(crate) fn apply_without_erasures(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         for (id, stored) in &self.sources {
             let StoredSourcePast {

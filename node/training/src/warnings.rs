@@ -1,5 +1,7 @@
 //! Warns about input that is valid, but probably does not produce the intended table.
 
+use featuregrid_actors::training::HistoryFacts;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::epoch;
 
@@ -12,6 +14,13 @@ pub(crate) fn about_counts(counters: &PartitionCounters) -> Option<String> {
     }
     (late * 100 > records).then(|| {
         format!("{late} of {records} records are late; if the rows are not in order of arrival, add `--order time`")
+    })
+}
+
+pub(crate) fn about_erasures(plan: &Plan, facts: &HistoryFacts) -> impl Iterator<Item = String> {
+    facts.erased.iter().map(|(source, records)| {
+        let name = &plan.sources[usize::from(source.0)].name;
+        format!("{records} records of `{name}` are erased, so values of other entities may differ from the served ones")
     })
 }
 

@@ -146,11 +146,35 @@ impl Plan {
     pub fn adopt_erasures(&mut self, cluster: &Self) {
         self.erasures = cluster.erasures.clone();
         for source in &mut self.sources {
-            let served = cluster.source_id(&source.name).and_then(|id| cluster.source(id));
-            source.past.keys.former = served.map(|it| it.past.keys.former.clone()).unwrap_or_default();
+            let mut served = cluster.source_id(&source.name).and_then(|id| cluster.source(id)).cloned();
+            // The cluster also rewrites files by its present keys, which these definitions may lack.
+            if let Some(served) = served.as_mut().filter(|it| it.row_key().is_none() && !cluster.erasures.is_empty()) {
+                served.note_erasure(cluster.erasures.last_index());
+            }
+            source.past.keys.former = served.map(|it| it.past.keys.former).unwrap_or_default();
             source.past.keys.log = cluster.source_id(source.import_name());
         }
         self.find_former_fields();
+    }
+
+    /// An earlier plan of a cluster, for reading its past now.
+    #[must_use]
+    pub fn with_erasures_of(self: &Arc<Self>, latest: &Self) -> Arc<Self> {
+        let mut plan = Arc::clone(self);
+        if self.index < latest.index && !latest.erasures.is_empty() {
+            Arc::make_mut(&mut plan).adopt_erasures(latest);
+        }
+        plan
+    }
+
+    /// For a shard that replays the past. Its decoders skip what is erased, and the later rows of these keys count.
+    #[must_use]
+    pub fn without_erasures(self: &Arc<Self>) -> Arc<Self> {
+        let mut plan = Arc::clone(self);
+        if !self.erasures.is_empty() {
+            Arc::make_mut(&mut plan).erasures = ErasureList::default();
+        }
+        plan
     }
 
     pub(crate) fn add_erasure(&mut self, erasure: Erasure) {

@@ -66,6 +66,10 @@ impl InputReport {
             return;
         }
         self.records += u64::from(!is_repeat);
+        if decoder.erased().is_some() {
+            self.unmatched += u64::from(!is_repeat);
+            return;
+        }
         let source = decoder.partition().source();
         let refusal = outcome.refusal();
         for fault @ FieldFault { slot, kind, value, .. } in decoder.faults() {

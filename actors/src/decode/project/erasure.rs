@@ -9,9 +9,9 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::lookups::LookupValue;
 use featuregrid_protocol::plan::{FieldSlot, JoinKey, NamedKey, Plan, SourcePlan};
 use featuregrid_protocol::row::RowPlace;
-use featuregrid_protocol::time::Timestamp;
 
 use super::{CompiledKeyPart, ProjectionInput, encode_key};
+use crate::decode::ParsedRecord;
 use crate::decode::fault::FieldFaults;
 use crate::decode::field::DecodedField;
 use crate::decode::typed::RecordCells;
@@ -57,8 +57,8 @@ impl ErasableKey {
         erasures: RangeInclusive<ControlIndex>,
     ) -> Self {
         let then = former.map_or(source, |former| former);
-        let origin = |slot: FieldSlot| match then.derived.as_ref().and_then(|it| Some(it.inputs[it.input_at(slot)?].id))
-        {
+        let lookup_at = |slot| then.derived.as_ref().and_then(|it| Some(it.inputs[it.input_at(slot)?].id));
+        let origin = |slot: FieldSlot| match lookup_at(slot) {
             Some(id) => Some(InputOrigin::Lookup(id)),
             None => source.slot_like(&then.fields[slot]).map(InputOrigin::Field),
         };
@@ -121,21 +121,25 @@ impl ErasureFilter {
         (!keys.is_empty()).then(|| Box::new(Self { keys, buffer: Vec::new() }))
     }
 
+    /// Whether a key is computed from a looked-up value.
+    pub(in crate::decode) fn uses_lookups(&self) -> bool {
+        self.keys.iter().flat_map(|key| &key.origins).any(|it| matches!(it.origin, Some(InputOrigin::Lookup(_))))
+    }
+
     /// The latest erasure of a key of an event of `source`.
     pub(in crate::decode) fn find<'p>(
         &mut self,
         plan: &'p Plan,
         source: &SourcePlan,
-        fields: &[DecodedField<'_>],
+        &ParsedRecord { fields, event_time, .. }: &ParsedRecord<'_>,
         lookups: &[LookupValue],
-        ts: Timestamp,
     ) -> Option<&'p Arc<Erasure>> {
         let found = self.keys.iter().filter_map(|key| {
             let arranged = key.arrange(fields, lookups);
             let event = ProjectionInput {
                 source: key.former.as_deref().unwrap_or(source),
                 fields: arranged.as_deref().unwrap_or(fields),
-                ts,
+                ts: event_time.unwrap_or_default(),
                 place: RowPlace::of(0),
                 id: Ok(None),
             };

@@ -46,7 +46,7 @@ impl RecordDecoder {
 
     /// Whether a draft needs the offset of its record, for a field or for an erasure.
     pub(crate) fn reads_offset(&self) -> bool {
-        self.extractor.reads_offset() || self.erasures.is_some()
+        self.extractor.reads_offset() || self.has_erasures() && self.source_plan().past.keys.log.is_some()
     }
 
     /// Returns [`Self::unseen_slots`], and starts over with all slots.

@@ -1,8 +1,8 @@
 //! Recognizes the records of erased keys, and decodes what remains of them (PROTOCOLS X R4 and R5).
 //!
 //! The *remains* of a record are its place and its event times, which decide the lateness of later records and the
-//! clocks of other entities (trace X7). A decoder replaces a record by its remains, and so does the rewriting of a file.
-//! So a reader gets the same rows before and after that (trace X4).
+//! clocks of other entities (trace X7). A decoder replaces a record by its remains, and so does the rewriting of a
+//! file. So a reader gets the same rows before and after that (trace X4).
 
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::RECORD_ROWS_MAX;
+use featuregrid_protocol::lookups::{LookupValue, RecordLookups};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::table_log::{TableRecord, TimeRange};
 use featuregrid_protocol::time::Timestamp;
@@ -34,6 +35,8 @@ struct RecordSurvey {
     times: TimeRange,
     /// Whether it is refused before its times are judged.
     is_unusable: bool,
+    /// The lookups in its header, if a fill has others. Its file is rewritten by these.
+    superseded: RecordLookups,
 }
 
 impl RecordSurvey {
@@ -59,7 +62,9 @@ impl RawRecord<'_> {
         RawRecord { offset: self.offset, log_timestamp: self.log_timestamp, admit: self.admit, ..content.into() }
     }
 
-    fn erased_times(&self) -> Option<TimeRange> {
+    /// The event times in remains.
+    #[must_use]
+    pub fn erased_times(&self) -> Option<TimeRange> {
         let (oldest, newest) = str::from_utf8(self.headers.last(RecordHeaders::ERASED)?).ok()?.split_once(' ')?;
         Some(TimeRange { oldest: Timestamp(oldest.parse().ok()?), newest: Timestamp(newest.parse().ok()?) })
     }
@@ -76,7 +81,8 @@ impl RawRecord<'_> {
 
 /// The log of a source with `row_key` has deletions only for the rows that an erasure could recognize (trace X8).
 pub(super) fn filter_of(plan: &Plan, partition: PartitionId) -> Option<Box<ErasureFilter>> {
-    ErasureFilter::new(plan, partition.source(), !plan.has_row_key(partition.source()))
+    let source = source_of(plan, partition);
+    ErasureFilter::new(plan, partition.source(), source.row_key().is_none() || source.past.keys.log.is_none())
 }
 
 impl RecordDecoder {
@@ -98,13 +104,32 @@ impl RecordDecoder {
         self.erased.as_ref()
     }
 
+    /// The event times of the last record, if that was erased and had any.
+    #[must_use]
+    pub fn erased_times(&self) -> Option<TimeRange> {
+        RawRecord::from(self.erased()?).erased_times()
+    }
+
+    /// Whether a record that is not erased may turn out to be when it gets other lookups.
+    #[must_use]
+    pub fn erases_by_lookups(&self) -> bool {
+        self.erasures.as_ref().is_some_and(|filter| filter.uses_lookups())
+    }
+
+    /// Whether an event that was passed to `inspect` is erased if it has these lookups.
+    pub fn is_erased_with(&mut self, event: &ParsedRecord<'_>, lookups: &[LookupValue]) -> bool {
+        let source = source_of(&self.plan, self.partition);
+        let erasure = self.erasures.as_mut().and_then(|filter| filter.find(&self.plan, source, event, lookups));
+        erasure.is_some_and(|erasure| self.precedes(erasure, event))
+    }
+
     /// The latest erasure of a key of the record, which may be older than the record. Its schemas must be loaded.
     pub fn erasure_of(&mut self, record: &RawRecord<'_>) -> Option<Arc<Erasure>> {
         self.has_erasures().then(|| self.survey(record).erasure)?
     }
 
-    /// What takes the place of a stored record; `None` if it stays as it is. Its schemas must be loaded. The position of
-    /// the decoder does not move.
+    /// What takes the place of a stored record; `None` if it stays as it is. Its schemas must be loaded. The position
+    /// of the decoder does not move.
     pub fn remains(&mut self, record: &RawRecord<'_>) -> Option<TableRecord> {
         if !self.may_be_erased(record.offset, record.log_timestamp) {
             return None;
@@ -132,6 +157,11 @@ impl RecordDecoder {
         Some(remains)
     }
 
+    /// The remains of a record that another source of its topic has erased.
+    pub(crate) fn remains_of_any(&mut self, record: &RawRecord<'_>) -> TableRecord {
+        self.survey(record).remains()
+    }
+
     /// Like [`Self::remains`], for a record that was read from columns.
     pub fn remains_of_event(&mut self, event: &ParsedRecord<'_>) -> Option<TableRecord> {
         if !self.may_be_erased(event.offset, event.log_timestamp) {
@@ -153,6 +183,11 @@ impl RecordDecoder {
         logged.or(event_time).unwrap_or(Timestamp::MIN)
     }
 
+    fn precedes(&self, erasure: &Erasure, event: &ParsedRecord<'_>) -> bool {
+        let age = self.age(event.log_timestamp, event.event_time);
+        self.source_plan().past.keys.precedes(erasure, self.partition, event.offset, age)
+    }
+
     /// Spares the records after the last erasure all further work.
     fn may_be_erased(&self, offset: Offset, log_timestamp: Timestamp) -> bool {
         let precedes = |last: &Arc<Erasure>| {
@@ -168,7 +203,11 @@ impl RecordDecoder {
             return survey;
         }
         self.select_format(record.offset);
-        self.lookups.iter_mut().for_each(|lookups| _ = lookups.begin_record(record));
+        if let Some(lookups) = &mut self.lookups {
+            _ = lookups.begin_record(record);
+            let superseded = lookups.superseded(record).and_then(|bytes| RecordLookups::decode(bytes).ok());
+            survey.superseded = superseded.unwrap_or_default();
+        }
         let mut fields = Vec::new();
         let rows = self.extractor.explodes().then(|| self.extractor.rows(record).ok()).flatten();
         if let Some(rows) = rows.filter(|rows| rows.len() > 0) {
@@ -210,28 +249,30 @@ impl RecordDecoder {
         survey.is_erased |= self.lookups.as_ref().is_some_and(|lookups| lookups.is_erased());
         let lookups = self.lookups.as_ref().map_or(&[][..], |lookups| lookups.current.of_row(row));
         let source = source_of(&self.plan, self.partition);
-        let time = event.event_time.unwrap_or_default();
-        let erasure =
-            self.erasures.as_mut().and_then(|filter| filter.find(&self.plan, source, event.fields, lookups, time));
+        let Some(filter) = &mut self.erasures else { return };
+        let both = [lookups].into_iter().chain(survey.superseded.0.get(row).map(Vec::as_slice));
+        let found = both.filter_map(|lookups| filter.find(&self.plan, source, event, lookups));
+        let erasure = found.max_by_key(|erasure| erasure.index);
         self.note(erasure, event, survey);
     }
 
     fn note(&self, erasure: Option<&Arc<Erasure>>, event: &ParsedRecord<'_>, survey: &mut RecordSurvey) {
         let Some(erasure) = erasure else { return };
-        let age = self.age(event.log_timestamp, event.event_time);
-        survey.is_erased |= self.source_plan().past.keys.precedes(erasure, self.partition, event.offset, age);
+        survey.is_erased |= self.precedes(erasure, event);
         survey.erasure = survey.erasure.iter().chain([erasure]).max_by_key(|erasure| erasure.index).cloned();
     }
 
-    /// `None` if the record is classified as usual. One with a single event is left to [`Self::skip_fields`], so that it
-    /// is not parsed twice.
+    /// `None` if the record is classified as usual. One with a single event is left to [`Self::skip_fields`], so that
+    /// it is not parsed twice.
     pub(super) fn skip_record(
         &mut self,
         record: &RawRecord<'_>,
         inspect: &mut dyn FnMut(&ParsedRecord<'_>),
     ) -> Option<RecordOutcome> {
         let is_single_event = !self.is_table && !self.extractor.explodes() && self.check_envelope(record).is_ok();
-        let remains = if is_single_event { None } else { self.remains(record) };
+        let has_unread_parts =
+            self.lookups.as_ref().is_some_and(|it| it.superseded(record).is_some() || record.repeats_rejected());
+        let remains = if is_single_event && !has_unread_parts { None } else { self.remains(record) };
         let remains = remains.or_else(|| record.is_erased().then(|| record.content()))?;
         let mut fields = Vec::new();
         let is_unlinked =
@@ -284,3 +325,6 @@ impl RecordDecoder {
         outcome
     }
 }
+
+#[cfg(test)]
+mod tests;

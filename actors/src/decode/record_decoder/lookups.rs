@@ -57,17 +57,26 @@ impl LookupSlots {
 
     /// The error is the outcome of a record that has no events here.
     pub(super) fn begin_record(&mut self, record: &RawRecord<'_>) -> Result<(), RecordOutcome> {
+        self.current = RecordLookups::default();
         if record.repeats_rejected() {
             return Err(RecordOutcome::Unmatched);
         }
-        let recorded = || record.headers.last(RecordLookups::HEADER).filter(|_| record.offset >= self.start.next);
-        let bytes = self.filled.as_deref().or_else(recorded).unwrap_or_default();
+        let bytes = self.filled.as_deref().or_else(|| self.recorded(record)).unwrap_or_default();
         if bytes.len() > LOOKUP_BYTES_MAX {
             return Err(RecordOutcome::Dead(DeadReason::TooLarge));
         }
         // Without values, all count as unfilled.
         self.current = RecordLookups::decode(bytes).unwrap_or_default();
         Ok(())
+    }
+
+    fn recorded<'r>(&self, record: &RawRecord<'r>) -> Option<&'r [u8]> {
+        record.headers.last(RecordLookups::HEADER).filter(|_| record.offset >= self.start.next)
+    }
+
+    /// The encoded lookups of a record whose place a fill has taken.
+    pub(super) fn superseded<'r>(&self, record: &RawRecord<'r>) -> Option<&'r [u8]> {
+        self.filled.as_ref().and_then(|_| self.recorded(record))
     }
 
     /// Whether an erasure has emptied the entry of the next record in its fill. The values told to whom it belongs.
@@ -122,6 +131,12 @@ impl RecordDecoder {
         if let Some(lookups) = &mut self.lookups {
             lookups.filled = filled.map(<[u8]>::to_vec);
         }
+    }
+
+    /// Whether a fill has values for the record.
+    #[must_use]
+    pub fn has_filled_lookups(&self) -> bool {
+        self.lookups.as_ref().is_some_and(|lookups| lookups.filled.is_some() && !lookups.is_erased())
     }
 
     /// Those of the last record, if it was accepted.

@@ -1,6 +1,12 @@
 //! A loader between the log of the parent and a shard.
 
+use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::definition::next_plan;
+use featuregrid_protocol::erasure::{ErasureKey, ErasureSalt};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::{Incarnation, Nonce};
 use featuregrid_protocol::lookups::LoaderCounts;
+use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::TableSegment;
 
 use super::*;
@@ -158,4 +164,26 @@ fn a_producer_cannot_choose_its_lookups() {
     let names: Vec<_> = shop.segments[0].records[0].headers.iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["trace", RecordLookups::HEADER]);
     assert_eq!(shop.values(MERCHANT), [(text("food"), None)]);
+}
+
+/// Traces L5 and L16.
+#[test]
+fn loader_that_is_behind_an_erasure_copies_only_remains() {
+    let mut shop = LoadingNode::new();
+    let served = &shop.node.plan;
+    let keys = [ErasureKey { join_key: "merchant_id".into(), value: "m1".into() }];
+    let request = Box::new(served.erasures.request(&keys, ErasureSalt::default(), at("12:01:00")));
+    let change = ControlChange::Erase { definitions: SHOP.into(), request };
+    let entry = ControlEntry { index: ControlIndex(1), change, coordinator: Incarnation::default(), nonce: Nonce(0) };
+    let point = served.aligned(&ActivationPoint::start(OffsetVector([(partition(served, "payments"), 2)].into())));
+    let erasing = next_plan(Some(served), &entry, FormatLevel::NEWEST, &point).unwrap();
+    let mut history = ActivationHistory::new(Arc::clone(served));
+    history.activate(entry.index, point.offsets, Arc::new(erasing));
+    shop.loader = DerivedLoader::new(Arc::new(history), shop.partition.source());
+    shop.loader.start(shop.partition, &SegmentHead::default(), 0);
+    ["m1", "m2", "m1"].into_iter().for_each(|merchant| shop.pay("12:00:00", merchant, 10));
+    assert_eq!(shop.load("13:00:00"), [0, 1, 2]);
+    let records = &shop.segments[0].records;
+    assert_eq!(Vec::from_iter(records.iter().map(|it| RawRecord::from(it).is_erased())), [true, false, false]);
+    assert_eq!(records[0].headers.len(), 1);
 }

@@ -147,21 +147,39 @@ impl<'p> FieldColumn<'p> {
         source: &'p SourcePlan,
         columns: &[String],
     ) -> Vec<Result<Self, String>> {
+        let slots = named_slots(source).enumerate();
+        slots
+            .map(|(slot, (name, field))| Self::find(source, columns, name, field, FieldUse::of(plan, id, source, slot)))
+            .collect()
+    }
+
+    /// The places of the fields that follow the slots, and that only erasures need.
+    pub(super) fn former(plan: &'p Plan, id: SourceId, source: &SourcePlan, columns: &[String]) -> Vec<Option<Self>> {
+        let fields = plan.sources[usize::from(id.0)].past.keys.former_fields.iter();
+        fields.map(|field| Self::find(source, columns, &field.name, field, FieldUse::Key).ok()).collect()
+    }
+
+    fn find(
+        source: &SourcePlan,
+        columns: &[String],
+        name: &str,
+        field: &'p FieldPlan,
+        usage: FieldUse,
+    ) -> Result<Self, String> {
         let exact = |name: &str| columns.iter().position(|column| column == name);
+        let mut candidates = candidates(name, field);
         // In a table that was written by field name, the path of one field may be the name of another.
-        let is_by_name = named_slots(source).all(|(name, _)| exact(name).is_some());
-        let find = |(slot, (name, field))| {
-            let mut candidates = candidates(name, field);
-            if is_by_name {
-                candidates.retain(|(candidate, _)| candidate == name);
-            }
-            let place = candidates.iter().find_map(|(name, rest)| Some((exact(name)?, *rest))).or_else(|| {
-                candidates.iter().find_map(|(name, rest)| Some((names::find(columns.iter(), name)?, *rest)))
-            });
-            let (column, rest) = place.ok_or_else(|| candidates.swap_remove(0).0)?;
-            Ok(Self { column, field, rest, usage: FieldUse::of(plan, id, source, slot) })
-        };
-        named_slots(source).enumerate().map(find).collect()
+        if candidates.iter().any(|(candidate, _)| candidate != name)
+            && named_slots(source).all(|(name, _)| exact(name).is_some())
+        {
+            candidates.retain(|(candidate, _)| candidate == name);
+        }
+        let place = candidates
+            .iter()
+            .find_map(|(name, rest)| Some((exact(name)?, *rest)))
+            .or_else(|| candidates.iter().find_map(|(name, rest)| Some((names::find(columns.iter(), name)?, *rest))));
+        let (column, rest) = place.ok_or_else(|| candidates.swap_remove(0).0)?;
+        Ok(Self { column, field, rest, usage })
     }
 
     /// `None` if its cells must stay as they are written.

@@ -140,6 +140,12 @@ impl TableBlock<'_> {
             for field in places {
                 field.read(&columns[field.column], index, field.column >= types.len(), &mut fields);
             }
+            for field in &self.reader.layout.former {
+                match field {
+                    Some(field) => field.read(&columns[field.column], index, field.column >= types.len(), &mut fields),
+                    None => fields.push(DecodedField::Missing),
+                }
+            }
             visitor.event(file.id, &record, &fields, row).with_context(|| at.to_string())?;
         }
         Ok(())

@@ -25,6 +25,8 @@ pub(super) struct TableLayout<'p> {
     pub(super) constants: Vec<Option<String>>,
     /// By slot; empty if the rows have payloads.
     pub(super) fields: Vec<FieldColumn<'p>>,
+    /// See [`FieldColumn::former`].
+    pub(super) former: Vec<Option<FieldColumn<'p>>>,
     pub(super) log: Vec<(LogColumn, usize)>,
     pub(super) list: Option<ListColumn<'p>>,
     /// The event history has a line for each row of an exploded record. This column numbers them.
@@ -59,6 +61,7 @@ impl<'p> TableLayout<'p> {
             types,
             constants,
             fields: Vec::new(),
+            former: Vec::new(),
             log: Vec::new(),
             list: None,
             row_number: None,
@@ -79,6 +82,10 @@ impl<'p> TableLayout<'p> {
                 .zip(&layout.types)
                 .position(|(name, kind)| name == "row" && *kind == DataType::Int32);
         } else {
+            // A reader of all columns passes on cells, and leaves erasures to the cluster.
+            if !feed.reads_all_columns {
+                layout.former = FieldColumn::former(feed.plan, layout.file.id, source, &layout.names);
+            }
             layout.list =
                 ListColumn::find(source, &layout.names, &layout.fields).with_context(|| path.display().to_string())?;
         }
@@ -142,7 +149,7 @@ impl<'p> TableLayout<'p> {
     }
 
     pub(super) fn uses(&self, column: usize) -> bool {
-        self.fields.iter().any(|field| field.column == column)
+        self.fields.iter().chain(self.former.iter().flatten()).any(|field| field.column == column)
             || self.log.iter().any(|(_, own)| *own == column)
             || self.list.as_ref().is_some_and(|list| list.column == column)
             || self.row_number == Some(column)

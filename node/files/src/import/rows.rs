@@ -83,7 +83,9 @@ impl<'p> RowChecker<'p> {
         options: &'p ImportOptions,
         schemas: SharedSchemas,
     ) -> anyhow::Result<Self> {
-        let decoder = RecordDecoder::new(Arc::clone(plan), PartitionId::import(source), PartitionPosition::start(0));
+        // The node leaves out erased rows, so the same files are the same import before and after an erasure.
+        let decoder = RecordDecoder::new(Arc::clone(plan), PartitionId::import(source), PartitionPosition::start(0))
+            .without_erasures();
         Ok(Self {
             plan,
             options,

@@ -160,7 +160,7 @@ impl ChaosReplay<'_> {
             logged.push(input(&folder));
         }
         let history = [EventInput::History(reader)];
-        let served_plan = Arc::new(StoredPast::read(plan, &history)?.apply(plan));
+        let served_plan = Arc::new(StoredPast::read(plan, &history)?.apply(plan, &history)?);
         let needs_history = |view: &ViewPlan| plan.derived(view.source).is_some() || plan.has_row_key(view.source);
         let (of_history, others): (Vec<_>, Vec<_>) =
             replies.iter().partition(|row| plan.stored_views(row.entity.view).any(needs_history));

@@ -65,7 +65,8 @@ impl ChangePlanner {
 }
 
 fn decoder_at(plans: &ActivationHistory, partition: PartitionId, start: LogCursor) -> RecordDecoder {
-    RecordDecoder::without_views(Arc::clone(plans.plan_at(partition, start.next)), partition, start.into()).of_log()
+    let plan = plans.plan_at(partition, start.next).with_erasures_of(&plans.latest().plan);
+    RecordDecoder::without_views(plan, partition, start.into()).of_log()
 }
 
 struct PartitionScan<'a, V> {

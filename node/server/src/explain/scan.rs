@@ -111,7 +111,7 @@ impl StretchReader<'_> {
         self.report.has_other_plans |= in_force.index != self.bounds.plan.index;
         self.replay.take(&mut self.decoder);
         self.decoder = match is_log {
-            true => self.replay.decoder_of_log(in_force, partition, start),
+            true => self.replay.decoder_of_log(&in_force.with_erasures_of(&history.latest().plan), partition, start),
             false => self.replay.decoder_of_events(in_force, partition, start),
         };
         history.next_switch(root, start.next).map_or(Offset::MAX, |(at, _)| at)
@@ -174,7 +174,10 @@ impl StretchReader<'_> {
         if let Some(filled) = self.filled {
             filled.prepare(&mut self.decoder, record.offset)?;
         }
-        self.report.records += u64::from(record.decode(&mut self.decoder, self.schemas, |_| {})?.is_some());
+        if let Some(outcome) = record.decode(&mut self.decoder, self.schemas, |_| {})? {
+            self.report.records += 1;
+            self.report.erased += u64::from(outcome.is_accepted() && self.decoder.erased().is_some());
+        }
         Ok(ControlFlow::Continue(()))
     }
 }

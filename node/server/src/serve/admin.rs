@@ -7,14 +7,12 @@ use std::sync::Arc;
 use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_base::convert::encode;
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::{clock, obstacles};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::ObjectKind;
-use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
 use tokio::sync::Semaphore;
@@ -27,10 +25,11 @@ use super::replay::{DeadLetterSelection, replay};
 use super::rights::{CallerRights, SEEING};
 use super::security::quotation_policy;
 use super::service::{deadline, event_micros, read_status};
-use super::{actor, apply, backfill, explain, health, import, members, split, upgrade, usage};
+use super::{actor, apply, backfill, erase, explain, health, import, members, split, upgrade, usage};
 use crate::cluster::snapshots::SnapshotStats;
 use crate::history;
 use crate::ingest::dead_letters::DeadLetter;
+use crate::ingest::dead_letters::erasure::DeadLetterEraser;
 use crate::machine::pending_upload_bytes_max;
 use crate::node::Node;
 use crate::node::digest::digest;
@@ -53,13 +52,6 @@ pub(super) struct AdminService {
 impl AdminService {
     pub(super) fn new(node: Arc<Node>) -> Self {
         Self { node, scans: Semaphore::new(1) }
-    }
-
-    /// On another thread, because absent brokers would block one that serves reads.
-    async fn log_ends(&self) -> Result<OffsetVector, ClassifiedError> {
-        let node = Arc::clone(&self.node);
-        let ends = OutagePolicy::Fail.spawn_request(move || node.log_ends()).await?;
-        Ok(self.node.plans.latest().with_derived_ends(ends))
     }
 }
 
@@ -225,7 +217,7 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::GetDigestResponse>, Status> {
         let deadline = deadline(&request);
         if request.into_inner().at_log_end {
-            let ends = self.log_ends().await?;
+            let ends = self.node.all_log_ends().await.map_err(ClassifiedError::from)?;
             let reached = self.node.reaches(&ends, deadline).await;
             // If the topic was re-created, the offsets that were reached are those of a different log.
             if let Some(why) = self.node.progress.any_halted() {
@@ -249,7 +241,7 @@ impl Admin for AdminService {
         request: Request<v1::WaitDurableRequest>,
     ) -> Result<Response<v1::WaitDurableResponse>, Status> {
         let deadline = deadline(&request);
-        let ends = self.log_ends().await?;
+        let ends = self.node.all_log_ends().await.map_err(ClassifiedError::from)?;
         // Wait until the offsets are applied: a range that is snapshotted earlier would need a second snapshot.
         let reached = self.node.reaches(&ends, deadline).await;
         if let Some(why) =
@@ -327,10 +319,15 @@ impl Admin for AdminService {
             };
             let mut newest = BTreeMap::new();
             let most = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
+            let mut eraser = DeadLetterEraser::latest(&node.plans, &node.objects);
+            let mut checked = Ok(());
             let listed = node.dead_letters.for_each(&mut |dead_letter| {
                 if !filter.matches(&dead_letter) {
                     return true;
                 }
+                let Ok(Some(dead_letter)) = eraser.filter(dead_letter).map_err(|error| checked = Err(error)) else {
+                    return checked.is_ok();
+                };
                 if !newest_first {
                     return send(dead_letter);
                 }
@@ -340,6 +337,7 @@ impl Admin for AdminService {
                 }
                 !sender.is_closed()
             });
+            let listed = listed.and(checked);
             let _ = listed.is_ok() && newest.into_values().rev().all(send);
             if let Err(error) = listed {
                 // The client may have disconnected.
@@ -447,12 +445,31 @@ impl Admin for AdminService {
         let plan = self.node.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, &[AccessRole::Define]);
         rights.require(ObjectKind::Source, &request.get_ref().source)?;
-        import::put(&self.node, request.into_inner()).await?;
-        Ok(Response::new(v1::PutImportFileResponse {}))
+        let erased_rows = import::put(&self.node, request.into_inner()).await?;
+        Ok(Response::new(v1::PutImportFileResponse { erased_rows }))
     }
 
     async fn upgrade(&self, request: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeResponse>, Status> {
         upgrade::upgrade(&self.node, deadline(&request)).await.map(Response::new)
+    }
+
+    async fn erase(&self, request: Request<v1::EraseRequest>) -> Result<Response<v1::EraseResponse>, Status> {
+        let deadline = deadline(&request);
+        Ok(Response::new(erase::erase(&self.node, request.into_inner(), deadline).await?))
+    }
+
+    async fn get_erasures(
+        &self,
+        _: Request<v1::GetErasuresRequest>,
+    ) -> Result<Response<v1::GetErasuresResponse>, Status> {
+        Ok(Response::new(self.node.erasures.status().await?))
+    }
+
+    async fn verify_erasure(
+        &self,
+        request: Request<v1::VerifyErasureRequest>,
+    ) -> Result<Response<v1::VerifyErasureResponse>, Status> {
+        Ok(Response::new(erase::verify(&self.node, request.into_inner()).await?))
     }
 
     async fn get_definitions(

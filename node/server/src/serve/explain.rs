@@ -59,6 +59,7 @@ pub(super) async fn explain(
                 node.plans.history().plan(ControlIndex(*control_index)).cloned().ok_or_else(unknown)?
             }
         };
+        let plan = plan.with_erasures_of(&node.plans.latest());
         // An earlier view of this name may have had another owner.
         require_view(caller, &node.router.plan(), &request.view)?;
         require_view(caller, &plan, &request.view)?;
@@ -262,6 +263,7 @@ impl Explainer<'_> {
         let (replay, report) = scanned.map_err(ClassifiedError::from)?;
         let sum = self.report.get_or_insert_default();
         sum.records += report.records;
+        sum.erased += report.erased;
         sum.has_other_plans |= report.has_other_plans;
         sum.gap = sum.gap.take().or(report.gap);
         Ok(replay)
@@ -344,7 +346,11 @@ impl Explainer<'_> {
         let partial = is_partial.then(|| "the feature has partial_coverage: it lacks older events".to_owned());
         let redefined = difference.as_ref().filter(|_| report.is_some_and(|it| it.has_other_plans));
         let redefined = redefined.map(|why| format!("{why}; some events were counted under earlier definitions"));
-        let (verdict, reason) = match report.and_then(|it| it.gap.clone()).or(partial).or(lack).or(redefined) {
+        let erased = lack.as_ref().or(difference.as_ref()).filter(|_| report.is_some_and(|it| it.erased > 0));
+        let erased =
+            erased.map(|why| format!("{why}; some records were erased, and a served value keeps them until a rebuild"));
+        let (verdict, reason) = match report.and_then(|it| it.gap.clone()).or(partial).or(erased).or(lack).or(redefined)
+        {
             Some(reason) => ("incomplete", reason),
             None => difference.map_or(("equal", String::new()), |why| ("different", why)),
         };

@@ -1,6 +1,8 @@
 //! The `Import` and `PutImportFile` calls. A dry run checks the import and lists its stored files, the client sends the
 //! others, and a last call begins the backfill.
 
+mod upload;
+
 use std::sync::Arc;
 
 use featuregrid_access::{AccessRole, CallerIdentity};
@@ -18,18 +20,12 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use tonic::Code;
 
+pub(super) use self::upload::put;
 use super::apply::{carry_out, has_repaired_since, in_force, redacted};
 use super::rights::{CallerRights, SEEING};
 use super::service::event_micros;
 use crate::changes::{ChangePlanner, PlannedImport};
 use crate::node::Node;
-
-pub(super) async fn put(node: &Node, request: v1::PutImportFileRequest) -> Result<(), ClassifiedError> {
-    let v1::PutImportFileRequest { source, import, first_row, content } = request;
-    find_source(&node.plans.latest(), node.plans.format_level(), &source)?;
-    let key = ObjectKey::Import(source, ImportId(import), Some(first_row));
-    Ok(put_file(&*node.objects, key, content).await?)
-}
 
 pub(super) async fn import(
     node: &Node,
@@ -60,6 +56,10 @@ async fn check_or_begin(
     let index: ImportIndex = codec::decode(&request.index).map_err(ClassifiedError::invalid)?;
     let proposal = proposal(node, &request, &index)?;
     let id = proposal.id;
+    let last_erasure = served.erasures.last_index().0;
+    if !request.dry_run && request.last_erasure < last_erasure {
+        return Err(ClassifiedError::refused("keys were erased while the files were sent; repeat the import"));
+    }
     let earlier = served.sources[usize::from(source.0)].past.import.as_ref();
     // A plain import would drop the other intervals.
     let is_all_of = |past: &ImportedPast| request.append || !proposal.replaces_all() || past.intervals().len() == 1;
@@ -69,8 +69,11 @@ async fn check_or_begin(
     }
     let stored = stored_rows(&*node.objects, &request.source, id).await?;
     let absent = index.files.iter().find(|file| !stored.contains(&file.first_row)).map(|file| file.first_row);
-    let mut response =
-        v1::ImportResponse { stored_files: stored.into_iter().collect(), ..v1::ImportResponse::default() };
+    let mut response = v1::ImportResponse {
+        stored_files: stored.into_iter().collect(),
+        last_erasure,
+        ..v1::ImportResponse::default()
+    };
     if let Some(row) = absent.filter(|_| !request.dry_run) {
         return Err(ClassifiedError::refused(format!("the file with row {row} is not stored; repeat the import")));
     }

@@ -91,6 +91,10 @@ impl RecordVisitor for RecordSampler<'_> {
             );
         }
         let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
+        // A topic would take the remains for a tombstone.
+        if raw.is_erased() {
+            return Ok(());
+        }
         let raw = RawRecord { offset: decoder.position().next, admit: true, ..raw };
         self.schemas.prepare(decoder, record, &raw)?;
         let mut newest = None;

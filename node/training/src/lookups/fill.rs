@@ -61,7 +61,7 @@ impl FillJob<'_> {
         // In a plan without earlier versions, every column has all events that are read.
         let inputs = &[EventInput::History(reader)];
         let plan = definition::compile(&request.definitions, "the control log", None, ControlIndex(0))?;
-        let mut plan = StoredPast::read(&plan, inputs)?.apply(&plan);
+        let mut plan = StoredPast::read(&plan, inputs)?.apply(&plan, inputs)?;
         for own in &mut plan.sources {
             let id = served.source_id(&own.name).context("a source is gone")?;
             own.format.clone_from(&served.sources[usize::from(id.0)].format);

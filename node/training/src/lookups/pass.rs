@@ -12,6 +12,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::lookups::{LookupValue, RecordLookups};
 use featuregrid_protocol::plan::{FillPlan, SourcePlan};
 use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::time::Timestamp;
 
 use super::answers::PastAnswers;
 use super::{LookupSources, PreparedLookups};
@@ -47,7 +48,40 @@ pub(crate) struct LookupPass<'a> {
 struct BatchRecord {
     partition: PartitionId,
     offset: Offset,
+    /// 0 if it is erased.
     events: usize,
+    /// Empty unless its new lookups may show that it is erased.
+    undecided: Vec<UndecidedEvent>,
+}
+
+struct UndecidedEvent {
+    log_timestamp: Timestamp,
+    event_time: Option<Timestamp>,
+    fields: Vec<DecodedField<'static>>,
+}
+
+impl UndecidedEvent {
+    fn new(&ParsedRecord { log_timestamp, event_time, fields, .. }: &ParsedRecord<'_>) -> Self {
+        Self { log_timestamp, event_time, fields: fields.iter().cloned().map(DecodedField::into_owned).collect() }
+    }
+
+    /// Roughly its memory.
+    fn bytes(&self) -> usize {
+        let texts = self.fields.iter().map(|it| if let DecodedField::Text(text) = it { text.len() } else { 0 });
+        size_of::<Self>() + size_of_val(&*self.fields) + texts.sum::<usize>()
+    }
+}
+
+impl BatchRecord {
+    fn is_erased(&self, decoder: &mut RecordDecoder, lookups: &RecordLookups) -> bool {
+        let mut rows = self.undecided.iter().zip(&lookups.0);
+        self.events == 0
+            || rows.any(|(event, values)| {
+                let UndecidedEvent { log_timestamp, event_time, ref fields } = *event;
+                let event = ParsedRecord { offset: self.offset, log_timestamp, admit: true, event_time, fields };
+                decoder.is_erased_with(&event, values)
+            })
+    }
 }
 
 impl<'a> LookupPass<'a> {
@@ -132,10 +166,17 @@ impl<'a> LookupPass<'a> {
         let decoder = self.decoders.entry(partition).or_insert_with(new);
         match self.fill {
             Some(_) => self.earlier.prepare(decoder, offset)?,
-            None => decoder.set_filled_lookups(Some(&[])),
+            None => decoder.set_filled_lookups(Some(&RecordLookups::default().encode())),
         }
         let first = self.events.len();
-        decode(decoder, &mut |event| self.events.push(self.evaluator.begin(event)))?;
+        let is_undecided = self.fill.is_some() && decoder.erases_by_lookups();
+        let mut undecided = Vec::new();
+        decode(decoder, &mut |event| {
+            self.events.push(self.evaluator.begin(event));
+            undecided.extend(is_undecided.then(|| UndecidedEvent::new(event)));
+        })?;
+        // The erasure may not have reached the block that this fill copies.
+        let has_erased_values = self.fill.is_some() && decoder.erased().is_some() && decoder.has_filled_lookups();
         let events = &mut self.events[first..];
         if let Some(fill) = self.fill {
             let recorded = decoder.take_lookups();
@@ -147,11 +188,12 @@ impl<'a> LookupPass<'a> {
                 .filter(|(_, it)| imported.is_none_or(|times| !times.contains(&it.time())));
             known.for_each(|(row, event)| event.recall(recorded.of_row(row), fill));
         }
-        if events.iter().all(EventLookups::is_complete) {
+        if events.iter().all(EventLookups::is_complete) && !has_erased_values {
             self.events.truncate(first);
         } else {
             self.bytes += size_of::<BatchRecord>() + events.iter().map(EventLookups::bytes).sum::<usize>();
-            self.records.push(BatchRecord { partition, offset, events: events.len() });
+            self.bytes += undecided.iter().map(UndecidedEvent::bytes).sum::<usize>();
+            self.records.push(BatchRecord { partition, offset, events: events.len(), undecided });
         }
         Ok(())
     }
@@ -162,8 +204,13 @@ impl<'a> LookupPass<'a> {
         index.computed += self.events.iter().map(|event| self.evaluator.count_computed(event)).sum::<u64>();
         index.corrected += self.events.iter().filter(|event| event.is_corrected()).count() as u64;
         let mut events = self.events.drain(..);
-        for BatchRecord { partition, offset, events: count } in self.records.drain(..) {
+        for record in self.records.drain(..) {
+            let BatchRecord { partition, offset, events: count, .. } = record;
             let lookups = RecordLookups(events.by_ref().take(count).map(EventLookups::into_values).collect());
+            if self.decoders.get_mut(&partition).is_some_and(|decoder| record.is_erased(decoder, &lookups)) {
+                self.filled.set(self.source, partition, offset, Vec::new())?;
+                continue;
+            }
             self.filled.index.has_inherited |= lookups.0.iter().flatten().any(LookupValue::needs_repair);
             self.filled.set(self.source, partition, offset, lookups.encode())?;
         }
@@ -206,7 +253,8 @@ impl RecordVisitor for BlockScan<'_, '_> {
         let (partition, event) =
             record.to_event(pass.sources.plan, pass.id, fields, |partition| pass.next_offset(partition))?;
         pass.add(partition, event.offset, |decoder, take| {
-            if decoder.event(&ParsedRecord { admit: true, ..event }).is_some_and(RecordOutcome::is_accepted) {
+            let outcome = decoder.event(&ParsedRecord { admit: true, ..event });
+            if outcome.is_some_and(RecordOutcome::is_accepted) && decoder.erased().is_none() {
                 take(&ParsedRecord { fields: &decoder.all_fields(&event), ..event });
             }
             Ok(())

@@ -69,7 +69,8 @@ impl StepTask<'_> {
         scope: QueryScope,
         outbox: &mut StepOutbox,
     ) -> anyhow::Result<()> {
-        let mut groups = events::list(&past.apply(&self.plan), self.events, &scope, self.group_records)?;
+        let mut groups =
+            events::list(&past.apply_without_erasures(&self.plan), self.events, &scope, self.group_records)?;
         self.check_changing_rows()?;
         groups.retain(|group| self.events[group.input].path(&self.plan) != Some(Path::new(FRAME)));
         outbox.send(("all", None), &StepMessage::Past(past, lookups_of))?;

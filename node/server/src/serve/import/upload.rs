@@ -1,0 +1,79 @@
+//! Stores the files of an import without their erased rows (PROTOCOLS X R4).
+//!
+//! No client has the digests, so the node replaces these rows, as an erasure does in stored files. The index stays the
+//! same, and so a repeated import is still recognized.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_erasure::{ImportFileEraser, RewrittenObject};
+use featuregrid_files::event_files::SharedSchemas;
+use featuregrid_files::import::{find_source, put_file};
+use featuregrid_files::past::PastError;
+use featuregrid_object_store::write::overwrite;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::import::{ImportId, ImportIndex};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::wire::v1::PutImportFileRequest;
+
+use crate::node::Node;
+use crate::past::read_in_background;
+
+/// For a schema, and for replacing a file.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns the number of erased rows.
+pub(in crate::serve) async fn put(node: &Node, request: PutImportFileRequest) -> Result<u64, ClassifiedError> {
+    if request.is_index && ImportId::of(&request.content).0 != request.import {
+        return Err(ClassifiedError::invalid("the index is not that of the import"));
+    }
+    let request = Arc::new(request);
+    let row = (!request.is_index).then_some(request.first_row);
+    let key = ObjectKey::Import(request.source.clone(), ImportId(request.import), row);
+    let mut is_stored = false;
+    loop {
+        let plan = node.plans.latest();
+        let RewrittenObject { content, records } = without_erased_rows(node, &plan, &request).await?;
+        if request.dry_run {
+            return Ok(records);
+        } else if !is_stored {
+            put_file(&*node.objects, key.clone(), content).await?;
+        } else if records > 0 {
+            overwrite(&*node.objects, &key, content.into(), None, TIMEOUT).await?;
+        }
+        // An erasure that has begun meanwhile may have listed the store before this file was there.
+        if node.plans.latest().erasures.last_index() == plan.erasures.last_index() {
+            return Ok(records);
+        }
+        is_stored = true;
+    }
+}
+
+async fn without_erased_rows(
+    node: &Node,
+    plan: &Arc<Plan>,
+    request: &Arc<PutImportFileRequest>,
+) -> Result<RewrittenObject, ClassifiedError> {
+    let source = find_source(plan, node.plans.format_level(), &request.source)?;
+    let unchanged = || RewrittenObject { content: request.content.clone(), records: 0 };
+    if request.is_index || plan.erasures.is_empty() {
+        return Ok(unchanged());
+    }
+    if request.columns.is_empty() {
+        return Err(ClassifiedError::refused("the cluster has erased keys; import with the release that it runs"));
+    }
+    let ImportIndex { tables, .. } = codec::decode(&request.columns).map_err(ClassifiedError::invalid)?;
+    let services = Arc::clone(&node.services);
+    let schemas = SharedSchemas::new(move |needed| {
+        Ok(services.runtime.block_on(services.schemas.wait_for(needed, Instant::now() + TIMEOUT))?)
+    });
+    let plan = Arc::clone(plan);
+    let file = Arc::clone(request);
+    let rewritten = read_in_background(move |_| {
+        let eraser = ImportFileEraser { plan: &plan, source, tables: &tables, schemas: &schemas };
+        eraser.rewrite(file.first_row, &file.content).map_err(PastError::of)
+    });
+    Ok(rewritten.await?.unwrap_or_else(unchanged))
+}

@@ -10,6 +10,7 @@
 //! [`joins`] computes joined views from the results of other views, and [`tables`] copies topics and files to table logs.
 //! [`lookups`] makes the records of derived sources. [`listing`] decides which files of a folder count.
 //! [`explain`] replays the events behind a value, and [`health`] profiles served values. [`memory`] divides the memory limit of a node.
+//! [`erasure`] orders the steps that remove a key.
 
 pub mod ports;
 pub mod schemas;
@@ -29,6 +30,7 @@ pub mod lookups;
 pub mod history;
 pub mod training;
 pub mod backfill;
+pub mod erasure;
 pub mod explain;
 pub mod health;
 pub mod memory;

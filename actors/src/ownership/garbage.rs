@@ -37,9 +37,17 @@ pub struct GarbageSettings {
     pub age: Span,
 }
 
+impl GarbageSettings {
+    /// A short age would have little effect without a short interval.
+    #[must_use]
+    pub fn with_age(age: Span) -> Self {
+        Self { every: GARBAGE_EVERY.min(age), age }
+    }
+}
+
 impl Default for GarbageSettings {
     fn default() -> Self {
-        Self { every: GARBAGE_EVERY, age: GARBAGE_AGE }
+        Self::with_age(GARBAGE_AGE)
     }
 }
 

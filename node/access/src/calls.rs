@@ -4,7 +4,7 @@ use featuregrid_protocol::wire::v1;
 use prost::{DecodeError, Message};
 
 use crate::api_token::sha256;
-use crate::roles::AccessRole::{self, Define, Operate, Push, Read};
+use crate::roles::AccessRole::{self, Define, Erase, Operate, Push, Read};
 
 /// A port for clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +39,7 @@ impl CallAudience {
 
     pub(crate) fn is_audited(self) -> bool {
         matches!(self, Self::Roles(roles) | Self::Unlimited(roles) if !roles.contains(&Read) && !roles.contains(&Push))
+            && self != ERASURE_STATUS
     }
 }
 
@@ -65,6 +66,9 @@ const READ: CallAudience = CallAudience::Roles(&[Read]);
 const DEFINE: CallAudience = CallAudience::Roles(&[Define]);
 const OPERATE: CallAudience = CallAudience::Roles(&[Operate]);
 const OPERATE_ALL: CallAudience = CallAudience::Unlimited(&[Operate]);
+const ERASE: CallAudience = CallAudience::Unlimited(&[Erase]);
+/// Like other status calls, it is polled and shows no key, so it is not audited.
+const ERASURE_STATUS: CallAudience = CallAudience::Unlimited(&[Erase, Operate]);
 
 /// The name of a call in messages: the method of an RPC, or the route.
 pub(crate) fn call_name(api: ClientApi, path: &str) -> &str {
@@ -149,6 +153,14 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         "Admin/SplitRanges" => {
             inspected(OPERATE_ALL, |message| about(format!("to {}", v1::SplitRangesRequest::decode(message)?.ranges)))
         }
+        "Admin/Erase" => inspected(ERASE, |message| {
+            let v1::EraseRequest { keys, dry_run } = Message::decode(message)?;
+            about(marked(&key_count(&keys), &[("dry run", dry_run)]))
+        }),
+        "Admin/VerifyErasure" => {
+            inspected(ERASE, |message| about(key_count(&v1::VerifyErasureRequest::decode(message)?.keys)))
+        }
+        "Admin/GetErasures" => plain(ERASURE_STATUS),
         "Admin/Drain" => inspected(OPERATE_ALL, |message| {
             let v1::DrainRequest { node, undo } = Message::decode(message)?;
             about(marked(&node, &[("undo", undo)]))
@@ -206,6 +218,11 @@ fn marked(name: &str, marks: &[(&str, bool)]) -> String {
     }
 }
 
+/// Without the names, because a caller may have exchanged a name and its value.
+fn key_count(keys: &[v1::JoinKeyValue]) -> String {
+    if keys.len() == 1 { "1 key".to_owned() } else { format!("{} keys", keys.len()) }
+}
+
 fn source_of(filter: Option<v1::DeadLetterFilter>) -> String {
     filter.and_then(|filter| filter.source).unwrap_or_else(|| "all sources".to_owned())
 }
@@ -233,6 +250,17 @@ mod tests {
             assert!(!method.is_client_streaming(), "{path}: only the first message would be inspected");
         }
         assert!(entry_of(ClientApi::Grpc, "/metrics").is_none() && entry_of(ClientApi::Feast, "/livez").is_none());
+    }
+
+    #[test]
+    fn erasures_are_audited_without_their_keys() {
+        let key = v1::JoinKeyValue { join_key: "user_id".into(), value: "u1".into() };
+        let request = v1::EraseRequest { keys: vec![key; 2], dry_run: false }.encode_to_vec();
+        for call in ["Erase", "VerifyErasure"] {
+            let entry = entry_of(ClientApi::Grpc, &format!("/featuregrid.v1.Admin/{call}")).unwrap();
+            assert!(entry.audience.is_audited());
+            assert_eq!(entry.inspect.unwrap()(&request).unwrap().object, "2 keys");
+        }
     }
 
     #[test]

@@ -6,14 +6,15 @@ pub enum AccessRole {
     Push,
     Define,
     Operate,
+    Erase,
 }
 
 impl AccessRole {
-    pub const ALL: [Self; 4] = [Self::Read, Self::Push, Self::Define, Self::Operate];
+    pub const ALL: [Self; 5] = [Self::Read, Self::Push, Self::Define, Self::Operate, Self::Erase];
 
     #[must_use]
     pub fn name(self) -> &'static str {
-        ["read", "push", "define", "operate"][self as usize]
+        ["read", "push", "define", "operate", "erase"][self as usize]
     }
 }
 

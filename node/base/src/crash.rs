@@ -43,10 +43,18 @@ pub enum CrashPoint {
     AfterDerivedSegment,
     /// A fill has stored its blocks, but not their index.
     InFill,
+    /// The entry of an erasure is written, but its decision is not.
+    BeforeErasureDecision,
+    /// An erasure is decided, but no snapshot has it.
+    AfterErasureDecision,
+    /// An erasure has rewritten an object, and has not recorded its progress.
+    DuringErasureRewrite,
+    /// A node has copied a file without the erased records, and has not renamed the copy.
+    DuringErasureCleanup,
 }
 
 impl CrashPoint {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 19] = [
         Self::InUpload,
         Self::UploadToCas,
         Self::CasToCommit,
@@ -62,6 +70,10 @@ impl CrashPoint {
         Self::BeforeDerivedSegment,
         Self::AfterDerivedSegment,
         Self::InFill,
+        Self::BeforeErasureDecision,
+        Self::AfterErasureDecision,
+        Self::DuringErasureRewrite,
+        Self::DuringErasureCleanup,
     ];
 
     /// The name used in the environment variables.
@@ -83,6 +95,10 @@ impl CrashPoint {
             Self::BeforeDerivedSegment => "before_derived_segment",
             Self::AfterDerivedSegment => "after_derived_segment",
             Self::InFill => "in_fill",
+            Self::BeforeErasureDecision => "before_erasure_decision",
+            Self::AfterErasureDecision => "after_erasure_decision",
+            Self::DuringErasureRewrite => "during_erasure_rewrite",
+            Self::DuringErasureCleanup => "during_erasure_cleanup",
         }
     }
 

@@ -164,7 +164,8 @@ pub(super) fn trial(name: &str) -> ObjectKey {
 }
 
 /// Unlike other parts, these are replaced, so they must not be cached.
-pub(super) fn is_trial(key: &ObjectKey) -> bool {
+#[must_use]
+pub fn is_trial(key: &ObjectKey) -> bool {
     matches!(key, ObjectKey::Part(_, name) if name.starts_with(NAME_PREFIX))
 }
 

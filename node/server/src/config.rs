@@ -97,6 +97,8 @@ pub struct NodeConfig {
     pub bucket: S3Options,
     /// `store.snapshot_interval`
     pub snapshot_interval: Span,
+    /// `store.garbage_age`
+    pub garbage_age: Span,
     /// `store.prices`
     pub prices: Option<PriceList>,
     /// `None` if the history is off or there is no `store.url`.
@@ -153,8 +155,7 @@ impl NodeConfig {
         };
         let missing = |name: &str| ConfigError(vec![format!("{name} is not set; set it")]);
         let ranges = effective.get("node.ranges").and_then(|text| text.parse().ok());
-        let interval = effective.get("store.snapshot_interval");
-        let interval = interval.ok_or_else(|| missing("store.snapshot_interval"))?;
+        let span = |name| effective.get(name).and_then(|text| Span::parse(text).ok()).ok_or_else(|| missing(name));
         let budget = effective.get("node.memory_budget").ok_or_else(|| missing("node.memory_budget"))?;
         let disk_budget = match effective.get("node.disk_budget").ok_or_else(|| missing("node.disk_budget"))? {
             "off" => DiskBudget::Off,
@@ -182,7 +183,8 @@ impl NodeConfig {
             grid: grid(effective)?,
             store: text("store.url").and_then(|text| StoreLocation::parse(&text).ok()),
             bucket: bucket(effective)?,
-            snapshot_interval: Span::parse(interval).map_err(|_| missing("store.snapshot_interval"))?,
+            snapshot_interval: span("store.snapshot_interval")?,
+            garbage_age: span("store.garbage_age")?,
             prices: (effective.get("store.prices") != Some("off")).then_some(PriceList::UsEast1),
             history: text("store.url").and_then(|_| history(effective)),
             repair_pause: effective.get("backfill.repair").and_then(|text| Span::parse(text).ok()),

@@ -10,6 +10,7 @@
 //! | [`config`] | settings from flags, environment and file |
 //! | [`serve`] | gRPC, Feast's HTTP API, the console, metrics and probes |
 //! | [`node`] | starts and stops the parts of a node; its status |
+//! | `erasure` | removes erased records from the store and from the data folder, and searches for them |
 //! | [`store`] | checks and copies the object store as a whole |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
 //! | `derived` | the loaders, fills and repairs of derived sources |
@@ -38,6 +39,7 @@ pub mod cluster;
 pub mod config;
 mod derived;
 pub mod disk;
+mod erasure;
 mod explain;
 pub mod health;
 pub mod history;

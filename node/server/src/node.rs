@@ -23,6 +23,7 @@ use featuregrid_object_store::record::RecordError;
 use featuregrid_object_store::settings::S3Options;
 use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::limits::GARBAGE_AGE;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, common, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
@@ -37,6 +38,7 @@ use crate::cluster::snapshots::SnapshotTask;
 use crate::cluster::snapshots::inventory::InventoryError;
 use crate::derived::DerivedSources;
 use crate::disk::{DataDir, DataDirError};
+use crate::erasure::ErasureService;
 use crate::health::{HealthMonitor, HealthSettings};
 use crate::history::{HistorySettings, HistoryWriter};
 use crate::ingest::dead_letters::file::DeadLetterFile;
@@ -88,6 +90,8 @@ pub struct NodeSettings {
     pub dead_letters: Option<DeadLetterTopicName>,
     /// Interval between two snapshots of a range.
     pub snapshot_interval: Span,
+    /// From this age on, the replaced parts of snapshots are deleted.
+    pub garbage_age: Span,
     /// `None` disables the event history.
     pub history: Option<HistorySettings>,
     /// Without it, only schemas in the definitions and the object store are available.
@@ -125,6 +129,7 @@ impl NodeSettings {
             sequential_partitions: false,
             dead_letters: None,
             snapshot_interval: SNAPSHOT_INTERVAL,
+            garbage_age: GARBAGE_AGE,
             history: None,
             schema_registry: None,
             kafka: None,
@@ -200,6 +205,7 @@ pub struct Node {
     pub sinks: Arc<NodeSinks>,
     pub health: Arc<HealthMonitor>,
     pub(crate) usage: Arc<UsageTracker>,
+    pub(crate) erasures: Arc<ErasureService>,
     /// `None` if the event history is disabled.
     pub history_writer: Option<HistoryWriter>,
     /// Takes its place then, for tables and for what derived sources need.
@@ -265,6 +271,14 @@ impl Node {
     /// [`LogError::Unavailable`].
     pub fn log_ends(&self) -> Result<OffsetVector, LogError> {
         bounds(&*self.log, &self.partitions()).map(|(_, ends)| ends)
+    }
+
+    /// Also those that the derived logs will reach. On another thread, because absent brokers would block this one.
+    pub(crate) async fn all_log_ends(&self) -> Result<OffsetVector, LogError> {
+        let log = Arc::clone(&self.log);
+        let partitions = self.partitions();
+        let (_, ends) = OutagePolicy::Fail.spawn_request(move || bounds(&*log, &partitions)).await?;
+        Ok(self.plans.latest().with_derived_ends(ends))
     }
 
     /// Partitions of all sources found so far, ascending.

@@ -15,6 +15,7 @@
 pub(crate) mod access;
 mod clients;
 mod derived;
+mod erasure;
 pub mod feature_status;
 pub mod freshness;
 mod health;

@@ -195,6 +195,7 @@ impl<'c> PreparedNode<'c> {
             sequential_partitions: config.one_after_the_other,
             dead_letters,
             snapshot_interval: config.snapshot_interval,
+            garbage_age: config.garbage_age,
             history: config.history,
             schema_registry,
             kafka: cluster,

@@ -12,6 +12,7 @@ use featuregrid_actors::health::{HourProfiles, ReferenceProfiles};
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
 use featuregrid_protocol::codec::{StoredRecord, decode, encode_body};
 use featuregrid_protocol::control::{ControlDecision, ControlEntry, PartitionStart};
+use featuregrid_protocol::erasure::{ErasureProgress, NodeErasureProgress};
 use featuregrid_protocol::history::{HistoryBookmark, HistoryCoverage};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::import::ImportIndex;
@@ -136,6 +137,8 @@ fn records(body: &[u8]) {
     record::<SubjectSchema>(body);
     record::<ImportIndex>(body);
     record::<FillIndex>(body);
+    record::<ErasureProgress>(body);
+    record::<NodeErasureProgress>(body);
     record::<HourProfiles>(body);
     record::<ReferenceProfiles>(body);
     drop(TableSegment::decode(body));

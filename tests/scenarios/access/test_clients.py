@@ -109,7 +109,7 @@ def shop():
     """Two nodes with a table, sinks and a dead letter. `tokens` has a token for each set of roles."""
     with Servers() as servers:
         access, kafka = Access(servers), servers.kafka()
-        sets = [roles for size in range(5) for roles in itertools.combinations(ROLES, size)]
+        sets = [roles for size in range(len(ROLES) + 1) for roles in itertools.combinations(ROLES, size)]
         tokens = {frozenset(roles): access.token("".join(roles) or "nobody", *roles) for roles in sets}
         Topic(kafka, name="payments").produce(["not JSON", json.dumps(transaction(time.time() - 5))])
         for name in ("scores", "latest"):

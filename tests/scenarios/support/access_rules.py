@@ -20,7 +20,7 @@ from kafka_topics import millis
 from mock_issuer import Issuer
 from servers import PUSH, Node, json_lines, until
 
-ROLES = ("read", "push", "define", "operate")
+ROLES = ("read", "push", "define", "operate", "erase")
 DEBUG = {"FEATUREGRID_LOG": "debug"}
 RELOADED = "the access file was reloaded"
 NOT_RELOADED = "cannot load the changed access file; the previous rules stay in force"

@@ -75,6 +75,9 @@ sinks:
 WHOLE_CLUSTER = {
     "GetDigest": {},
     "Upgrade": {},
+    "Erase": {},
+    "GetErasures": {},
+    "VerifyErasure": {},
     "MoveRange": {"range": "0/1", "node": "none"},
     "SplitRanges": {"ranges": 4},
     "Drain": {"undo": True},

@@ -107,6 +107,8 @@ task_kinds! {
     /// Builds and stores the profiles of served values.
     Health = "health", Low, Restart;
     Usage = "usage", Low, Restart;
+    /// Removes erased records from the object store and the data folder.
+    Erasure = "erasure", Low, Restart;
 
     /// Accepts the connections of one port, which it owns.
     Server = "server", Normal, EndNode;

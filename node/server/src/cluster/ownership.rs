@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use featuregrid_actors::ownership::engine::{IdleAdvanceError, ProposeError};
+use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::ownership::placement::Placement;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, LeaseLoss, OwnershipMessage, TransferError};
 use featuregrid_actors::ports::StoreReply;
@@ -105,6 +106,7 @@ pub struct OwnershipSettings {
     pub cluster_view: Arc<dyn ClusterView>,
     /// Number of replicas per range.
     pub replicas: usize,
+    pub garbage: GarbageSettings,
     pub earliest: Arc<EarliestOffsetsFn>,
     pub newest_deleted: Arc<NewestDeletedFn>,
     /// Stops the log readers during a definitions change.

@@ -30,6 +30,7 @@ fn defaults_equal_the_constants() {
         memory_budget: None,
         disk_budget: DiskBudget::Half,
         snapshot_interval: crate::node::SNAPSHOT_INTERVAL,
+        garbage_age: featuregrid_protocol::limits::GARBAGE_AGE,
         one_after_the_other: false,
         store: None,
         bucket: S3Options::default(),

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::sinks::SinkStatus;
+use featuregrid_erasure::ErasureFindings;
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::usage::UsageRecord;
 
 use crate::backfill::NodeBackfills;
 use crate::cluster::peers::{PeerRequests, SinkQuery};
+use crate::erasure::ErasureService;
 use crate::ingest::reader::ReaderChannels;
 use crate::routing::{ReadRouter, RemoteReply, RemoteRequest};
 use crate::sinks::NodeSinks;
@@ -22,6 +25,7 @@ pub(super) struct PeerService {
     pub(super) tables: Arc<NodeTables>,
     pub(super) sinks: Arc<NodeSinks>,
     pub(super) usage: Arc<UsageTracker>,
+    pub(super) erasures: Arc<ErasureService>,
 }
 
 #[tonic::async_trait]
@@ -47,6 +51,10 @@ impl PeerRequests for PeerService {
 
     fn usage(&self) -> UsageRecord {
         self.usage.own()
+    }
+
+    async fn search(&self, keys: &[ErasureKey]) -> ErasureFindings {
+        self.erasures.local.search(keys).await
     }
 
     fn backfill(&self) -> BackfillProgress {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::replicas::ReplicaCommand;
 use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_admission::{AdmissionLimits, ReadAdmission};
@@ -37,6 +38,8 @@ use crate::cluster::snapshots::SnapshotTask;
 use crate::cluster::{joining, ownership, peers};
 use crate::derived::DerivedSources;
 use crate::disk::eviction::EvictionFolder;
+use crate::erasure::ErasureService;
+use crate::erasure::local::LocalData;
 use crate::health::HealthMonitor;
 use crate::history::{self, HistorySettings, HistoryWriter};
 use crate::ingest::barrier::ReaderBarrier;
@@ -44,6 +47,7 @@ use crate::ingest::combined::CombinedLog;
 use crate::ingest::context::{FeedPeers, IngestContext};
 use crate::ingest::dead_letters::DeadLetterStore;
 use crate::ingest::dead_letters::counted::CountedLetters;
+use crate::ingest::dead_letters::erasure::ErasingLetters;
 use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::ingest::dead_letters::topic::DeadLetterTopic;
 use crate::ingest::dead_letters::writer::DeadLetterWriter;
@@ -112,6 +116,8 @@ impl Node {
         let dead_letter_file =
             Arc::new(DeadLetterFile::open(&settings.data.dead_letters(), move || plans.format_level())?);
         let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &started.plans)?;
+        let dead_letters =
+            Arc::new(ErasingLetters::new(dead_letters, Arc::clone(&started.plans), Arc::clone(&objects)));
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 
         let parts = actor_parts(&settings, &context, ownership_task.ownership());
@@ -133,6 +139,7 @@ impl Node {
             schemas: context.schemas,
             table_sources,
             table_logs,
+            has_history: settings.history.is_some(),
             history_flush: Arc::default(),
             router,
             assignment: context.assignment,
@@ -166,6 +173,13 @@ impl Node {
             table_waits: TableWaits::new(Arc::clone(&tables)),
             loading: Mutex::default(),
         });
+        let local_data = LocalData {
+            services: Arc::clone(&services),
+            data: Arc::clone(&settings.data),
+            dead_letters: Arc::clone(&dead_letters),
+            dead_letter_file: Arc::clone(&dead_letter_file),
+        };
+        let erasures = ErasureService::new(Arc::clone(&services), Arc::clone(&tables), local_data);
         let peer_service: Arc<dyn PeerRequests> = Arc::new(PeerService {
             router: Arc::clone(router),
             readers: parts.listeners.clone(),
@@ -173,6 +187,7 @@ impl Node {
             tables: Arc::clone(&tables),
             sinks: Arc::clone(&sinks),
             usage: Arc::clone(&usage),
+            erasures: Arc::clone(&erasures),
         });
         if let Some(members) = cluster_members {
             members.accept(Arc::downgrade(&peer_service));
@@ -182,6 +197,7 @@ impl Node {
             let ownership = parts.ownership.clone();
             first_tasks.extend([health.start(move || ownership.is_leased()), tables.start(), usage.start()]);
             first_tasks.extend(derived.start());
+            first_tasks.push(erasures.start());
         }
         let clock = ClockCheck::default();
         tasks.extend([
@@ -212,6 +228,7 @@ impl Node {
             sinks,
             health,
             usage,
+            erasures,
             _peer_service: peer_service,
             stop: context.stop,
             running_readers: context.running_readers,
@@ -270,6 +287,7 @@ async fn acquire_lease(
             None => Arc::new(SingleNode::default()),
         },
         replicas: cluster_members.map_or(1, |cluster_members| cluster_members.replicas()),
+        garbage: GarbageSettings::with_age(settings.garbage_age),
         earliest: Arc::new(move |plan: &Plan| {
             let log = open_log(plan)?;
             outage_policy.request(|| bounds(&*log, &partitions_of(&*log, plan)?)).map(|(earliest, _)| earliest)
@@ -313,12 +331,12 @@ fn ingest_context(
     started: &StartedIncarnation,
     plan: &Plan,
     opened: &LogOpening,
-    dead_letters: &Arc<dyn DeadLetterStore>,
+    dead_letters: &Arc<ErasingLetters>,
     barrier: Arc<ReaderBarrier>,
     objects: &Arc<dyn ObjectStore>,
 ) -> Result<IngestContext, NodeStartError> {
     let metrics = Arc::new(NodeMetrics::new(plan));
-    let counted = Arc::new(CountedLetters::new(Arc::clone(dead_letters), Arc::clone(&metrics)));
+    let counted = Arc::new(CountedLetters::new(Arc::clone(dead_letters) as _, Arc::clone(&metrics)));
     let writer = DeadLetterWriter::start(counted).map_err(|error| NodeStartError::System("dead letters", error))?;
     let cores = affordable(cores());
     Ok(IngestContext {

@@ -11,6 +11,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::backfill::{BackfillEnd, FillRequest};
 use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::{ChangeRights, DefinitionFile, DefinitionSet, is_backfill_within};
+use featuregrid_protocol::erasure::ErasureSalt;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::sink::SinkDestination;
@@ -293,10 +294,16 @@ pub(super) fn in_force(node: &Node, served: &Plan, target: &Plan) -> v1::ApplyRe
     }
 }
 
-/// `GetBackfill` has the whole reason of a failure, for those who may see it.
-fn without_quotation(mut entry: ControlEntry) -> ControlEntry {
-    if let ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. } = &mut entry.change {
-        *why = why.to_string().into();
+/// `GetBackfill` has the whole reason of a failure, for those who may see it. With the digests of an erasure and their
+/// salt, a caller could test who was erased.
+fn public_entry(mut entry: ControlEntry) -> ControlEntry {
+    match &mut entry.change {
+        ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. } => *why = why.to_string().into(),
+        ControlChange::Erase { request, .. } => {
+            request.digests.clear();
+            request.salt = ErasureSalt::default();
+        }
+        _ => {}
     }
     entry
 }
@@ -312,7 +319,7 @@ pub(super) fn definitions(node: &Node, caller: &CallerIdentity) -> v1::GetDefini
     }
     let stored = |it: &PlanActivation| node.plans.entry(it.index);
     let version = |it: &PlanActivation| v1::Definitions {
-        entry: stored(it).and_then(|it| codec::encode(&without_quotation(it.entry.clone())).ok()).unwrap_or_default(),
+        entry: stored(it).and_then(|it| codec::encode(&public_entry(it.entry.clone())).ok()).unwrap_or_default(),
         decision: stored(it).and_then(|it| codec::encode(&it.decision).ok()).unwrap_or_default(),
         control_index: it.index.0,
         text: node.plans.text(it.index).to_string(),

@@ -61,13 +61,16 @@ pub(super) async fn status(
     Some(status)
 }
 
-/// The backfill that is running, or whose failure was the last change.
+/// The backfill that is running, or whose failure was the last change other than an erasure.
 pub(super) async fn notable(
     node: &Node,
     rights: &CallerRights<'_>,
     policy: QuotationPolicy,
 ) -> Option<v1::BackfillStatus> {
-    match node.plans.entry(node.plans.latest().index)?.entry.change {
+    let history = node.plans.history();
+    let last =
+        history.iter().filter_map(|it| node.plans.entry(it.index)).rfind(|it| it.entry.change.erasure().is_none())?;
+    match last.entry.change {
         ControlChange::Backfill { .. }
         | ControlChange::Import { .. }
         | ControlChange::Fill { .. }

@@ -27,6 +27,7 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 
 use super::clients::ClientLibrary;
 use super::derived::DerivedMeters;
+use super::erasure::ErasureMeters;
 use super::feature_status::FeatureStatusMeter;
 use super::health::HealthMeters;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, HistogramCounts, READ_EDGES, STAGE_EDGES};
@@ -114,6 +115,7 @@ pub struct NodeMetrics {
     pub sinks: SinkMeters,
     pub tables: TableMeters,
     pub derived: DerivedMeters,
+    pub erasure: ErasureMeters,
     pub health: HealthMeters,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
     /// From event time until visible to reads, measured after the initial catch-up.
@@ -314,6 +316,7 @@ impl NodeMetrics {
             sinks: SinkMeters::new(to),
             tables: TableMeters::new(to),
             derived: DerivedMeters::new(to),
+            erasure: ErasureMeters::new(to),
             health: HealthMeters::new(to),
             partitions: Mutex::default(),
             event_to_feature,

@@ -550,6 +550,13 @@ pub const DERIVED_LAG: MetricDescriptor = gauge(
     &["source"],
     "How far its views on this node are behind the topic of its parent",
 );
+pub const ERASURE_PENDING: MetricDescriptor =
+    gauge("featuregrid_erasure_pending_seconds", &[], "Age of the oldest erasure that is not complete, or 0");
+pub const ERASED_RECORDS: MetricDescriptor = counter(
+    "featuregrid_erased_records_total",
+    &[],
+    "Records that this node has erased from files of the object store",
+);
 pub const FEATURE_DRIFT: MetricDescriptor = gauge(
     "featuregrid_feature_drift",
     &["view", "feature"],
@@ -678,6 +685,8 @@ pub const ALL: &[&MetricDescriptor] = &[
     &DERIVED_MARKED_LOOKUPS,
     &DERIVED_NEEDS_REPAIR,
     &DERIVED_LAG,
+    &ERASURE_PENDING,
+    &ERASED_RECORDS,
     &FEATURE_DRIFT,
     &FEATURE_MISSING,
     &HEALTH_DROPPED,

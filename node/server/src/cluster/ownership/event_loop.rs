@@ -107,7 +107,8 @@ impl OwnershipEventLoop {
         let plan = (!is_partial).then(|| settings.definitions.plan()).transpose()?;
         let genesis =
             plan.as_ref().filter(|_| settings.awaited_log.is_none()).map(|plan| genesis(settings, plan)).transpose()?;
-        let engine = OwnershipEngine::new(settings.node, entropy::number(), genesis);
+        let engine =
+            OwnershipEngine::new(settings.node, entropy::number(), genesis).with_garbage_settings(settings.garbage);
         let mut event_loop = Self {
             controller: RangeController::new(settings.node, engine, settings.replicas),
             store: Arc::new(store),

@@ -4,7 +4,9 @@ use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
 use featuregrid_actors::ownership::placement::{HeartbeatChange, MemberIntent};
 use featuregrid_actors::sinks::SinkStatus;
+use featuregrid_erasure::ErasureFindings;
 use featuregrid_protocol::codec::{FingerprintList, StoredRecord, known_fingerprints};
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::position::{OffsetVector, RecordFingerprint};
@@ -122,6 +124,25 @@ impl StoredRecord for SnapshotSizes {
     const KIND: u16 = 49;
     const VERSION: u16 = 1;
     const NAME: &'static str = "sizes of snapshots";
+}
+
+/// The request of `Peer.Search`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SearchedKeys(pub(super) Vec<ErasureKey>);
+
+impl StoredRecord for SearchedKeys {
+    const KIND: u16 = 82;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "search for keys";
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct NodeFindings(pub(super) ErasureFindings);
+
+impl StoredRecord for NodeFindings {
+    const KIND: u16 = 83;
+    const VERSION: u16 = 1;
+    const NAME: &'static str = "result of a search for keys";
 }
 
 /// The request of `Peer.Sinks`.

@@ -1,4 +1,4 @@
-//! The client for forwarded reads, format levels, sinks, backfills, snapshots and usage.
+//! The client for forwarded reads, format levels, sinks, backfills, snapshots, usage and searches.
 //! All messages are encrypted with the cluster's keys.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_actors::sinks::SinkStatus;
+use featuregrid_erasure::ErasureFindings;
 use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, READ_MESSAGE_BYTES_MAX};
@@ -22,7 +24,7 @@ use tonic::Response;
 use tonic::transport::{Channel, Endpoint};
 
 use super::membership::Membership;
-use super::message::{SinkQuery, SinkStatuses, SnapshotSizes, SupportedLevel};
+use super::message::{NodeFindings, SearchedKeys, SinkQuery, SinkStatuses, SnapshotSizes, SupportedLevel};
 use crate::cluster::gossip::ClusterKeyring;
 use crate::routing::{ReadError, RemoteReply, RemoteRequest, TableReply, TableRequest};
 use crate::tls::NodeDialer;
@@ -100,7 +102,7 @@ impl PeerReadClient {
 /// The questions to one other node.
 pub(crate) struct PeerCalls {
     pub(super) client: Arc<PeerReadClient>,
-    pub(super) member: Incarnation,
+    pub(crate) member: Incarnation,
 }
 
 impl PeerCalls {
@@ -130,6 +132,13 @@ impl PeerCalls {
     pub(crate) async fn usage(self) -> anyhow::Result<UsageRecord> {
         let Self { client, member } = self;
         client.open(client.client(member.node)?.usage(client.seal(&[])?).await?)
+    }
+
+    pub(crate) async fn search(self, keys: &[ErasureKey]) -> anyhow::Result<ErasureFindings> {
+        let Self { client, member } = self;
+        let request = client.seal(&codec::encode(&SearchedKeys(keys.to_vec()))?)?;
+        let reply = client.client(member.node)?.search(request).await;
+        Ok(client.open::<NodeFindings>(reply.map_err(|status| anyhow::anyhow!("{}", status.message()))?)?.0)
     }
 
     /// The sizes of the snapshots of its ranges.

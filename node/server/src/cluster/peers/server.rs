@@ -7,7 +7,9 @@ use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::sinks::SinkStatus;
 use featuregrid_base::clock;
+use featuregrid_erasure::ErasureFindings;
 use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::usage::UsageRecord;
@@ -17,7 +19,9 @@ use tonic::transport::Server as Transport;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::membership::Membership;
-use super::message::{Envelope, PeerMessage, SinkQuery, SinkStatuses, SnapshotSizes, SupportedLevel};
+use super::message::{
+    Envelope, NodeFindings, PeerMessage, SearchedKeys, SinkQuery, SinkStatuses, SnapshotSizes, SupportedLevel,
+};
 use super::read_client::MESSAGE_BYTES_MAX;
 use super::seeds::ANY_CLUSTER;
 use crate::cluster::gossip::ClusterKeyring;
@@ -57,6 +61,7 @@ pub trait PeerRequests: Send + Sync {
     fn sinks(&self, query: &SinkQuery) -> Vec<SinkStatus>;
     fn backfill(&self) -> BackfillProgress;
     fn usage(&self) -> UsageRecord;
+    async fn search(&self, keys: &[ErasureKey]) -> ErasureFindings;
 }
 
 #[derive(Clone, Default)]
@@ -108,6 +113,11 @@ impl Peer for SealedCalls {
     async fn usage(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
         self.question(request)?;
         self.reply(&started(self.requests.get())?.usage())
+    }
+
+    async fn search(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
+        let SearchedKeys(keys) = decode(&self.question(request)?)?;
+        self.reply(&NodeFindings(started(self.requests.get())?.search(&keys).await))
     }
 
     async fn snapshots(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {

@@ -21,8 +21,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         name: "access.audit",
         kind: SettingKind::Text,
         default: Some("log"),
-        meaning: "Where the node records refusals, and the calls that need the role define or operate. If it cannot \
-            write the file, it refuses those calls. You can rename the file at any time.",
+        meaning: "Where the node records refusals, and the calls that need the role define, operate or erase. If it \
+            cannot write the file, it refuses those calls. You can rename the file at any time.",
         range: "log, off, or the path of a file; needs access.file",
         flag: Some(SettingFlag {
             name: "--access-audit",

@@ -106,6 +106,20 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         }),
     },
     SettingSpec {
+        name: "store.garbage_age",
+        kind: SettingKind::Duration(Span::seconds(5), Span::seconds(86_400)),
+        default: Some("1h"),
+        meaning: "Age from which the replaced parts of snapshots are deleted. An erasure is complete only after \
+            that. Nodes look for such parts every 10 minutes, or at this interval if it is shorter.",
+        range: "5s to 1d",
+        flag: Some(SettingFlag {
+            name: "--garbage-age",
+            value_name: "AGE",
+            group: FlagGroup::Serve,
+            help: "Age from which the replaced parts of snapshots are deleted",
+        }),
+    },
+    SettingSpec {
         name: "store.prices",
         kind: SettingKind::OneOf(&["us-east-1", "off"]),
         default: Some("us-east-1"),

@@ -41,6 +41,7 @@ pub(super) async fn sample(node: &Node) {
     node.metrics.tables.set(LoaderStatus::STATES, loaders.iter().map(|it| (&*it.table, it.state().0, it.lag)));
     node.metrics.tables.set_rows(&node.tables.ledgers());
     node.metrics.derived.set(&node.derived.known());
+    node.metrics.erasure.pending.set(seconds(node.erasures.pending_for()));
 }
 
 async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {

@@ -1,0 +1,59 @@
+//! Keeps an erasure cheap while it cannot advance.
+
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::time::Span;
+
+use crate::ports::MonotonicTime;
+
+const POLL_MIN: Span = Span::millis(250);
+const POLL_MAX: Span = Span::seconds(60);
+const RETRY_MIN: Span = Span::seconds(1);
+/// A damaged file stays until a person repairs it, and each attempt reads the whole history.
+const RETRY_MAX: Span = Span::seconds(86_400);
+
+/// Until the next look at the store. It prolongs a step by an eighth, whether that takes seconds or minutes.
+#[must_use]
+pub fn poll_pause(since_last_step: Span) -> Span {
+    Span(since_last_step.0 / 8).clamp(POLL_MIN, POLL_MAX)
+}
+
+/// The attempts at one step. Pauses begin with the duration of an attempt, and double. A later erasure does not wait.
+#[derive(Debug, Default)]
+pub struct ErasureRetries {
+    erasure: ControlIndex,
+    pause: Span,
+    due: MonotonicTime,
+}
+
+impl ErasureRetries {
+    #[must_use]
+    pub fn allows(&self, erasure: ControlIndex, now: MonotonicTime) -> bool {
+        erasure > self.erasure || now >= self.due
+    }
+
+    pub fn note(&mut self, erasure: ControlIndex, began: MonotonicTime, now: MonotonicTime) {
+        let doubled = if erasure > self.erasure { Span(0) } else { self.pause + self.pause };
+        let pause = doubled.max(now - began).clamp(RETRY_MIN, RETRY_MAX);
+        *self = Self { erasure, pause, due: now + pause };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_up_to_a_day_and_end_at_the_next_erasure() {
+        let at = |hour: i64| MonotonicTime(0) + Span::seconds(hour * 3600);
+        let mut retries = ErasureRetries::default();
+        let mut attempts = Vec::new();
+        for hour in 0..80 {
+            let erasure = ControlIndex(if hour < 70 { 1 } else { 2 });
+            if retries.allows(erasure, at(hour)) {
+                retries.note(erasure, at(hour), at(hour + 1));
+                attempts.push(hour);
+            }
+        }
+        assert_eq!(attempts, [0, 2, 5, 10, 19, 36, 61, 70, 72, 75]);
+    }
+}

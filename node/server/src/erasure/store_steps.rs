@@ -1,0 +1,147 @@
+//! What the owner of the first range does for erasures (PROTOCOLS X R3 and R5). Two nodes may overlap: every step
+//! can be repeated, and the stored indexes only rise.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use featuregrid_actors::erasure::{ErasureRetries, ErasureState, passed_by_parts};
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_base::clock;
+use featuregrid_object_store::read::{get_all, try_list};
+use featuregrid_object_store::selftest::is_trial;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::erasure::{Erasure, ErasureProgress};
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::range::RangeId;
+use tokio::sync::watch;
+
+use super::{objects, records};
+use crate::services::NodeServices;
+
+/// Every node polls the record that has them.
+const PROBLEMS_MAX: usize = 20;
+
+pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch::Receiver<ErasureState>) {
+    while let Some(ErasureState { store, .. }) = next_as_coordinator(services, &mut states).await {
+        let mut rebased = store.rebased;
+        if let Some(erasure) = last_durable(services).filter(|erasure| erasure.index > rebased) {
+            rebased = rebased.max(passed_by_manifests(services, erasure.index).await.unwrap_or_default());
+        }
+        // In this order: an owner whose base is new uploads no old part, which the listing could miss.
+        let mut collected = store.collected;
+        if collected < rebased
+            && let Some(parts) = try_list(&*services.objects, ObjectPrefix::Parts).await
+        {
+            collected = passed_by_parts(parts.into_iter().map(|part| part.key).filter(|key| !is_trial(key)), rebased);
+        }
+        if rebased > store.rebased || collected > store.collected {
+            let raise = |stored: &mut ErasureProgress| {
+                stored.rebased = stored.rebased.max(rebased);
+                stored.collected = stored.collected.max(collected);
+            };
+            records::change(services, ObjectKey::ErasureProgress, raise).await;
+        }
+    }
+}
+
+pub(super) async fn rewrite_objects(services: &NodeServices, mut states: watch::Receiver<ErasureState>) {
+    let mut steps = ObjectSteps::default();
+    while let Some(state) = next_as_coordinator(services, &mut states).await {
+        steps.archived = steps.archived.max(state.store.archived);
+        steps.rewritten = steps.rewritten.max(state.store.rewritten);
+        match state.due_rewrite().filter(|due| *due > steps.rewritten) {
+            Some(due) if steps.passes.allows(due, clock::monotonic()) => tokio::select! {
+                () = steps.rewrite(services, due) => {}
+                _ = services.router.replicas().wait_until(|view| !view.owned.contains_hash(KeyHash(0))) => continue,
+            },
+            None if steps.rewritten >= steps.archived => steps.failures.clear(),
+            _ => {}
+        }
+        steps.follow_archives(services).await;
+        let mut changed = state.store.clone();
+        steps.write_to(&mut changed);
+        if changed != state.store {
+            records::change(services, ObjectKey::ErasureProgress, |stored| steps.write_to(stored)).await;
+        }
+    }
+}
+
+/// What this node knows, so that a failed write or an outdated poll causes no second pass.
+#[derive(Default)]
+struct ObjectSteps {
+    archived: ControlIndex,
+    obstacle: Option<String>,
+    /// Each makes small files, and the obstacle may be a sink that is down for days.
+    flushes: ErasureRetries,
+    rewritten: ControlIndex,
+    failures: Vec<String>,
+    passes: ErasureRetries,
+}
+
+impl ObjectSteps {
+    async fn follow_archives(&mut self, services: &NodeServices) {
+        self.obstacle = None;
+        let Some(erasure) = last_durable(services).filter(|erasure| erasure.index > self.archived) else { return };
+        self.obstacle = objects::obstacle(services, &erasure).await;
+        let now = clock::monotonic();
+        if self.obstacle.is_none() {
+            self.archived = erasure.index;
+        } else if self.flushes.allows(erasure.index, now) {
+            services.history_flush.store(true, Ordering::Relaxed);
+            self.flushes.note(erasure.index, now, now);
+        }
+    }
+
+    async fn rewrite(&mut self, services: &NodeServices, index: ControlIndex) {
+        let began = clock::monotonic();
+        let outcome = objects::rewrite(services, index).await;
+        self.passes.note(index, began, clock::monotonic());
+        services.metrics.erasure.records.inc_by(outcome.records);
+        self.failures = outcome.problems;
+        if let Some(error) = self.failures.first() {
+            tracing::warn!(%index, error, "cannot erase records from some objects; see `featuregrid erase status`");
+        } else {
+            tracing::info!(%index, records = outcome.records, "the erased records have left the objects");
+            self.rewritten = index;
+        }
+    }
+
+    fn write_to(&self, stored: &mut ErasureProgress) {
+        stored.archived = stored.archived.max(self.archived);
+        stored.rewritten = stored.rewritten.max(self.rewritten);
+        stored.problems = self.obstacle.iter().chain(self.failures.iter().take(PROBLEMS_MAX)).cloned().collect();
+        if self.failures.len() > PROBLEMS_MAX {
+            stored.problems.push(format!("{} more problems", self.failures.len() - PROBLEMS_MAX));
+        }
+    }
+}
+
+async fn next_as_coordinator(
+    services: &NodeServices,
+    states: &mut watch::Receiver<ErasureState>,
+) -> Option<ErasureState> {
+    loop {
+        states.changed().await.ok()?;
+        if services.is_coordinator() {
+            return Some(states.borrow_and_update().clone());
+        }
+    }
+}
+
+/// The latest erasure whose offsets all snapshots have reached.
+fn last_durable(services: &NodeServices) -> Option<Arc<Erasure>> {
+    let durable = services.durable()?;
+    services.plans.latest().erasures.all().iter().rfind(|erasure| durable.covers(&erasure.at)).cloned()
+}
+
+/// `None` unless every range has a readable manifest.
+async fn passed_by_manifests(services: &NodeServices, limit: ControlIndex) -> Option<ControlIndex> {
+    let keys = Vec::from_iter(RangeId::split_evenly(services.router.ranges()).into_iter().map(ObjectKey::Manifest));
+    let stored = get_all(&*services.objects, keys.clone()).await.ok()?;
+    keys.iter().try_fold(limit, |least, key| {
+        let manifest: Manifest = codec::decode(stored.get(key)?).ok()?;
+        Some(passed_by_parts(manifest.parts.iter().map(|part| ObjectKey::of_part(&manifest, part)), least))
+    })
+}

@@ -1,0 +1,92 @@
+//! The background task. While all erasures are complete, it only waits for the next control entry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_actors::erasure::{ErasureState, poll_pause};
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::clock;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use featuregrid_object_store::record::RecordError;
+use featuregrid_protocol::erasure::{ErasureProgress, NodeErasureProgress};
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::time::Span;
+use tokio::sync::watch;
+
+use super::{ErasureService, node_steps, records, store_steps};
+
+impl ErasureService {
+    pub(crate) fn start(self: &Arc<Self>) -> TaskHandle {
+        tasks::spawn(TaskKind::Erasure, Arc::clone(self), Self::run)
+    }
+
+    /// The age of the oldest erasure that is not complete, or 0.
+    pub(crate) fn pending_for(&self) -> Span {
+        let Some(complete) = *self.complete.lock() else { return Span(0) };
+        let plan = self.services.plans.latest();
+        let oldest = plan.erasures.all().iter().find(|erasure| erasure.index > complete);
+        oldest.map_or(Span(0), |erasure| (clock::wall() - erasure.request.time).max(Span(0)))
+    }
+
+    fn last_complete(&self) -> ControlIndex {
+        self.complete.lock().unwrap_or_default()
+    }
+
+    async fn run(self: Arc<Self>) {
+        let services = &self.services;
+        let mut own = NodeErasureProgress { boot: services.me.boot, ..NodeErasureProgress::default() };
+        loop {
+            let plan = services.plans.latest();
+            if plan.erasures.last_index() <= self.last_complete() {
+                services.plans.wait_for_change(&plan).await;
+                continue;
+            }
+            let states = watch::Sender::default();
+            tokio::select! {
+                () = self.poll_until_complete(&states) => {}
+                () = node_steps::run(services, &self.local, &mut own, states.subscribe()) => {}
+                () = store_steps::follow_snapshots(services, states.subscribe()) => {}
+                () = store_steps::rewrite_objects(services, states.subscribe()) => {}
+            }
+            tracing::info!(index = %self.last_complete(), "all erasures are complete");
+        }
+    }
+
+    async fn poll_until_complete(&self, states: &watch::Sender<ErasureState>) {
+        let mut known_steps = None;
+        let mut last_step = clock::monotonic();
+        loop {
+            let plan = self.services.plans.latest();
+            let latest = plan.erasures.last_index();
+            if let Ok(state) = self.poll().await {
+                let complete = state.complete().max(self.last_complete());
+                *self.complete.lock() = Some(complete);
+                if complete >= latest {
+                    return;
+                }
+                let ErasureProgress { rebased, collected, archived, rewritten, .. } = state.store;
+                let steps = [latest, rebased, collected, archived, rewritten];
+                if known_steps.replace(steps) != Some(steps) {
+                    last_step = clock::monotonic();
+                }
+                states.send_replace(state);
+            }
+            let pause = Duration::from_micros(poll_pause(clock::monotonic() - last_step).0.unsigned_abs());
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                () = self.services.plans.wait_for_change(&plan) => {}
+            }
+        }
+    }
+
+    /// The records of the nodes are read only if they decide something, because all nodes would read all of them.
+    async fn poll(&self) -> Result<ErasureState, RecordError> {
+        let store = records::read(&self.services, ObjectKey::ErasureProgress).await?.unwrap_or_default();
+        let mut state = ErasureState { store, live: Vec::new() };
+        let may_rewrite = self.services.is_coordinator() && state.store.archived > state.store.rewritten;
+        if may_rewrite || state.complete_in_store() > self.last_complete() {
+            state.live = records::live_members(&self.services).await?;
+        }
+        Ok(state)
+    }
+}

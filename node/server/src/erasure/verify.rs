@@ -1,0 +1,84 @@
+//! Searches the whole cluster for keys. It does not rely on the recorded progress.
+
+use std::collections::BTreeMap;
+
+use featuregrid_actors::erasure::CheckedKeys;
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_erasure::{ErasureFindings, MentionSearch};
+use featuregrid_protocol::backfill::BackfillEnd;
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::diagnostics::quotation::QuotationPolicy;
+use featuregrid_protocol::erasure::ErasureKey;
+use featuregrid_protocol::wire::v1;
+use futures_util::future::join_all;
+
+use super::{ErasureService, objects, records};
+use crate::services::LiveMember;
+
+/// For each list, so that the reply fits into a message.
+const LISTED_MAX: usize = 2_000;
+const NOT_CHANGED: [&str; 5] = [
+    "Kafka topics, including those of sinks and dead letters",
+    "Redis, and other destinations of sinks",
+    "source files of tables and imports, and exported training sets",
+    "bucket versions, and copies of the object store",
+    "freed disk blocks",
+];
+
+impl ErasureService {
+    pub(crate) async fn verify(&self, CheckedKeys { keys, mut warnings }: CheckedKeys) -> v1::VerifyErasureResponse {
+        let _permit = self.searches.acquire().await;
+        let nodes = join_all(self.services.live_members().into_iter().map(|member| self.search_node(member, &keys)));
+        let (mut all, nodes, absent) =
+            tokio::join!(objects::search(&self.services, &keys), nodes, records::absent_members(&self.services));
+        nodes.into_iter().for_each(|findings| all.merge(findings));
+        all.merge(self.search_control_log(&keys));
+        match absent.map(|absent| Vec::from_iter(absent.into_iter().map(|node| node.name)).join(", ")) {
+            Ok(names) if names.is_empty() => {}
+            Ok(names) => warnings.push(format!("the data folders of nodes that are down were not searched: {names}")),
+            Err(error) => all.problems.push(format!("cannot list the nodes: {error}")),
+        }
+        all.problems.truncate(LISTED_MAX);
+        v1::VerifyErasureResponse {
+            found: places(all.found),
+            mentions: places(all.mentions),
+            not_changed: NOT_CHANGED.map(String::from).into(),
+            problems: all.problems,
+            warnings,
+        }
+    }
+
+    /// It has no deadline of its own, because a data folder may be large. The connection to a dead node is closed.
+    async fn search_node(&self, LiveMember { name, peer }: LiveMember, keys: &[ErasureKey]) -> ErasureFindings {
+        let Some(peer) = peer else { return self.local.search(keys).await };
+        peer.search(keys).await.unwrap_or_else(|error| ErasureFindings {
+            problems: vec![format!("node {name} was not searched: {error}; check `featuregrid members`")],
+            ..ErasureFindings::default()
+        })
+    }
+
+    /// The failure of a backfill may quote rejected input, and an entry is never rewritten.
+    fn search_control_log(&self, keys: &[ErasureKey]) -> ErasureFindings {
+        let plans = &self.services.plans;
+        let search = MentionSearch::new(keys);
+        let mut findings = ErasureFindings::default();
+        for active in plans.history().iter().filter_map(|activation| plans.entry(activation.index)) {
+            if let ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. } = &active.entry.change
+                && search.is_in(why.text_for(QuotationPolicy::Show).as_bytes())
+            {
+                findings.add_mentions(ObjectKey::Control(active.entry.index), 1);
+            }
+        }
+        findings
+    }
+}
+
+fn places(counts: BTreeMap<String, u64>) -> Vec<v1::ErasurePlace> {
+    let mut places = Vec::from_iter(counts.into_iter().map(|(place, count)| v1::ErasurePlace { place, count }));
+    if places.len() > LISTED_MAX {
+        let rest = places.split_off(LISTED_MAX);
+        let count = rest.iter().map(|place| place.count).sum();
+        places.push(v1::ErasurePlace { place: format!("{} more places", rest.len()), count });
+    }
+    places
+}

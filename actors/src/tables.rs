@@ -7,11 +7,14 @@
 //! segments, also for the `staging` of a change. [`SourceCheck`] applies the same rules to the files of a training set.
 //! For a source with `row_key`, `time_order` merges the partitions, and the `linker` finds what each record replaces.
 //! [`CurrentRows`] does that for files.
+//! `erasure` prepares the log for one. Afterwards `survey` and the `topic_decoder` leave out the records of its keys.
+//! The `topic_eraser` removes them from the embedded log.
 
 mod check;
 mod compare;
 mod current_rows;
 mod dated;
+mod erasure;
 mod files;
 mod linker;
 mod ports;
@@ -21,6 +24,8 @@ mod survey;
 mod ties;
 mod time_order;
 mod topic;
+mod topic_decoder;
+mod topic_eraser;
 mod trial;
 mod verdict;
 mod version_clock;
@@ -40,6 +45,7 @@ pub use self::check::{CheckedSource, SourceCheck};
 pub use self::current_rows::{CurrentRows, TimedRows};
 pub use self::ports::{FileShape, LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 pub use self::staging::TableStaging;
+pub use self::topic_eraser::{TopicEraser, TopicSurvey};
 pub use self::verdict::UNCLEAR_BACKSLASHES;
 
 /// Why a loader looks at its source.
@@ -104,7 +110,10 @@ impl TableLoader {
             cursor.first_load = None;
         }
         staging::enter(&mut cursor.ledger, &plan, staging);
-        Self { source: table.source, plan, ranges, staging, head, followed, is_running: false, refusal: None }
+        let mut loader =
+            Self { source: table.source, plan, ranges, staging, head, followed, is_running: false, refusal: None };
+        loader.note_erasures();
+        loader
     }
 
     /// Appends what the source has now and the table log lacks.
@@ -112,6 +121,7 @@ impl TableLoader {
     /// # Errors
     /// After [`LoadError::Interrupted`], continue with a new loader at the end of the table log.
     pub fn load(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {
+        self.restore_unerased_rows(ports.now(), mode);
         match self.source_plan().files() {
             Some(_) => self.load_files(ports, mode)?,
             None => self.load_topic(ports, mode)?,

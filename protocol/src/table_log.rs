@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub use self::ledger::{
-    FileFacts, LoadReport, LoadedFile, LoggedVersions, PathHash, StagedLoad, TableLedger, TimeRange,
+    FileFacts, LoadReport, LoadedFile, LoggedVersions, PathHash, PreparedErasure, StagedLoad, TableLedger, TimeRange,
 };
 pub use self::version::RecordVersion;
 use crate::codec::{self, CodecError, StoredRecord};

@@ -45,8 +45,12 @@ impl<'a> RecordHeaders<'a> {
     pub const WITHDRAWS: &'static str = "featuregrid-withdraws";
     /// In a table log, the control index of the backfill for which a record was loaded.
     pub const STAGE: &'static str = "featuregrid-stage";
-    /// Marks what remains of an erased record. It has the times of its oldest and its newest event in microseconds, if any.
+    /// Marks what remains of an erased record. It has the times of its oldest and its newest event in microseconds, if
+    /// any.
     pub const ERASED: &'static str = "featuregrid-erased";
+    /// In remains in the embedded log, this and the name of a source with `row_key` name the canonical key of their
+    /// row.
+    pub const ERASED_ROW_PREFIX: &'static str = "featuregrid-erased-row-";
     /// In the log of a table of files, this and the name of a column name its vector, as little-endian floats.
     pub const VECTOR_PREFIX: &'static str = "featuregrid-vector-";
 

@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::ByteReader;
 
 use super::ports::{LoadError, LoaderPorts, RecordSort};
-use super::spool::{KeyVisitor, RowEffect, SpooledRecord, record_bytes};
+use super::spool::{KeyVisitor, RowEffect, SpooledRecord, deletion, record_bytes};
 use super::ties::TieBreaker;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader};
@@ -58,6 +58,7 @@ struct Merge<'a, P: LoaderPorts> {
     ranges: VecDeque<RangeId>,
     /// The rest of the current range.
     stored: VecDeque<StoredKey>,
+    is_erased: &'a dyn Fn(&[u8]) -> bool,
     dates_back: bool,
     prunes: bool,
     found: SourceComparison<P::Sort>,
@@ -74,12 +75,14 @@ impl TableLoader {
     ) -> Result<SourceComparison<P::Sort>, LoadError> {
         let cursor = &self.head.cursor;
         let report = LoadReport { time: ports.now(), ..LoadReport::default() };
+        let is_erased = self.just_erased();
         let mut merge = Merge {
             ports,
             ties,
             end: self.head.end,
             ranges: if self.head.end == 0 { VecDeque::new() } else { RangeId::split_evenly(self.ranges).into() },
             stored: VecDeque::new(),
+            is_erased: &is_erased,
             dates_back: cursor.first_load.is_none() && !cursor.has_deletion,
             prunes,
             found: SourceComparison { changes: ports.sort()?, report, rows: 0, missing: 0, last_good: 0, since: None },
@@ -115,13 +118,6 @@ impl TableLoader {
         writer.cursor.ledger.stale_rows = last_good;
         Ok(writer)
     }
-}
-
-/// The record that deletes the row of a canonical key.
-pub(super) fn deletion(key: &[u8]) -> TableRecord {
-    let mut record = TableRecord::default();
-    record.add_header(RecordHeaders::ROW_KEY, key);
-    record
 }
 
 impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
@@ -212,6 +208,7 @@ impl<P: LoaderPorts> Merge<'_, P> {
             let is_reached = |range: &mut RangeId| wanted.is_none_or(|(hash, _)| range.prefix <= hash.0);
             let Some(range) = self.ranges.pop_front_if(is_reached) else { return Ok(None) };
             self.stored = self.ports.stored_keys(range, self.end)?.into();
+            self.stored.retain(|row| !(self.is_erased)(&row.key));
         }
     }
 }

@@ -45,7 +45,11 @@ impl TableLoader {
         }
         let listed = versions(&files);
         let is_loaded = matches!(&cursor.position, SourcePosition::Files(loaded) if *loaded == listed)
-            && cursor.ledger.files.values().all(|file| file.is_gone || file.version.is_some());
+            && cursor
+                .ledger
+                .files
+                .values()
+                .all(|file| if file.is_gone { !file.needs_recount } else { file.version.is_some() });
         if is_loaded && mode < LoadMode::Compare {
             SegmentWriter::new(ports, self).finish_unless_empty()?;
         } else {
@@ -99,6 +103,7 @@ impl TableLoader {
             survey.files.push(SurveyedFile {
                 name,
                 version,
+                modified: Some(file.modified),
                 before: before.cloned(),
                 facts,
                 ..SurveyedFile::default()
@@ -185,6 +190,7 @@ pub(super) fn entry(file: &SurveyedFile, end: Offset) -> LoadedFile {
         since: file.before.as_ref().filter(|it| !it.is_gone && !file.has_new_rows()).map_or(end, |before| before.since),
         facts: file.facts.clone(),
         versions: file.before.as_ref().map_or(0, |before| before.versions),
+        needs_recount: file.before.as_ref().is_some_and(|before| before.needs_recount),
         ..LoadedFile::default()
     }
 }
@@ -199,6 +205,9 @@ pub(super) fn count_rows<'f>(report: &mut LoadReport, read: impl Iterator<Item =
 pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files: &[SurveyedFile], ties: &TieBreaker) {
     for (place, file) in (0..).zip(files) {
         let Some(entry) = ledger.files.get_mut(&file.id()) else { continue };
+        if file.is_read() {
+            entry.facts.returned_rows = file.facts.returned_rows;
+        }
         entry.hides_rows |= ties.hiding.contains(&place);
         entry.ties_with = ties.by_order.get(&place).map(|loser| files[*loser as usize].id()).or(entry.ties_with);
     }

@@ -6,6 +6,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 use super::ports::{LoadError, RecordSort};
+use crate::decode::RecordHeaders;
 
 /// Above what a record takes in a sort beside its own bytes and its key.
 const OVERHEAD_BYTES: usize = 64;
@@ -52,6 +53,13 @@ impl From<CorruptState> for LoadError {
     fn from(CorruptState(why): CorruptState) -> Self {
         Self::Waiting(format!("a temporary file is damaged ({why}); check the disk of TMPDIR"))
     }
+}
+
+/// The record that deletes the row of a canonical key.
+pub(super) fn deletion(key: &[u8]) -> TableRecord {
+    let mut record = TableRecord::default();
+    record.add_header(RecordHeaders::ROW_KEY, key);
+    record
 }
 
 pub(super) fn record_bytes(record: &TableRecord) -> Vec<u8> {

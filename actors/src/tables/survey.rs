@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::ports::{FileShape, LoadError, RecordSort};
 use super::spool::{RowEffect, SpooledRecord};
-use super::trial::VersionDecoder;
+use super::trial::{VersionDecoder, skips_erased};
 
 pub(super) struct FileSurvey<S> {
     /// In their order.
@@ -26,6 +26,8 @@ pub(super) struct FileSurvey<S> {
 pub(super) struct SurveyedFile {
     pub(super) name: String,
     pub(super) version: u64,
+    /// `None` if erasures do not apply to it.
+    pub(super) modified: Option<Timestamp>,
     /// What the ledger has under its name.
     pub(super) before: Option<LoadedFile>,
     /// Those of `before`, unless it was read.
@@ -56,7 +58,9 @@ impl SurveyedFile {
 
     /// Whether the table may differ from it.
     pub(super) fn is_changed(&self) -> bool {
-        self.has_new_rows() || self.before.as_ref().is_some_and(|before| before.version.is_none())
+        let differs =
+            |before: &LoadedFile| before.version.is_none() || before.facts.returned_rows != self.facts.returned_rows;
+        self.has_new_rows() || self.before.as_ref().is_some_and(differs)
     }
 
     /// Whether the survey has its rows, and they count.
@@ -80,8 +84,13 @@ impl<S: RecordSort> FileSurvey<S> {
         let mut facts = FileFacts::default();
         self.decoder.first_problem = None;
         let mut plausible_time_field = None;
+        let modified = self.files[place].modified.filter(|_| skips_erased());
         let shape = read(&mut |record| {
-            let row = self.decoder.decode(record, place as u32);
+            let erased_at = modified.and_then(|_| self.decoder.erasure_of(&record)).map(|erasure| erasure.request.time);
+            let is_erased = modified < erased_at;
+            let decode = |decoder: &mut VersionDecoder| decoder.decode(record, place as u32);
+            let row = if is_erased { self.decoder.unquoted(decode) } else { decode(&mut self.decoder) };
+            facts.returned_rows += u64::from(erased_at.is_some() && !is_erased);
             facts.rows += 1;
             facts.content = match row.effect.checksum() {
                 Some(checksum) => xxh3_64_with_seed(&checksum.to_le_bytes(), facts.content),
@@ -97,7 +106,7 @@ impl<S: RecordSort> FileSurvey<S> {
                 }
                 _ => {}
             }
-            self.push(&row)
+            if is_erased { Ok(()) } else { self.push(&row) }
         })?;
         let FileShape { has_schema, has_line_end, has_unclear_backslashes, .. } = shape;
         let file = &mut self.files[place];

@@ -1,6 +1,7 @@
 //! Loads files into a real shard, and compares its answers with what the files say.
 
 mod changing_rows;
+mod erasure;
 mod rig;
 
 use std::collections::BTreeMap;

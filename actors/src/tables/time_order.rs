@@ -8,7 +8,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, put, put_signed};
 
 use super::ports::{LoadError, RecordSort};
-use crate::decode::RawRecord;
+use crate::decode::{RawRecord, RecordHeaders};
 
 pub(super) struct PartitionMerge<S> {
     sort: S,
@@ -24,7 +24,10 @@ impl<S: RecordSort> PartitionMerge<S> {
     pub(super) fn push(&mut self, partition: u32, record: &RawRecord<'_>) -> Result<(), LoadError> {
         let clock = self.clocks.entry(partition).or_insert(Timestamp::MIN);
         *clock = record.log_timestamp.max(*clock);
-        let copy = record.without_loader_headers();
+        let mut copy = record.without_loader_headers();
+        if record.is_erased() {
+            copy.add_header(RecordHeaders::ERASED, "");
+        }
         let mut item = Vec::with_capacity(size_of_val(record) + copy.bytes());
         copy.put(&mut item);
         put(&mut item, partition.into());

@@ -10,11 +10,11 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::ports::{LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 use super::spool::{RowEffect, SpooledRecord};
 use super::time_order::PartitionMerge;
-use super::trial::VersionDecoder;
+use super::topic_decoder::TopicDecoder;
 use super::version_clock::VersionClock;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of};
-use crate::decode::{RawRecord, RecordHeaders};
+use crate::decode::RawRecord;
 
 /// With a shorter `delete.retention.ms`, a running loader would do nothing but compare.
 const ABSENCE_ALLOWED: Span = Span::seconds(60);
@@ -46,9 +46,7 @@ impl TableLoader {
             self.head.cursor.position = SourcePosition::Unknown;
         }
         // Whatever becomes of the comparison, the next load must not go on without one.
-        if let position @ SourcePosition::Topic { .. } = std::mem::take(&mut self.head.cursor.position) {
-            self.followed = position;
-        }
+        self.require_comparison();
         let has_rows = self.head.cursor.first_load.is_some() && !self.starts_over();
         let followed = self.continuation(&self.followed, &topic, now).filter(|_| has_rows);
         if followed.is_none() {
@@ -103,19 +101,19 @@ impl TableLoader {
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
         let last_before = last.clone();
         let mut take = |number: u32, record: &RawRecord<'_>| {
-            let mut copy = record.without_loader_headers();
+            let since = is_undated.then(|| clock.time(number, record.log_timestamp));
             if is_undated {
-                copy.add_header(RecordHeaders::FIRST_TIMESTAMP, clock.time(number, record.log_timestamp).to_string());
                 writer.cursor.ledger.versions.newest = Some(clock.newest());
             }
-            let row =
-                decoder.get_or_insert_with(|| VersionDecoder::new(&plan, source, now)).decode_of_topic(ports, copy)?;
-            *match row.effect {
-                RowEffect::Put { .. } => &mut report.changed,
-                RowEffect::Delete => &mut report.deleted,
-                RowEffect::Nothing | RowEffect::Void => &mut report.rejected,
-            } += 1;
-            writer.push(row.record)?;
+            let decoder = decoder.get_or_insert_with(|| TopicDecoder::new(&plan, source, *id, now));
+            if let Some(row) = decoder.decode(ports, number, record, since)? {
+                *match row.effect {
+                    RowEffect::Put { .. } => &mut report.changed,
+                    RowEffect::Delete => &mut report.deleted,
+                    RowEffect::Nothing | RowEffect::Void => &mut report.rejected,
+                } += 1;
+                writer.push(row.record)?;
+            }
             let read = record.fingerprint(plan.sources[usize::from(source.0)].level).map(|read| (number, read));
             last.extend(read);
             if let SourcePosition::Topic { next, last, .. } = &mut writer.cursor.position {
@@ -132,8 +130,8 @@ impl TableLoader {
             ports.read_topic(&next, &last_before, ends, &mut take)?;
         }
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
-        if decoder.is_some() {
-            report.loaded = report.changed + report.deleted;
+        report.loaded = report.changed + report.deleted;
+        if report.loaded + report.rejected > 0 {
             // The rejected rows of a stage become dead letters only after its switch.
             let ledger = &writer.cursor.ledger;
             if let Some(staged) = ledger.report.filter(|report| ledger.stage.is_some() && report.rejected > 0) {
@@ -158,7 +156,7 @@ impl TableLoader {
         let mut next = ports.earliest_offsets()?;
         let first = ports.topic()?;
         let has_lost_records = first.has_retention && next.values().any(|earliest| *earliest > 0);
-        let mut decoder = VersionDecoder::new(&self.plan, self.source, at_end);
+        let mut decoder = TopicDecoder::new(&self.plan, self.source, first.id, at_end);
         let mut rows = ports.sort()?;
         let mut last = TopicFingerprints::new();
         for _ in 0..READINGS_MAX {
@@ -171,7 +169,7 @@ impl TableLoader {
             }
             ports.read_topic(&next, &last.clone(), &ends, &mut |number, record| {
                 last.extend(record.fingerprint(self.source_plan().level).map(|read| (number, read)));
-                let mut row = decoder.decode_of_topic(ports, record.without_loader_headers())?;
+                let Some(mut row) = decoder.decode(ports, number, record, None)? else { return Ok(()) };
                 let is_later =
                     followed.is_some_and(|it| it.next.get(&number).is_none_or(|next| record.offset >= *next));
                 if is_later && row.effect == RowEffect::Nothing {
@@ -198,7 +196,7 @@ impl TableLoader {
             )),
         };
         if let Some(why) = problem {
-            let first = decoder.first_problem.unwrap_or_default().after("; the first: ");
+            let first = decoder.versions.first_problem.unwrap_or_default().after("; the first: ");
             return Err(LoadError::Refused(QuotingMessage::new(&why, &first).context(self.source_plan().origin())));
         }
         // A source with `row_key` that is added again keeps the rows that only its history has.

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
+use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::lookups::RecordPlace;
+use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::row::{RESTORED_ROW, Row};
@@ -46,7 +48,8 @@ impl<'r> RawRecord<'r> {
 
 impl VersionDecoder {
     pub(super) fn new(plan: &Arc<Plan>, source: SourceId, now: Timestamp) -> Self {
-        let decoder = RecordDecoder::new(Arc::clone(plan), PartitionId::of_table(source), PartitionPosition::start(0));
+        let decoder = RecordDecoder::new(Arc::clone(plan), PartitionId::of_table(source), PartitionPosition::start(0))
+            .without_erasures();
         Self { decoder, now, first_problem: None }
     }
 
@@ -74,14 +77,30 @@ impl VersionDecoder {
         }
     }
 
-    /// Like [`Self::decode`], for a record that may have a key of its own and need schemas.
+    pub(super) fn load_schemas(&mut self, ports: &impl LoaderPorts, record: &TableRecord) -> Result<(), LoadError> {
+        self.decoder.load_schemas(&self.next(record), |needed| ports.schema(needed))
+    }
+
+    /// See [`RecordDecoder::erasure_of`].
+    pub(super) fn erasure_of(&mut self, record: &TableRecord) -> Option<Arc<Erasure>> {
+        self.decoder.erasure_of(&self.next(record))
+    }
+
+    /// Decodes an erased record, which no message may quote.
+    pub(super) fn unquoted<T>(&mut self, decode: impl FnOnce(&mut Self) -> T) -> T {
+        let before = self.first_problem.take();
+        let decoded = decode(self);
+        self.first_problem = before;
+        decoded
+    }
+
+    /// Like [`Self::decode`], for a record that may have a key of its own. Its schemas must be loaded.
     pub(super) fn decode_of_topic(
         &mut self,
         ports: &impl LoaderPorts,
         record: TableRecord,
     ) -> Result<SpooledRecord, LoadError> {
         self.now = ports.now();
-        self.decoder.load_schemas(&self.next(&record), |needed| ports.schema(needed))?;
         let mut row = self.decode(record, 0);
         // The key of the record may tell whose payload cannot be read.
         if row.key.is_empty() {
@@ -111,6 +130,10 @@ impl VersionDecoder {
     fn last_key(&self) -> Vec<u8> {
         self.decoder.last_row_key().unwrap_or_default().to_vec()
     }
+}
+
+pub(super) fn skips_erased() -> bool {
+    !enabled(Mutation::X5LoadsErased)
 }
 
 fn effect(row: Row<'_>) -> RowEffect {

@@ -88,6 +88,12 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         Ok(())
     }
 
+    /// Appends records that are no load. Without any, the cursor is dropped.
+    pub(super) fn flush(mut self) -> Result<(), LoadError> {
+        self.link()?;
+        if self.records.is_empty() { Ok(()) } else { self.append(false) }
+    }
+
     fn lacks_first_load(&self) -> bool {
         self.may_end_first_load && self.cursor.first_load.is_none()
     }

@@ -43,7 +43,7 @@ pub(crate) use self::answer_size::{answer_size, variable_bytes_max};
 pub use self::answers::ReadAnswers;
 pub use self::remote_reads::{RemoteFuture, RemoteReads};
 pub use self::remote_request::{RemoteReply, RemoteRequest};
-pub use self::tables::{LoaderStatus, TableReply, TableRequest};
+pub use self::tables::{LoaderHold, LoaderHolder, LoaderStatus, TableReply, TableRequest};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
@@ -157,7 +157,7 @@ pub struct RouterDependencies {
 
 /// Routes reads to local shards and to other nodes.
 pub struct ReadRouter {
-    plans: Arc<PlanRegistry>,
+    pub(crate) plans: Arc<PlanRegistry>,
     assignment: ShardAssignment,
     replicas: PublishedReplicas,
     remote_reads: Option<Arc<dyn RemoteReads>>,

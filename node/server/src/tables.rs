@@ -2,8 +2,10 @@
 //!
 //! The owner of the range of a table's name runs its `loader`, which works through `ports` and `logged_rows`, and also
 //! deletes `old_segments`. `commands` answers `featuregrid tables` for the whole cluster.
+//! An erasure `holds` loaders.
 
 mod commands;
+mod holds;
 mod loader;
 mod logged_rows;
 pub(crate) mod old_segments;
@@ -148,6 +150,16 @@ impl NodeTables {
             TableRequest::Reach(table, end) => {
                 let reached = tokio::time::timeout(REACH_TIMEOUT, self.reach(table, end)).await;
                 if reached == Ok(true) { TableReply::Reached } else { TableReply::Unable }
+            }
+            TableRequest::Hold(table, hold) => {
+                let Some(held) = self.loaders.lock().get(&table).and_then(|loader| loader.hold(*hold)) else {
+                    return TableReply::Unable;
+                };
+                held.await.map_or(TableReply::Unable, TableReply::Held)
+            }
+            TableRequest::Release(holder) => {
+                self.loaders.lock().values().for_each(|loader| loader.release(&holder));
+                TableReply::Released
             }
         }
     }

@@ -22,6 +22,31 @@ pub struct TableLedger {
     /// During a stage, `files` as they were before it.
     pub served_files: BTreeMap<PathHash, LoadedFile>,
     pub versions: LoggedVersions,
+    /// The latest one in the plan of the loader.
+    pub last_erasure: ControlIndex,
+    /// Those that were not in force when the segment was written.
+    pub prepared_erasures: Vec<PreparedErasure>,
+}
+
+impl TableLedger {
+    /// It names no file, because a path may contain a key.
+    #[must_use]
+    pub fn erasure_warning(&self) -> Option<String> {
+        let rows: u64 = self.files.values().map(|file| file.facts.returned_rows).sum();
+        let advice = "remove the keys from the export, and run `featuregrid erase` again";
+        (rows > 0).then(|| format!("{rows} rows of erased keys were loaded from files written later; {advice}"))
+    }
+}
+
+/// An erasure for which rows of a source with `row_key` were deleted (PROTOCOLS X R7).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreparedErasure {
+    /// That of its request.
+    pub time: Timestamp,
+    /// The offset of the first deletion.
+    pub first: Offset,
+    /// When that was written.
+    pub began: Timestamp,
 }
 
 /// What one load has done, in rows.
@@ -73,6 +98,8 @@ pub struct LoadedFile {
     pub versions: u64,
     /// Those of them that stay because their new rows are rejected.
     pub last_good: u64,
+    /// Whether `versions` may include erased ones.
+    pub needs_recount: bool,
     /// Whether one of its rows has won against a row of another file.
     pub hides_rows: bool,
     /// A file with a different row that has lost to one of its own, by nothing but their order.
@@ -84,9 +111,11 @@ pub struct LoadedFile {
 pub struct FileFacts {
     /// A hash of its rows.
     pub content: u64,
-    /// With the rejected ones.
+    /// With the rejected and the erased ones, so that an erasure changes no verdict on the file.
     pub rows: u64,
     pub rejected: u64,
+    /// The rows whose keys were erased before the file was written.
+    pub returned_rows: u64,
     /// When its rows come into force, in a dated table.
     pub times: TimeRange,
     /// The declared columns that none of its rows has, as indexes into `SourcePlan::columns`.

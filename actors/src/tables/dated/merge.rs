@@ -2,21 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::{Plan, SourcePlan, ViewPlan};
 use featuregrid_protocol::table_log::{LoadReport, PathHash, TableLedger, TableRecord, TimeRange};
 use featuregrid_protocol::time::Timestamp;
 
 use super::scope::LoadScope;
 use crate::decode::{RawRecord, RecordHeaders};
 use crate::listing::path_below;
-use crate::tables::compare::deletion;
 use crate::tables::ports::{LoadError, RecordSort};
-use crate::tables::spool::{KeyVisitor, RowEffect, SpooledRecord, record_bytes};
+use crate::tables::spool::{KeyVisitor, RowEffect, SpooledRecord, deletion, record_bytes};
 use crate::tables::survey::SurveyedFile;
 use crate::tables::ties::TieBreaker;
 use crate::tables::{TableLoader, table_of};
 
 pub(super) struct VersionMerge<'a, S> {
+    plan: &'a Plan,
+    table: Option<&'a ViewPlan>,
     source: &'a SourcePlan,
     scope: &'a LoadScope,
     files: &'a [SurveyedFile],
@@ -136,7 +138,8 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         changes: S,
     ) -> Self {
         let source = loader.source_plan();
-        let row = loader.plan.view(&source.name).and_then(|view| view.table.as_ref());
+        let table = loader.plan.view(&source.name);
+        let row = table.and_then(|view| view.table.as_ref());
         let found = VersionChanges {
             changes,
             report: LoadReport { time: now, ..LoadReport::default() },
@@ -149,7 +152,7 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         let places = files.iter().map(SurveyedFile::id).zip(0..).collect();
         let has_ledger = loader.has_ledger();
         let ahead_max = row.filter(|_| has_ledger).map_or(usize::MAX, |row| row.versions_ahead_max());
-        Self { source, scope, files, places, ledger, has_ledger, ahead_max, found }
+        Self { plan: &loader.plan, table, source, scope, files, places, ledger, has_ledger, ahead_max, found }
     }
 
     /// Makes the table have the right version for one key and time.
@@ -187,7 +190,7 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         let VersionSlot { logged, mut best, rejecting, .. } = slot;
         if let Some(logged) = &logged {
             self.found.stored += 1;
-            if !self.scope.is_whole {
+            if !self.scope.is_whole && !file_of(logged).is_some_and(|file| self.scope.recounted.contains(&file)) {
                 let count = self.versions_of(logged);
                 *count = count.saturating_sub(1);
             }
@@ -234,6 +237,10 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         if let Some(file) = file_of(&orphan).and_then(|file| self.ledger.files.get_mut(&file)) {
             file.last_good += u64::from(fate == OrphanFate::IsKept && is_compared);
             file.facts.times.extend(TimeRange::at(orphan.time));
+            if file.is_gone && file_of(&orphan).is_some_and(|file| self.scope.recounted.contains(&file)) {
+                file.facts.returned_rows +=
+                    u64::from(self.table.is_some_and(|it| self.plan.erases_entity(it, &orphan.key, ControlIndex(0))));
+            }
         }
         Ok(Some(orphan))
     }

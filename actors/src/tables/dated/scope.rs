@@ -26,6 +26,8 @@ pub(super) struct LoadScope {
     pub(super) has_news: bool,
     /// The files that are gone because their day was exported again.
     pub(super) replaced: BTreeSet<PathHash>,
+    /// The files whose versions are counted anew after an erasure.
+    pub(super) recounted: BTreeSet<PathHash>,
     /// Whether rows may go, so that those which they have hidden count again.
     uncovers: bool,
     /// Whether the table log names the files of its rows.
@@ -49,11 +51,13 @@ impl LoadScope {
             prunes: mode == LoadMode::Prune || loader.starts_over(),
             has_news: is_whole,
             replaced: BTreeSet::new(),
+            recounted: BTreeSet::new(),
             uncovers: false,
             has_names: loader.has_ledger(),
         };
         scope.add_listed(ledger, files, loader.head.end);
         scope.add_gone(loader, ledger, files);
+        scope.add_recounts(ledger);
         if is_whole {
             ledger.files.values_mut().for_each(|file| file.versions = 0);
             ledger.versions =
@@ -130,6 +134,18 @@ impl LoadScope {
                 self.replaced.insert(*id);
                 self.uncover(file);
             }
+        }
+    }
+
+    /// The count of a file matters only when that is gone, so no other is worth a reading of the table log.
+    fn add_recounts(&mut self, ledger: &mut TableLedger) {
+        for (id, file) in ledger.files.iter_mut().filter(|(_, file)| file.is_gone && file.needs_recount) {
+            self.has_news = true;
+            self.times.extend(file.facts.times);
+            self.recounted.insert(*id);
+            file.needs_recount = false;
+            file.versions = 0;
+            file.facts.returned_rows = 0;
         }
     }
 

@@ -1,7 +1,5 @@
 //! The loader of a source with `row_key`, and the sums that follow from its records.
 
-use featuregrid_protocol::definition::compile;
-use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::{ROW_RECORD_BYTES_MAX, SEGMENT_BYTES};
 use featuregrid_protocol::table_log::TableRecord;
 use serde_json::json;
@@ -25,7 +23,7 @@ feature_views:
 ";
 
 fn loaded_rig() -> TableRig {
-    let rig = TableRig::of(compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap());
+    let rig = TableRig::defined(DEFINITIONS);
     rig.load(LoadMode::Periodic).unwrap();
     rig
 }
@@ -100,4 +98,48 @@ fn a_backlog_runs_two_segments_ahead_of_the_replicas() {
     assert_eq!(sum_after(rig, records), Some(2 * rows as i64));
     let log = rig.log.borrow();
     assert_eq!(rig.awaited.borrow().last(), Some(&log[log.len() - 3].head.first));
+}
+
+fn row_of(key: &str, id: usize) -> TableRecord {
+    let payload = json!({"k": key, "v": 100, "at": hour(-1).to_string()});
+    TableRecord { payload: Some(payload.to_string().into()), ..tombstone(id) }
+}
+
+#[test]
+fn an_erased_record_deletes_its_row_and_a_later_one_counts() {
+    let rig = &mut loaded_rig();
+    sum_after(rig, [row(1, 1, -1), row(2, 10, -1), row_of("u1", 3)]);
+    rig.topic.push(row_of("u1", 2));
+    rig.erase("u1");
+    assert_eq!(rig.load(LoadMode::Requested).unwrap().report.unwrap().loaded, 1, "it follows without a comparison");
+    let records = rig.records();
+    rig.load(LoadMode::Compare).unwrap();
+    assert_eq!((rig.read("a", 1), rig.read("u1", 1), rig.records()), (Some(1), None, records));
+    sum_after(rig, [tombstone(3), row_of("u1", 4)]);
+    assert_eq!(rig.read("u1", 1), Some(100));
+}
+
+#[test]
+fn rows_return_if_their_erasure_does_not_happen() {
+    let rig = &mut loaded_rig();
+    sum_after(rig, [row(1, 1, -1)]);
+    rig.prepare_erasure("a");
+    assert_eq!(sum_after(rig, []), None);
+    rig.load(LoadMode::Requested).unwrap();
+    assert_eq!(rig.read("a", 1), Some(1));
+}
+
+#[test]
+fn remains_in_the_topic_delete_the_row_that_they_name() {
+    let rig = &mut loaded_rig();
+    sum_after(rig, [row(1, 1, -1), row(2, 10, -1)]);
+    let first = rig.log.borrow().last().unwrap().records[0].clone();
+    let key = RecordHeaders::new(&first.headers).last(RecordHeaders::ROW_KEY).unwrap();
+    let mut remains = TableRecord::default();
+    remains.add_header(RecordHeaders::ERASED, "");
+    assert_eq!(sum_after(rig, [remains.clone()]), Some(11));
+    remains.add_header([RecordHeaders::ERASED_ROW_PREFIX, "t"].concat(), key);
+    assert_eq!(sum_after(rig, [remains]), Some(10));
+    assert_eq!(rig.load(LoadMode::Compare).unwrap().report.unwrap().rejected, 0);
+    assert_eq!(rig.read("a", 1), Some(10));
 }

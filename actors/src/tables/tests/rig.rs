@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use featuregrid_protocol::definition::compile;
+use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::definition::{compile, next_plan};
+use featuregrid_protocol::erasure::{ErasureKey, ErasureRequest, ErasureSalt};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::table_log::{SegmentHead, TableLedger, TableRecord, TableSegment};
@@ -35,6 +37,7 @@ pub(super) fn hour(hours: i64) -> Timestamp {
 }
 
 pub(super) struct TableRig {
+    definitions: String,
     plan: Arc<Plan>,
     pub(super) files: BTreeMap<String, MemoryFile>,
     pub(super) log: RefCell<Vec<TableSegment>>,
@@ -52,6 +55,7 @@ pub(super) struct TableRig {
 #[derive(Default)]
 pub(super) struct MemoryFile {
     version: u64,
+    modified: Timestamp,
     rows: Vec<Json>,
     shape: FileShape,
 }
@@ -61,7 +65,11 @@ impl TableRig {
         let table = "entity: e, files: { connection: c, path: t }, fields: { k: k, v: { path: v, type: int } }";
         let text =
             format!("project: p\nentities: {{ e: {{ join_keys: [k] }} }}\ntables:\n  t: {{ {table}, {settings} }}");
-        Self::of(compile(&text, "test", None, ControlIndex(0)).unwrap())
+        Self::defined(&text)
+    }
+
+    pub(super) fn defined(text: &str) -> Self {
+        Self { definitions: text.to_owned(), ..Self::of(compile(text, "test", None, ControlIndex(0)).unwrap()) }
     }
 
     pub(super) fn at_level_three(self) -> Self {
@@ -70,11 +78,12 @@ impl TableRig {
         Self::of(plan)
     }
 
-    pub(super) fn of(plan: Plan) -> Self {
+    fn of(plan: Plan) -> Self {
         let plan = Arc::new(plan);
         let mut shard = Shard::new(Arc::clone(&plan));
         shard.add_range(RangeId::WHOLE, [(PARTITION, PartitionPosition::start(0))].into());
         Self {
+            definitions: String::new(),
             plan,
             files: BTreeMap::new(),
             log: RefCell::default(),
@@ -90,8 +99,9 @@ impl TableRig {
     pub(super) fn write(&mut self, name: &str, rows: impl IntoIterator<Item = Json>) -> &mut FileShape {
         self.writes += 1;
         let shape = FileShape { has_schema: true, has_line_end: Some(true), ..FileShape::default() };
+        let modified = self.last_erasure();
         let file = self.files.entry(name.to_owned()).or_default();
-        *file = MemoryFile { version: self.writes, rows: rows.into_iter().collect(), shape };
+        *file = MemoryFile { version: self.writes, modified, rows: rows.into_iter().collect(), shape };
         &mut file.shape
     }
 
@@ -99,10 +109,41 @@ impl TableRig {
         self.log.borrow().last().map(|last| last.head.clone()).unwrap_or_default()
     }
 
+    pub(super) fn records(&self) -> usize {
+        self.log.borrow().iter().map(|segment| segment.records.len()).sum()
+    }
+
+    fn loader(&self) -> TableLoader {
+        TableLoader::new(Arc::clone(&self.plan), self.plan.tables().next().unwrap(), 1, self.head(), None)
+    }
+
+    fn last_erasure(&self) -> Timestamp {
+        self.plan.erasures.all().last().map_or(hour(0), |erasure| erasure.request.time)
+    }
+
+    pub(super) fn prepare_erasure(&self, key: &str) -> ErasureRequest {
+        let key = ErasureKey { join_key: "k".to_owned(), value: key.to_owned() };
+        let request = self.plan.erasures.request(&[key], ErasureSalt::default(), self.last_erasure() + Span::TICK);
+        let held = self.loader().prepare_erasure(self, &request).unwrap();
+        ErasureRequest { tables: [(PARTITION.source(), held)].into(), ..request }
+    }
+
+    pub(super) fn erase(&mut self, key: &str) {
+        let request = Box::new(self.prepare_erasure(key));
+        let entry = ControlEntry {
+            index: ControlIndex(self.plan.index.0 + 1),
+            change: ControlChange::Erase { definitions: self.definitions.clone(), request },
+            coordinator: Default::default(),
+            nonce: Default::default(),
+        };
+        let at = ActivationPoint::start(OffsetVector([(PARTITION, self.head().end)].into()));
+        self.plan = Arc::new(next_plan(Some(&self.plan), &entry, FormatLevel::FOUR, &at).unwrap());
+        assert!(self.shard.get_mut().switch(Arc::clone(&self.plan), &at.offsets).is_empty());
+    }
+
     /// With a new loader.
     pub(super) fn load(&self, mode: LoadMode) -> Result<TableLedger, LoadError> {
-        TableLoader::new(Arc::clone(&self.plan), self.plan.tables().next().unwrap(), 1, self.head(), None)
-            .load(self, mode)?;
+        self.loader().load(self, mode)?;
         Ok(self.head().cursor.ledger)
     }
 
@@ -163,19 +204,25 @@ impl LoaderPorts for TableRig {
         offsets: Range<Offset>,
         take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
     ) -> Result<Option<String>, LoadError> {
+        let mut decoder = RecordDecoder::new(Arc::clone(&self.plan), PARTITION, PartitionPosition::start(0));
         for segment in self.log.borrow().iter().filter(|segment| offsets.contains(&segment.head.first)) {
             self.rows_read.update(|rows| rows + segment.records.len());
-            segment.records.iter().cloned().try_for_each(&mut *take)?;
+            for (place, record) in segment.records_from(0) {
+                if decoder.remains(&RawRecord::at(place, record)).is_none() {
+                    take(record.clone())?;
+                }
+            }
         }
         Ok(None)
     }
 
     fn files(&self) -> Result<FolderListing, LoadError> {
-        let listed = |name: &str, version: u64| {
+        let listed = |name: &str, version: u64, modified: Timestamp| {
             let bytes = if name == "growing" { 1 + self.pauses.get() } else { 1 };
-            SourceFile { name: name.to_owned(), bytes, modified: hour(0), etag: version.to_string() }
+            SourceFile { name: name.to_owned(), bytes, modified, etag: version.to_string() }
         };
-        let files = self.files.iter().map(|(name, file)| listed(name, file.version)).chain([listed("_SUCCESS", 0)]);
+        let files = self.files.iter().map(|(name, file)| listed(name, file.version, file.modified));
+        let files = files.chain([listed("_SUCCESS", 0, self.last_erasure())]);
         Ok(FolderListing::of_plain_files(&files.collect::<Vec<_>>()))
     }
 

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::shard::{RecordQuery, StoredKey, StoredRow, TableSection};
 use featuregrid_actors::tables::{LoadError, LoadMode};
 use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
-use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, ViewId};
+use featuregrid_protocol::erasure::{ErasureRequest, HeldTable};
+use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
@@ -29,13 +30,32 @@ pub(super) struct UnsentKeys {
     keys: VecDeque<StoredKey>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableRequest {
     Statuses,
     /// Answered when the loader has been at the end of the source, or refuses it.
     Load(SourceId, LoadMode),
     /// Answered when the node's replicas have reached this offset of the table log.
     Reach(SourceId, Offset),
+    /// Answered when the loader has prepared an erasure, and waits. From format level 4 on.
+    Hold(SourceId, Box<LoaderHold>),
+    /// From format level 4 on.
+    Release(LoaderHolder),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoaderHold {
+    pub holder: LoaderHolder,
+    pub erasure: ErasureRequest,
+    /// The erasure is not proposed after this time.
+    pub timeout: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LoaderHolder {
+    pub node: String,
+    /// That of the plan which the erasure is to follow.
+    pub index: ControlIndex,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +67,8 @@ pub enum TableReply {
     Reached,
     /// The node does not run the loader, or cannot answer now.
     Unable,
+    Held(HeldTable),
+    Released,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -24,7 +24,7 @@ const CATCH_UP_ROUND: Duration = Duration::from_millis(500);
 
 impl NodeTables {
     /// The name and the reply of each live node, as they arrive.
-    fn ask_all(&self, request: TableRequest, deadline: Instant) -> impl Stream<Item = (String, TableReply)> {
+    pub(super) fn ask_all(&self, request: TableRequest, deadline: Instant) -> impl Stream<Item = (String, TableReply)> {
         self.ask(None, request, deadline)
     }
 
@@ -35,12 +35,15 @@ impl NodeTables {
         request: TableRequest,
         deadline: Instant,
     ) -> impl Stream<Item = (String, TableReply)> {
-        let ask = move |LiveMember { name, peer }| async move {
-            let reply = match peer {
-                None => self.answer(request).await,
-                Some(peer) => peer.table(request, deadline).await,
-            };
-            (name, reply)
+        let ask = move |LiveMember { name, peer }| {
+            let request = request.clone();
+            async move {
+                let reply = match peer {
+                    None => self.answer(request).await,
+                    Some(peer) => peer.table(request, deadline).await,
+                };
+                (name, reply)
+            }
         };
         let mut members = self.services.live_members();
         members.retain(|member| only.as_ref().is_none_or(|name| *name == member.name));
@@ -98,6 +101,24 @@ impl NodeTables {
     /// # Errors
     /// The table is unknown, halted or damaged, or its source is refused. After a timeout, the load continues.
     pub async fn sync(
+        &self,
+        name: &str,
+        mut mode: LoadMode,
+        policy: QuotationPolicy,
+        deadline: Instant,
+    ) -> Result<v1::TableSummary, ClassifiedError> {
+        loop {
+            let index = self.services.plans.latest().index;
+            let summary = self.load_everywhere(name, mode, policy, deadline).await?;
+            // A new plan restarts the loader, so the summary may be that of one which has not loaded yet.
+            if self.services.plans.latest().index == index {
+                return Ok(summary);
+            }
+            mode = LoadMode::Requested;
+        }
+    }
+
+    async fn load_everywhere(
         &self,
         name: &str,
         mode: LoadMode,
@@ -185,7 +206,7 @@ impl NodeTables {
         Err(summary.map_or_else(|| "still being loaded".to_owned(), |it| format!("{}: {}", it.state, it.reason)))
     }
 
-    fn halted(&self, table: SourceId) -> Option<String> {
+    pub(super) fn halted(&self, table: SourceId) -> Option<String> {
         self.services.progress.halted(PartitionId::of_table(table))
     }
 
@@ -234,5 +255,5 @@ fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
         let arrival = Span::seconds(arrival.0 / 1_000_000);
         format!("the last files came {arrival} after their timestamp, but training counts them after `delay`, {delay}")
     });
-    cursor.ledger.warnings.iter().cloned().chain(lost).chain(late).collect()
+    cursor.ledger.warnings.iter().cloned().chain(cursor.ledger.erasure_warning()).chain(lost).chain(late).collect()
 }

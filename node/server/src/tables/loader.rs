@@ -1,11 +1,13 @@
 //! The thread of one loader, which loads at an interval and on request.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode, TableLoader, TableStaging};
 use featuregrid_base::background;
 use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
+use featuregrid_protocol::erasure::{ErasureRequest, HeldTable};
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::time::Span;
@@ -16,7 +18,7 @@ use tokio::sync::oneshot;
 
 use super::old_segments;
 use super::ports::{LoaderGrant, NodePorts};
-use crate::routing::LoaderStatus;
+use crate::routing::{LoaderHold, LoaderHolder, LoaderStatus};
 use crate::services::NodeServices;
 
 /// The pause between two segments from a topic, and between two attempts for a request.
@@ -28,6 +30,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_AFTER_SEGMENT: Duration = Duration::from_millis(250);
 const PAUSE_AFTER_CHECK: Duration = Duration::from_millis(25);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
+/// An erasure that is proposed at the deadline of its call is activated or aborted well within this time.
+const HOLD_MARGIN: Duration = Duration::from_secs(30);
 
 type LoadRequest = (LoadMode, oneshot::Sender<Result<Offset, LoadError>>);
 
@@ -49,9 +53,21 @@ struct SharedLoader {
 
 struct LoaderState {
     requests: Vec<LoadRequest>,
+    holds: BTreeMap<LoaderHolder, ActiveHold>,
     outcome: Option<Result<(), LoadError>>,
     /// When the last load began that reached the end of the source, or else the loader itself.
     at_end: Instant,
+}
+
+struct ActiveHold {
+    until: Instant,
+    /// Until the thread takes it.
+    preparation: Option<HoldPreparation>,
+}
+
+struct HoldPreparation {
+    erasure: ErasureRequest,
+    answer: oneshot::Sender<HeldTable>,
 }
 
 impl RunningLoader {
@@ -72,7 +88,12 @@ impl RunningLoader {
             table: source.name.clone(),
             staging,
             check: Duration::from_micros(files.map_or(0, |files| files.check.0.unsigned_abs())),
-            state: Mutex::new(LoaderState { requests: Vec::new(), outcome: None, at_end: Instant::now() }),
+            state: Mutex::new(LoaderState {
+                requests: Vec::new(),
+                holds: BTreeMap::new(),
+                outcome: None,
+                at_end: Instant::now(),
+            }),
             woken: Condvar::new(),
         });
         let own = Arc::clone(&shared);
@@ -99,7 +120,8 @@ impl RunningLoader {
         let SharedLoader { table, check, grant, state, .. } = &*self.shared;
         let state = state.lock();
         let lag = Span(state.at_end.elapsed().saturating_sub(*check).as_micros() as i64);
-        let paused = grant.waiting_for.lock().clone().map(|why| Err(LoadError::Waiting(why)));
+        let held = (!state.holds.is_empty()).then(|| "an erasure has paused its loader".to_owned());
+        let paused = grant.waiting_for.lock().clone().or(held).map(|why| Err(LoadError::Waiting(why)));
         LoaderStatus { table: table.clone(), outcome: paused.or_else(|| state.outcome.clone()), lag }
     }
 
@@ -110,12 +132,34 @@ impl RunningLoader {
         self.shared.woken.notify_one();
         receiver
     }
+
+    /// `None` if it has another plan than the holder. There is no answer if the preparation fails.
+    pub(super) fn hold(
+        &self,
+        LoaderHold { holder, erasure, timeout }: LoaderHold,
+    ) -> Option<oneshot::Receiver<HeldTable>> {
+        if holder.index != self.shared.grant.index {
+            return None;
+        }
+        let (answer, receiver) = oneshot::channel();
+        let until = Instant::now() + timeout + HOLD_MARGIN;
+        let hold = ActiveHold { until, preparation: Some(HoldPreparation { erasure, answer }) };
+        self.shared.state.lock().holds.insert(holder, hold);
+        self.shared.woken.notify_one();
+        Some(receiver)
+    }
+
+    pub(super) fn release(&self, holder: &LoaderHolder) {
+        self.shared.state.lock().holds.remove(holder);
+        self.shared.woken.notify_one();
+    }
 }
 
 impl Drop for RunningLoader {
     fn drop(&mut self) {
         self.shared.grant.end();
         self.shared.state.lock().requests.clear();
+        self.shared.state.lock().holds.clear();
         self.shared.woken.notify_one();
     }
 }
@@ -131,11 +175,36 @@ impl SharedLoader {
         }
     }
 
-    /// Waits for one of at least this mode.
+    /// Waits for one of at least this mode, or for a hold.
     fn wait_for_request(&self, mode: LoadMode, timeout: Duration) {
-        let is_idle =
-            |state: &mut LoaderState| state.requests.iter().all(|(own, _)| *own < mode) && !self.grant.has_ended();
+        let is_idle = |state: &mut LoaderState| {
+            state.requests.iter().all(|(own, _)| *own < mode) && state.holds.is_empty() && !self.grant.has_ended()
+        };
         self.woken.wait_while_for(&mut self.state.lock(), is_idle, timeout);
+    }
+
+    /// Waits while the loader is held, except for the erasures that it must prepare.
+    fn next_preparation(&self) -> Option<HoldPreparation> {
+        let mut state = self.state.lock();
+        loop {
+            state.holds.retain(|_, hold| Instant::now() < hold.until);
+            let until = state.holds.values().map(|hold| hold.until).min()?;
+            if let Some(next) = state.holds.values_mut().find_map(|hold| hold.preparation.take()) {
+                return Some(next);
+            }
+            self.woken.wait_until(&mut state, until);
+        }
+    }
+
+    fn serve_holds(&self, loader: &mut Option<TableLoader>, ports: &NodePorts<'_>, table: &ViewPlan) {
+        while let Some(HoldPreparation { erasure, answer }) = self.next_preparation() {
+            // A predecessor may have written a last segment, which a loader notices only when it writes.
+            loader.take_if(|loader| loader.head().end < ports.log.end());
+            match with_loader(loader, ports, table, self.staging, |it| it.prepare_erasure(ports, &erasure)) {
+                Ok(held) => _ = answer.send(held),
+                Err(error) => self.note(Instant::now(), Err(error)),
+            }
+        }
     }
 
     fn run(&self, ports: &NodePorts<'_>, table: &ViewPlan) {
@@ -149,7 +218,8 @@ impl SharedLoader {
             let mode = requests.iter().map(|(mode, _)| *mode).max().unwrap_or(LoadMode::Periodic);
             let began = Instant::now();
             let end = ports.log.end();
-            let loaded = load(&mut loader, ports, table, self.staging, mode);
+            let load = |loader: &mut TableLoader| loader.load(ports, mode).map(|()| loader.head().end);
+            let loaded = with_loader(&mut loader, ports, table, self.staging, load);
             // Before the answers, whose receivers ask for the state.
             self.note(began, loaded.clone().map(drop));
             if let Ok(_) | Err(LoadError::Refused(_)) = loaded {
@@ -169,18 +239,19 @@ impl SharedLoader {
             let least = pause.min(if ports.log.end() == end { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
             self.wait_for_request(LoadMode::Requested, least);
             self.wait_for_request(LoadMode::Periodic, pause - least);
+            self.serve_holds(&mut loader, ports, table);
         }
     }
 }
 
-/// Returns the end of the table log.
-fn load(
+/// Begins at the end of the table log if there is no loader, and drops one that is interrupted.
+fn with_loader<T>(
     loader: &mut Option<TableLoader>,
     ports: &NodePorts<'_>,
     table: &ViewPlan,
     staging: Option<TableStaging>,
-    mode: LoadMode,
-) -> Result<Offset, LoadError> {
+    work: impl FnOnce(&mut TableLoader) -> Result<T, LoadError>,
+) -> Result<T, LoadError> {
     let current = match loader {
         Some(current) => current,
         None => {
@@ -194,11 +265,11 @@ fn load(
             ))
         }
     };
-    let loaded = current.load(ports, mode).map(|()| current.head().end);
-    if loaded == Err(LoadError::Interrupted) {
+    let outcome = work(current);
+    if matches!(outcome, Err(LoadError::Interrupted)) {
         *loader = None;
     }
-    loaded
+    outcome
 }
 
 fn log_change(table: &str, outcome: &Result<(), LoadError>) {

@@ -25,6 +25,8 @@ pub(super) struct LoggedRows<'a> {
     pub(super) partition: PartitionId,
     pub(super) is_cancelled: &'a AtomicBool,
     pub(super) take: &'a mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
+    /// With the plan of the loader, which has all erasures.
+    pub(super) erasures: RecordDecoder,
     /// Describes the first records that are lost.
     pub(super) gap: Option<String>,
 }
@@ -54,7 +56,9 @@ impl LoggedRows<'_> {
             decoder.take_if(|decoder| decoder.plan().index != then.index);
             let new = || RecordDecoder::without_views(Arc::clone(then), self.partition, PartitionPosition::start(0));
             let raw = RawRecord { offset, log_timestamp: head.load_time, ..(&record).into() };
-            if decoder.get_or_insert_with(new).record(&raw).is_some_and(RecordOutcome::is_accepted) {
+            if !is_erased(&mut self.erasures, &raw)
+                && decoder.get_or_insert_with(new).record(&raw).is_some_and(RecordOutcome::is_accepted)
+            {
                 (self.take)(record)?;
             }
         }
@@ -79,7 +83,9 @@ impl LoggedRows<'_> {
                 next = next.max(file.footer.to.next);
             }
             let _ = reader.read_history(source, file, &mut |record| {
-                if let Some(raw) = record.raw().filter(|raw| offsets.contains(&raw.offset)) {
+                if let Some(raw) = record.raw().filter(|raw| offsets.contains(&raw.offset))
+                    && !is_erased(&mut self.erasures, raw)
+                {
                     let payload = raw.payload.map(<[u8]>::to_vec);
                     (self.take)(TableRecord { key: None, payload, headers: raw.headers.to_vec() })?;
                 }
@@ -91,4 +97,9 @@ impl LoggedRows<'_> {
         }
         Ok(())
     }
+}
+
+/// Equally before and after the rewriting of its file.
+fn is_erased(erasures: &mut RecordDecoder, record: &RawRecord<'_>) -> bool {
+    record.is_erased() || erasures.remains(record).is_some()
 }

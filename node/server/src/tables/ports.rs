@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::listing::{FolderListing, SourceFile};
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::ports::write::WriteVerdict;
@@ -21,6 +21,7 @@ use featuregrid_protocol::ids::{ControlIndex, Epoch, Offset, PartitionId, Source
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::SEGMENT_BYTES;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::table_log::{SegmentHead, TableRecord, TableSegment};
@@ -43,7 +44,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct LoaderGrant {
     range: RangeId,
     epoch: Epoch,
-    index: ControlIndex,
+    pub(super) index: ControlIndex,
     has_ended: AtomicBool,
     /// Set while a load is held up.
     pub(super) waiting_for: Mutex<Option<String>>,
@@ -213,13 +214,15 @@ impl LoaderPorts for NodePorts<'_> {
         offsets: Range<Offset>,
         take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
     ) -> Result<Option<String>, LoadError> {
+        let partition = PartitionId::of_table(self.source);
         let mut rows = LoggedRows {
             services: self.services,
             plan: self.plan,
             log: self.log,
-            partition: PartitionId::of_table(self.source),
+            partition,
             is_cancelled: &self.grant.has_ended,
             take: &mut |row| if self.grant.has_ended() { Err(LoadError::Interrupted) } else { take(row) },
+            erasures: RecordDecoder::without_views(Arc::clone(self.plan), partition, PartitionPosition::start(0)),
             gap: None,
         };
         rows.read(offsets).map(|()| rows.gap)

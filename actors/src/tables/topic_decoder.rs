@@ -1,0 +1,67 @@
+//! Decodes the records of the topic of a table, without those from before an erasure of their key (trace X5).
+
+use std::sync::Arc;
+
+use featuregrid_protocol::erasure::Erasure;
+use featuregrid_protocol::ids::{SourceId, TopicId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+
+use super::ports::{LoadError, LoaderPorts};
+use super::spool::{RowEffect, SpooledRecord, deletion};
+use super::trial::{VersionDecoder, skips_erased};
+use crate::decode::{RawRecord, RecordHeaders};
+
+pub(super) struct TopicDecoder {
+    pub(super) versions: VersionDecoder,
+    source: SourceId,
+    topic: TopicId,
+    /// With `row_key`, the header in which remains name their row.
+    pub(super) row_header: Option<String>,
+}
+
+impl TopicDecoder {
+    pub(super) fn new(plan: &Arc<Plan>, source: SourceId, topic: TopicId, now: Timestamp) -> Self {
+        let changing = plan.source(source).filter(|source| source.row_key().is_some());
+        let row_header = changing.map(|source| [RecordHeaders::ERASED_ROW_PREFIX, &source.name].concat());
+        Self { versions: VersionDecoder::new(plan, source, now), source, topic, row_header }
+    }
+
+    /// The row counts from `since`, if that is set. An erased record has none, but with `row_key` it deletes its row,
+    /// whose previous version may belong to another key.
+    pub(super) fn decode(
+        &mut self,
+        ports: &impl LoaderPorts,
+        partition: u32,
+        record: &RawRecord<'_>,
+        since: Option<Timestamp>,
+    ) -> Result<Option<SpooledRecord>, LoadError> {
+        if record.is_erased() {
+            let key = self.row_header.as_ref().and_then(|name| record.headers.last(name));
+            return Ok(key.map(|key| deleted_row(key.to_vec(), since)));
+        }
+        let mut copy = record.without_loader_headers();
+        since.inspect(|time| copy.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string()));
+        self.versions.load_schemas(ports, &copy)?;
+        let erasure = self.versions.erasure_of(&copy).filter(|_| skips_erased());
+        if !erasure.is_some_and(|erasure| self.precedes(&erasure, partition, record)) {
+            return self.versions.decode_of_topic(ports, copy).map(Some);
+        }
+        let row = self.versions.unquoted(|versions| versions.decode_of_topic(ports, copy))?;
+        Ok((self.row_header.is_some() && row.effect != RowEffect::Nothing).then(|| deleted_row(row.key, since)))
+    }
+
+    pub(super) fn precedes(&self, erasure: &Erasure, partition: u32, record: &RawRecord<'_>) -> bool {
+        let held = erasure.request.tables.get(&self.source).and_then(|table| table.topic.as_ref());
+        match held.filter(|held| held.id == self.topic) {
+            Some(held) => held.ends.get(&partition).is_some_and(|end| record.offset < *end),
+            None => record.log_timestamp < erasure.request.time || record.log_timestamp == Timestamp::MAX,
+        }
+    }
+}
+
+fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledRecord {
+    let mut record = deletion(&key);
+    since.inspect(|time| record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string()));
+    SpooledRecord { key, effect: RowEffect::Delete, origin: 0, time: Timestamp::MIN, record }
+}

@@ -19,6 +19,7 @@ mod definitions;
 mod demo;
 mod dlq;
 mod doctor;
+mod erase;
 mod errors;
 mod eval;
 mod event_files;
@@ -221,6 +222,12 @@ enum CliCommand {
     /// Without a command: source, state and lag of each table, and why its loader waits or refuses. Sources with
     /// `row_key` and derived sources have loaders too, and are listed.
     Tables(tables::TablesArguments),
+    /// Remove a person's data: the entities of some keys, and their stored records.
+    ///
+    /// Exit code 0 when no read returns the keys. Their records then leave the store and the nodes in the background.
+    /// Later events start new entities. Topics, Redis and source files are not changed. Each command makes the cluster
+    /// write full snapshots and read its whole history, so collect the keys of a day.
+    Erase(erase::EraseArguments),
     /// Make API tokens, check an access file, or show your roles.
     #[command(subcommand)]
     Access(access::AccessCommand),
@@ -364,6 +371,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::Status(arguments) => block_on(status::run(arguments)),
         CliCommand::Sinks(arguments) => block_on(sinks::run(arguments)),
         CliCommand::Tables(arguments) => block_on(tables::run(arguments)),
+        CliCommand::Erase(arguments) => block_on(erase::run(arguments)),
         CliCommand::Dlq(command) => block_on(dlq::run(command)),
     }
 }

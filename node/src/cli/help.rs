@@ -13,7 +13,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 5] = [
         "Operating",
         &[
             "status", "doctor", "config", "members", "ranges", "move", "drain", "upgrade", "tables", "sinks", "access",
-            "dlq", "snapshot", "store", "state", "actor",
+            "dlq", "erase", "snapshot", "store", "state", "actor",
         ],
     ),
     ("Testing", &["produce", "load", "chaos", "selftest", "bench", "sim"]),

@@ -1,0 +1,147 @@
+//! `featuregrid erase`: removes the data of some `keys`, shows the `status` of erasures, and can `verify` them.
+
+mod key_file;
+mod keys;
+mod status;
+mod verify;
+mod waiting;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Subcommand;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::{remark, say};
+use featuregrid_protocol::wire::v1::{EraseRequest, EraseResponse};
+use featuregrid_server::client;
+use serde_json::json;
+use tonic::Code;
+
+use self::keys::KeyArguments;
+use self::waiting::{timed, with_progress};
+use super::confirm::ConfirmArguments;
+use super::duration;
+use super::output::{OutputFormat, print_warnings};
+
+const EXAMPLES: &str = "\
+Examples:
+  featuregrid erase user_id=u1 user_id=u2
+  featuregrid erase --file people.csv --dry-run
+  featuregrid erase status --wait 2h
+  featuregrid erase verify user_id=u1";
+
+/// `featuregrid erase`
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(super) struct EraseArguments {
+    #[command(subcommand)]
+    command: Option<EraseCommand>,
+    #[command(flatten)]
+    options: EraseOptions,
+    /// Address of any node of the cluster.
+    #[arg(long, global = true, default_value = super::ADDRESS)]
+    address: String,
+    /// Output format.
+    #[arg(short, long, global = true, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+#[derive(Debug, clap::Args)]
+struct EraseOptions {
+    #[command(flatten)]
+    keys: KeyArguments,
+    /// Only check the keys, and list the views and sources that are concerned.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmArguments,
+    /// How long to wait until no read returns the keys.
+    #[arg(long, value_parser = duration, default_value = "2m")]
+    timeout: Duration,
+}
+
+#[derive(Debug, Subcommand)]
+enum EraseCommand {
+    /// Show what each erasure still waits for.
+    ///
+    /// Exit code 0 if all erasures are complete, and otherwise 3. A node that is down does not prevent that: it is
+    /// listed, and removes the records at its start.
+    Status {
+        /// How long to wait until all erasures are complete.
+        #[arg(long, value_parser = duration)]
+        wait: Option<Duration>,
+    },
+    /// Search all objects and all live nodes for some keys.
+    ///
+    /// Exit code 1 if an entity or a record of a key is found, also one from after its erasure, or if something cannot
+    /// be read. The text of a key in other entities and records is a mention, and causes only a warning.
+    Verify {
+        #[command(flatten)]
+        keys: KeyArguments,
+        /// How long the search may take.
+        #[arg(long, value_parser = duration, default_value = "1h")]
+        timeout: Duration,
+    },
+}
+
+pub(super) async fn run(
+    EraseArguments { command, options, address, output }: EraseArguments,
+) -> anyhow::Result<ExitCode> {
+    match command {
+        None => erase(&address, options, output).await.map(|()| ExitCode::SUCCESS),
+        Some(EraseCommand::Status { wait }) => status::run(&address, wait.unwrap_or_default(), output).await,
+        Some(EraseCommand::Verify { keys, timeout }) => verify::run(&address, &keys, timeout, output).await,
+    }
+}
+
+async fn erase(address: &str, options: EraseOptions, output: OutputFormat) -> anyhow::Result<()> {
+    let EraseOptions { keys, dry_run, confirm, timeout } = options;
+    let keys = keys.read(address).await?;
+    let counts = keys::counts(&keys);
+    let mut client = client::admin(address, Duration::ZERO).await?;
+    let request = |dry_run| timed(EraseRequest { keys: keys::to_wire(&keys), dry_run }, timeout);
+    if !dry_run && confirm.would_ask() {
+        let planned = with_progress("checking the keys", client.erase(request(true))).await?;
+        print_warnings(&planned.warnings);
+        remark!("this erases {counts}, each by itself, and cannot be undone");
+        scope(&planned).iter().for_each(|line| remark!("{line}"));
+        confirm.ask()?;
+    }
+    let reply = with_progress("waiting for the cluster", client.erase(request(dry_run))).await.map_err(with_advice)?;
+    print_warnings(&reply.warnings);
+    show(&reply, &counts, output);
+    Ok(())
+}
+
+/// The client reports its own timeout as a cancellation, and a broken connection as unknown.
+fn with_advice(error: ClassifiedError) -> ClassifiedError {
+    match error.code() {
+        Code::Cancelled | Code::Unknown => {
+            error.map_message(|why| format!("{why}; it is unknown whether the keys are erased, so repeat the command"))
+        }
+        _ => error,
+    }
+}
+
+fn show(reply: &EraseResponse, counts: &str, output: OutputFormat) {
+    let EraseResponse { control_index, keys, views, sources, warnings } = reply;
+    if output == OutputFormat::Json {
+        let report = json!({
+            "control_index": control_index, "keys": keys, "views": views, "sources": sources, "warnings": warnings,
+        });
+        return say!("{report}");
+    }
+    match control_index {
+        Some(index) => say!("erased {counts} at control index {index}"),
+        None => say!("would erase {counts}; nothing has changed"),
+    }
+    scope(reply).iter().for_each(|line| say!("{line}"));
+    if control_index.is_some() {
+        say!("the stored records are removed in the background; `featuregrid erase status` shows how far that is");
+    }
+}
+
+fn scope(reply: &EraseResponse) -> [String; 2] {
+    let listed = |names: &[String]| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+    [format!("views: {}", listed(&reply.views)), format!("sources: {}", listed(&reply.sources))]
+}

@@ -50,7 +50,9 @@ def connect(folder: Path) -> Iterator[Connect]:
 
 def test_whoami_names_identity_and_roles(connect: Connect, grid: fg.Client, monkeypatch: pytest.MonkeyPatch) -> None:
     assert (
-        grid.whoami() == Fake(DEFINITIONS).whoami() == fg.Identity("anonymous", ["read", "push", "define", "operate"])
+        grid.whoami()
+        == Fake(DEFINITIONS).whoami()
+        == fg.Identity("anonymous", ["read", "push", "define", "operate", "erase"])
     )
     monkeypatch.setenv("FEATUREGRID_TOKEN", TOKENS["reader"])
     assert connect().whoami() == asyncio.run(connect(fg.AsyncClient).whoami()) == fg.Identity("token:reader", ["read"])

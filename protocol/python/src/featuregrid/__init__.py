@@ -8,6 +8,7 @@ the `featuregrid` program. `export_table` writes the files of a table. `LocalNod
 import pkgutil
 
 from ._batch import Token
+from ._erasure import EraseResult, Erasure, ErasureFindings, ErasurePlace, ErasureStatus
 from ._recent_records import RecentRecord
 from ._usage import LastRead, Usage
 from ._values import Status
@@ -60,6 +61,11 @@ __all__ = [
     "DeprecatedWarning",
     "DerivedSource",
     "Description",
+    "EraseResult",
+    "Erasure",
+    "ErasureFindings",
+    "ErasurePlace",
+    "ErasureStatus",
     "Error",
     "Identity",
     "IncompleteHistory",

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any, Protocol
 
-from . import _changes
+from . import _changes, _erasure
 from ._batch import Batch
 from ._calls import ClusterCall, run_parallel
 from ._catalog import Catalog
@@ -11,6 +11,7 @@ from ._changes import ApplyRequest
 from ._decoding import decode
 from ._deprecations import Deprecations
 from ._diagnostics import log, warn
+from ._erasure import EraseResult, ErasureFindings, ErasureKeys, ErasureStatus
 from ._nodes import NodePool
 from ._program import JSON, run_program
 from ._progress import ShowProgress
@@ -61,6 +62,9 @@ class Backend(Protocol):
     def sync_table(
         self, table: str, compare: bool, accept: bool, prune: bool, context: CallContext
     ) -> Steps[TableLoad]: ...
+    def erase(self, keys: ErasureKeys, dry_run: bool, context: CallContext) -> Steps[EraseResult]: ...
+    def erase_status(self, context: CallContext) -> Steps[ErasureStatus]: ...
+    def verify_erasure(self, keys: ErasureKeys, context: CallContext) -> Steps[ErasureFindings]: ...
     def apply(self, request: ApplyRequest, show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]: ...
     def plan(self, request: ApplyRequest, context: CallContext) -> Steps[dict[str, Any]]: ...
 
@@ -148,6 +152,15 @@ class ClusterBackend:
 
     def plan(self, request: ApplyRequest, context: CallContext) -> Steps[dict[str, Any]]:
         return _changes.plan(self._nodes, request, context)
+
+    def erase(self, keys: ErasureKeys, dry_run: bool, context: CallContext) -> Steps[EraseResult]:
+        return _erasure.erase(self._nodes, keys, dry_run, context)
+
+    def erase_status(self, context: CallContext) -> Steps[ErasureStatus]:
+        return _erasure.status(self._nodes, context)
+
+    def verify_erasure(self, keys: ErasureKeys, context: CallContext) -> Steps[ErasureFindings]:
+        return _erasure.verify(self._nodes, keys, context)
 
     def import_files(self, arguments: Sequence[str], show: ShowProgress, context: CallContext) -> Steps[dict[str, Any]]:
         report = _changes.start_import(self._nodes, arguments, show)

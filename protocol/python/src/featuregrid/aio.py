@@ -22,6 +22,7 @@ from ._client_base import (
 from ._credentials import FilePath
 from ._definition_files import WrittenDefinitions
 from ._definition_set import Variables, read
+from ._erasure import EraseResult, ErasureFindings, ErasureKeys, ErasureStatus
 from ._progress import progress_bar
 from ._push_many import PushManyOptions
 from ._recent_records import RecentRecord
@@ -170,6 +171,18 @@ class AsyncClient(ClientBase):
     async def usage(self, view: str | None = None, *, timeout: Duration = 60) -> list[Usage]:
         """See `Client.usage`."""
         return await run_async(partial(self._backend.fetch_usage, view), self._seconds(timeout))
+
+    async def erase(self, keys: ErasureKeys, *, dry_run: bool = False, timeout: Duration = 120) -> EraseResult:
+        """See `Client.erase`."""
+        return await run_async(partial(self._backend.erase, keys, dry_run), self._seconds(timeout))
+
+    async def erase_status(self, *, timeout: Duration = 60) -> ErasureStatus:
+        """See `Client.erase_status`."""
+        return await run_async(self._backend.erase_status, self._seconds(timeout))
+
+    async def verify_erasure(self, keys: ErasureKeys, *, timeout: Duration = 3600) -> ErasureFindings:
+        """See `Client.verify_erasure`."""
+        return await run_async(partial(self._backend.verify_erasure, keys), self._seconds(timeout))
 
     async def whoami(self) -> Identity:
         """See `Client.whoami`."""

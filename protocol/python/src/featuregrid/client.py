@@ -21,6 +21,7 @@ from ._client_base import (
 from ._credentials import FilePath
 from ._definition_files import WrittenDefinitions
 from ._definition_set import Variables, read
+from ._erasure import EraseResult, ErasureFindings, ErasureKeys, ErasureStatus
 from ._progress import progress_bar
 from ._push_many import PushManyOptions
 from ._recent_records import RecentRecord
@@ -259,6 +260,26 @@ class Client(ClientBase):
     def usage(self, view: str | None = None, *, timeout: Duration = 60) -> list[Usage]:
         """Returns when each feature and service was last read, and by whom. It warns if reads may be missing."""
         return run_blocking(partial(self._backend.fetch_usage, view), self._seconds(timeout))
+
+    def erase(self, keys: ErasureKeys, *, dry_run: bool = False, timeout: Duration = 120) -> EraseResult:
+        """Removes the entities of some keys, and returns when no read has them. That cannot be undone.
+
+        Their stored records are removed in the background; see `erase_status`. It may be repeated after any error.
+
+        Args:
+            keys: One or several values by join key, such as `{"user_id": ["u1", "u2"]}`. Each is erased by itself.
+            dry_run: Whether only to check the keys, and to list the views and sources that are concerned.
+            timeout: Seconds.
+        """
+        return run_blocking(partial(self._backend.erase, keys, dry_run), self._seconds(timeout))
+
+    def erase_status(self, *, timeout: Duration = 60) -> ErasureStatus:
+        """Returns whether all erasures are complete, and what each still waits for."""
+        return run_blocking(self._backend.erase_status, self._seconds(timeout))
+
+    def verify_erasure(self, keys: ErasureKeys, *, timeout: Duration = 3600) -> ErasureFindings:
+        """Searches all objects and live nodes for `keys`. Nothing is left if both `found` and `problems` are empty."""
+        return run_blocking(partial(self._backend.verify_erasure, keys), self._seconds(timeout))
 
     def whoami(self) -> Identity:
         """Returns the identity and the roles that a node gives to the credential of this client."""

@@ -174,7 +174,7 @@ class Identity:
     name: str
     """`token:NAME`, `ISSUER:sub=SUBJECT` or `certificate:NAME`; `anonymous` if the node needs no credential."""
     roles: list[str]
-    """Some of read, push, define and operate."""
+    """Some of read, push, define, operate and erase."""
     only: dict[str, str] = field(default_factory=dict)
     """The roles that it has only for some objects, each with a phrase that names them."""
 

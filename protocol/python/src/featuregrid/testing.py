@@ -14,6 +14,7 @@ from ._client_base import ClientBase
 from ._definition_set import DefinitionSet, Variables, variable_flags
 from ._diagnostics import suggest
 from ._encoding import as_list, event_json, plain
+from ._erasure import EraseResult, ErasureFindings, ErasureKeys, ErasureStatus
 from ._program import run_for_text
 from ._progress import ShowProgress
 from ._push_many import PushManyOptions
@@ -82,7 +83,7 @@ class _FakeBackend:
 
     def fetch_identity(self, context: CallContext) -> Steps[Identity]:
         yield from self.fetch_catalog(context)
-        return Identity("anonymous", ["read", "push", "define", "operate"])
+        return Identity("anonymous", ["read", "push", "define", "operate", "erase"])
 
     def write_history(self, context: CallContext) -> Steps[None]:
         yield 0
@@ -102,6 +103,15 @@ class _FakeBackend:
 
     def plan(self, request: ApplyRequest, context: CallContext) -> Steps[dict[str, Any]]:
         raise _needs_node("plan")
+
+    def erase(self, keys: ErasureKeys, dry_run: bool, context: CallContext) -> Steps[EraseResult]:
+        raise _needs_node("erase")
+
+    def erase_status(self, context: CallContext) -> Steps[ErasureStatus]:
+        raise _needs_node("erase_status")
+
+    def verify_erasure(self, keys: ErasureKeys, context: CallContext) -> Steps[ErasureFindings]:
+        raise _needs_node("verify_erasure")
 
     def fetch_usage(self, view: str | None, context: CallContext) -> Steps[list[Usage]]:
         raise _needs_node("usage")

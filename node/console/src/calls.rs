@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::request::Parts;
 use axum::http::{self, HeaderMap, HeaderValue, StatusCode, header::AUTHORIZATION};
@@ -28,6 +28,8 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(500);
 /// A node reads the end of its log at low priority.
 const TAIL_TIMEOUT: Duration = Duration::from_secs(30);
+/// While an erasure is pending or a node is absent, each call for their status reads the object store.
+const ERASURES_AGE_MAX: Duration = Duration::from_secs(30);
 /// For a page that makes a call for each view or key.
 pub(crate) const CALLS_AT_A_TIME: usize = 4;
 /// All versions of the definitions come in one reply.
@@ -54,11 +56,17 @@ pub(crate) struct ConsoleBackend {
     settings: ConsoleSettings,
     /// By address; only those of current members.
     channels: Mutex<HashMap<String, ConsoleChannel>>,
+    erasures: Mutex<Option<CachedErasures>>,
+}
+
+struct CachedErasures {
+    fetched: Instant,
+    all: Vec<v1::ErasureStatus>,
 }
 
 impl ConsoleBackend {
     pub(crate) fn new(settings: ConsoleSettings) -> Self {
-        Self { settings, channels: Mutex::default() }
+        Self { settings, channels: Mutex::default(), erasures: Mutex::default() }
     }
 
     pub(crate) fn hosts(&self) -> &[String] {
@@ -208,6 +216,25 @@ impl NodeCalls {
     pub(crate) async fn tables(&self) -> Result<Vec<v1::TableSummary>, PageError> {
         let mut client = TablesClient::new(self.channel("read")?);
         Ok(within(PART_TIMEOUT, client.list_tables(v1::ListTablesRequest {})).await?.tables)
+    }
+
+    /// Empty for a caller who may not see them, and from a release without erasure.
+    pub(crate) async fn erasures(&self) -> Result<Vec<v1::ErasureStatus>, PageError> {
+        let Some(mut client) = self.admin("operate").ok().filter(|_| !self.is_limited("operate")) else {
+            return Ok(Vec::new());
+        };
+        if let Some(cached) = self.backend.erasures.lock().as_ref().filter(|it| it.fetched.elapsed() < ERASURES_AGE_MAX)
+        {
+            return Ok(cached.all.clone());
+        }
+        let all = match within(PART_TIMEOUT, client.get_erasures(v1::GetErasuresRequest {})).await {
+            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => Vec::new(),
+            reply => reply?.erasures,
+        };
+        if all.iter().any(|it| !it.complete || !it.absent_nodes.is_empty()) {
+            *self.backend.erasures.lock() = Some(CachedErasures { fetched: Instant::now(), all: all.clone() });
+        }
+        Ok(all)
     }
 
     pub(crate) async fn sinks(&self) -> Result<v1::ListSinksResponse, PageError> {

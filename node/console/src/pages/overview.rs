@@ -26,11 +26,12 @@ use crate::view::table::table;
 type NamedStatus<'s> = (&'s str, Option<&'s GetStatusResponse>);
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
-    let (status, cluster, tables, sinks, health, own_traffic) = tokio::join!(
+    let (status, cluster, tables, sinks, erasures, health, own_traffic) = tokio::join!(
         calls.status(),
         calls.other_statuses(),
         calls.tables(),
         calls.sinks(),
+        calls.erasures(),
         calls.health("", ""),
         calls.traffic()
     );
@@ -47,6 +48,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     problems.add_nodes(&nodes, may_operate);
     tables.iter().for_each(|tables| problems.add_tables(tables));
     sinks.iter().for_each(|sinks| problems.add_sinks(&sinks.sinks));
+    erasures.iter().for_each(|erasures| problems.add_erasures(erasures));
     health.iter().for_each(|health| problems.add_drift(&health.features));
 
     let versions = format!("control index {} · format level {}", status.control_index, status.format_level.max(1));
@@ -57,6 +59,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
                 (problems.into_markup())
                 @if let Err(error) = &tables { (missing_part("Tables", error)) }
                 @if let Err(error) = &sinks { (missing_part("The state of sinks", error)) }
+                @if let Err(error) = &erasures { (missing_part("Erasures", error)) }
                 @if let Err(error) = &health { (missing_part("Drift", error)) }
                 @if let Err(error) = &own_traffic { (missing_part("The reads and the past lag", error)) }
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use featuregrid_protocol::wire::v1::{FeatureHealth, GetStatusResponse, SinkSummary, TableSummary};
+use featuregrid_protocol::wire::v1::{ErasureStatus, FeatureHealth, GetStatusResponse, SinkSummary, TableSummary};
 use maud::{Markup, html};
 
 use super::NamedStatus;
@@ -13,6 +13,8 @@ use crate::view::parts::{feature_link, notice, sentence, separated};
 /// One change of a producer can make all features of a view drift.
 const DRIFTED_NAMED_MAX: usize = 3;
 const PROBLEMS_MAX: usize = 100;
+/// As in the alert of the chart.
+const ERASURE_OVERDUE_MICROS: i64 = 86_400_000_000;
 
 #[derive(Default)]
 pub(super) struct ProblemList {
@@ -100,6 +102,15 @@ impl ProblemList {
                 _ => continue,
             };
             self.add(Bad, format!("Sink `{}` {state}; `featuregrid sinks` shows its last error", it.name));
+        }
+    }
+
+    pub(super) fn add_erasures(&mut self, erasures: &[ErasureStatus]) {
+        for it in erasures.iter().filter(|it| !it.complete) {
+            let age = format::now_micros().saturating_sub(it.time_micros);
+            let state = format!("has been pending for {}: {}", format::duration(age), it.pending.join(", "));
+            let tone = if age > ERASURE_OVERDUE_MICROS { Warning } else { Neutral };
+            self.add(tone, format!("Erasure {} {state}; `featuregrid erase status` shows why", it.control_index));
         }
     }
 

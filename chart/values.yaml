@@ -27,7 +27,8 @@ only: false
 config: {}
 
 # Who may do what: the content of access.yaml, with issuers, tokens, grants and open; see examples/production.yaml. If it is empty, every
-# client may do everything. It needs secrets.tls, and the chart adds a grant of all roles to the certificate of the nodes, for its jobs.
+# client may do everything. It needs secrets.tls, and the chart adds a grant to the certificate of the nodes, for its jobs. It has all
+# roles but erase; grant that to those who handle requests for erasure, when all pods run a release that has it.
 # Running nodes read changes; only turning it on or off, or changing `open`, replaces them. With config.tls.clients: optional, gRPC
 # clients that have a token need no certificate.
 access: {}

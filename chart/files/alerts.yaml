@@ -235,3 +235,10 @@ groups:
         annotations:
           summary: "{{ $labels.view }}:{{ $labels.feature }} is served without a value more often than before"
           runbook_url: RUNBOOK.md#featuregridfeaturegoesmissing
+      - alert: FeaturegridErasureIncomplete
+        expr: max(featuregrid_erasure_pending_seconds) > 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "An erasure is still incomplete after a day"
+          runbook_url: RUNBOOK.md#featuregriderasureincomplete

@@ -6,6 +6,7 @@
 {{- end }}
 
 {{/* access.yaml. The jobs, `helm test` and commands in `kubectl exec` present the certificate of the nodes. */}}
+{{/* Its grant lacks `erase`: during an upgrade, pods of a release without that role read this file too. */}}
 {{- define "featuregrid.access" -}}
 {{- $access := deepCopy .Values.access -}}
 {{- if .Values.secrets.tls -}}

@@ -474,3 +474,20 @@ tests:
             exp_annotations:
               summary: "spend:young is served without a value more often than before"
               runbook_url: RUNBOOK.md#featuregridfeaturegoesmissing
+
+  - name: FeaturegridErasureIncomplete
+    interval: 5m
+    input_series:
+      - { series: 'featuregrid_erasure_pending_seconds{pod="a"}', values: '0+300x310' }
+      - { series: 'featuregrid_erasure_pending_seconds{pod="b"}', values: '0x310' }
+    alert_rule_test:
+      - eval_time: 25h
+        alertname: FeaturegridErasureIncomplete
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "An erasure is still incomplete after a day"
+              runbook_url: RUNBOOK.md#featuregriderasureincomplete
+      - eval_time: 23h
+        alertname: FeaturegridErasureIncomplete
+        exp_alerts: []

@@ -142,6 +142,11 @@ store:
   # Range: 1s to 1h. Default: 60s. Flag: --snapshot-interval.
   snapshot_interval: 60s
 
+  # Age from which the replaced parts of snapshots are deleted. An erasure is complete only after that. Nodes look for such parts
+  # every 10 minutes, or at this interval if it is shorter.
+  # Range: 5s to 1d. Default: 1h. Flag: --garbage-age.
+  garbage_age: 1h
+
   # Price list for the cost of requests in `featuregrid status`.
   # Range: us-east-1 (S3 Standard there) or off. Default: us-east-1. Flag: --store-prices.
   prices: us-east-1
@@ -222,8 +227,8 @@ access:
   # Range: path of a YAML file. Default: not set. Flag: --access.
   file: ~
 
-  # Where the node records refusals, and the calls that need the role define or operate. If it cannot write the file, it refuses
-  # those calls. You can rename the file at any time.
+  # Where the node records refusals, and the calls that need the role define, operate or erase. If it cannot write the file, it
+  # refuses those calls. You can rename the file at any time.
   # Range: log, off, or the path of a file; needs access.file. Default: log. Flag: --access-audit.
   audit: log
 

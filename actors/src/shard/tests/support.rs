@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use featuregrid_protocol::erasure::ErasureList;
 use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::frame::{DecodedChunk, Frame};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, Offset, PartitionId, SourceId, ViewId};
@@ -324,6 +325,7 @@ pub(super) fn plan(index: u64, source: SourcePlan, views: Vec<ViewPlan>) -> Arc<
         row_views: Vec::new(),
         joined_views: Vec::new(),
         backfills: Default::default(),
+        erasures: ErasureList::default(),
         metadata: Default::default(),
     })
 }

@@ -2,7 +2,7 @@
 
 import itertools
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from servers import json_lines
@@ -29,6 +29,17 @@ class Reply:
     flags: dict
     spine: dict
     intervals: list
+    # The events behind each value.
+    counted: dict = field(default_factory=dict)
+
+    def has_erased(self, name, model):
+        return not model.erased.isdisjoint(self.counted.get(name, ()))
+
+    def reproduced(self, name, model):
+        """The value that its token gives now."""
+        if not self.has_erased(name, model):
+            return self.values[name]
+        return self.columns[name].feature.value([it.amount for it in self.counted[name] if it not in model.erased])
 
 
 def rank(value):
@@ -63,7 +74,10 @@ def check_reads(world):
         world.replies.append(Reply(user, model.now, columns, dict(row), row.flags, spine, model.intervals))
     for reply in world.replies[-len(USERS) :]:
         for name, column in columns.items():
-            expected = model.served(column, reply.user)
+            possible = model.served(column, reply.user)
+            expected = next((it for it in possible if it.value == reply.values[name]), possible[0])
+            reply.counted[name] = expected.events
+            world.counts["value that keeps erased events"] += reply.has_erased(name, model)
             compare("read", f"{name} of {reply.user}", reply.values[name], reply.flags[name], expected)
 
 
@@ -97,14 +111,15 @@ def check_explain(world, turn):
         require(found.check.verdict != "different", "explain: different", details)
         if not reply.flags[name]:
             counted = sorted(it.event_micros // MICROS for it in found.events if it.outcome == "counted")
-            expected = sorted(it.time for it in world.model.served(reply.columns[name], reply.user).events)
+            expected = sorted(it.time for it in reply.counted[name] if it not in world.model.erased)
             lists = f"{subject} counts {list(map(iso, counted))}, and the model {list(map(iso, expected))}"
             require(counted == expected, "explain: other events", lists)
-            require(found.check.verdict == "equal", "explain: not equal", details)
+            is_excused = reply.has_erased(name, world.model)
+            require(found.check.verdict == "equal" or is_excused, "explain: not equal", details)
 
 
 def check_explain_reply(world, turn):
-    """An earlier reply is explained with its own value. Only for a flagged one may the check say that it cannot be."""
+    """An earlier reply is explained with its own value. Only a flag or an erasure excuses a check that is incomplete."""
     for reply, name in some(world.replies[: -len(USERS)], turn):
         views = {
             view: {
@@ -123,7 +138,7 @@ def check_explain_reply(world, turn):
             f"explain {name} user={reply.user} --reply, of {iso(reply.time)} with {reply.values[name]}, "
             f"shows {found.value.value}: {found.check.verdict}; {found.check.reason}"
         )
-        is_excused = reply.flags[name] and found.check.verdict == "incomplete"
+        is_excused = (reply.flags[name] or reply.has_erased(name, world.model)) and found.check.verdict == "incomplete"
         is_admitted = is_excused and f"the reply has the value {served['value']}" in found.check.reason
         require(found.value.value == served["value"] or is_admitted, "explain --reply: other value", details)
         require(found.check.verdict == "equal" or is_excused, "explain --reply: not equal", details)
@@ -177,7 +192,7 @@ def check_tokens(world):
             world.counts["row from before an import, with a warning"] += 1
             continue
         for name, column in columns.items() & reply.columns.items():
-            value, flags, served = row["features"][name], flags_of(row, name), reply.values[name]
+            value, flags, served = row["features"][name], flags_of(row, name), reply.reproduced(name, model)
             details = (
                 f"{name} of {reply.user} at {iso(reply.time)} is {value} {flags}, "
                 f"and was served as {served} {reply.flags[name]}; warnings: {report['warnings']}"

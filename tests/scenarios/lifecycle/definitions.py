@@ -12,6 +12,7 @@ from .tables.definitions import ENTITY, KEY
 MINUTE, HOUR, DAY = 60, 3600, 86_400
 NEVER = float("-inf")
 SOURCE = "payments"
+USER = "user"
 LATENESS = 30 * MINUTE
 # The length and the default hop of each window, from docs/reference/windows.md.
 WINDOWS = {"2h": (2 * HOUR, MINUTE), "24h": (DAY, 30 * MINUTE), "7d": (7 * DAY, 6 * HOUR), "30d": (30 * DAY, DAY)}
@@ -119,8 +120,8 @@ class Sink:
     view: str
     trigger: str = "event"
 
-    def document(self):
-        return {"trigger": self.trigger, "features": [self.view], "parquet": {"every": "1m"}}
+    def document(self, files_every):
+        return {"trigger": self.trigger, "features": [self.view], "parquet": {"every": files_every}}
 
 
 @dataclass(frozen=True)
@@ -144,6 +145,11 @@ class Definitions:
     lookups: dict = field(default_factory=dict)
     order_views: dict = field(default_factory=dict)
     has_order_records: bool = False
+    sink_files_every: str = "1m"
+
+    def join_keys(self):
+        """Without those that lookups compute."""
+        return {USER, *[KEY] * bool(self.tables), *(view.entity for view in self.order_views.values())}
 
     def columns(self):
         """By the full name of their features, VIEW__FEATURE."""
@@ -169,7 +175,7 @@ class Definitions:
             document["tables"] = {name: table.document(topic) for name, table in self.tables.items()}
         add_derived_source(document, self, SOURCE)
         add_orders(document, self)
-        sinks = {name: sink.document() for name, sink in self.sinks.items()}
+        sinks = {name: sink.document(self.sink_files_every) for name, sink in self.sinks.items()}
         return json.dumps(document | ({"sinks": sinks} if sinks else {}), sort_keys=True)
 
     def edited(self, verb, subject, which):

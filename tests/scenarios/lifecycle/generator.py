@@ -5,25 +5,57 @@ import tempfile
 from hypothesis import HealthCheck, Phase, configuration, seed, settings
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule, run_state_machine_as_test
 
-from .actions import ACTIONS, BESIDE_ORDERS, LOOKUP_ACTIONS, ORDER_ACTIONS, TABLE_ACTIONS, OnTime, SetLookup
+from .actions import (
+    ACTIONS,
+    BESIDE_ERASED_EVENTS,
+    BESIDE_ERASED_LOOKUPS,
+    BESIDE_ERASED_ORDERS,
+    BESIDE_ERASED_ROWS,
+    BESIDE_ERASURES,
+    BESIDE_ORDERS,
+    ERASURE_ACTIONS,
+    LOOKUP_ACTIONS,
+    ORDER_ACTIONS,
+    TABLE_ACTIONS,
+    AddOrders,
+    AddTable,
+    Apply,
+    Erase,
+    EraseDuringBackfill,
+    Late,
+    OnTime,
+    PushRows,
+    SetLookup,
+    WriteOrders,
+)
 
 # Hypothesis begins with the simplest sequence, and leaves a random part of the rules out of each of the others. A seed
 # stands for the most varied one among these.
 CANDIDATES = 5
+STEPS_AFTER_ERASURE = 7
 
 
 class LifeCycle(RuleBasedStateMachine):
     """Its subclasses have rules for each action. They only collect the steps, which the runner shrinks with far fewer starts."""
 
     first_steps = (OnTime(count=3),)
-    # If not, only the end of a sequence has the costly checks of the views of events.
+    # If not, only the end of a sequence has the costly checks of the views of events, or of tables.
     checks_views = True
+    checks_tables = True
 
     def __init__(self, is_possible, sequences):
         super().__init__()
         self.is_possible = is_possible
         self.steps = []
         sequences.append(self.steps)
+
+    @classmethod
+    def of_seed(cls, number):
+        return cls
+
+    @staticmethod
+    def completed(steps):
+        return steps
 
 
 class Mixed(LifeCycle):
@@ -44,6 +76,49 @@ class WithChanges(LifeCycle):
     """About three of four steps are actions on orders, which are rows that change."""
 
     checks_views = False
+
+
+class WithErasures(LifeCycle):
+    """Each seed has one of its subclasses, so that its few steps meet in the same data."""
+
+    checks_views = False
+    checks_tables = False
+
+    @classmethod
+    def of_seed(cls, number):
+        machines = (ErasingEvents, ErasingRows, ErasingEvents, ErasingOrders, ErasingEvents, ErasingLookups)
+        return machines[number % len(machines)]
+
+    @staticmethod
+    def completed(steps):
+        """With an erasure of known keys that cannot be refused, and that several steps follow."""
+        early, late = steps[:-STEPS_AFTER_ERASURE], steps[-STEPS_AFTER_ERASURE:]
+        parts = [part for it in early if not isinstance(it, EraseDuringBackfill) for part in it.parts()]
+        if any(isinstance(it, Erase) and it.of != "user" and it.keys != "0" for it in parts):
+            return steps
+        return [*early, Erase(), *late]
+
+
+class ErasingEvents(WithErasures):
+    """It begins with a dead letter, and with the view without a key, which keeps erased events."""
+
+    first_steps = (Apply(subject="view of lists", which=1), OnTime(count=4), Late())
+    actions = BESIDE_ERASED_EVENTS
+
+
+class ErasingRows(WithErasures):
+    first_steps = (*LifeCycle.first_steps, AddTable(), PushRows())
+    actions = BESIDE_ERASED_ROWS
+
+
+class ErasingOrders(WithErasures):
+    first_steps = (*LifeCycle.first_steps, AddOrders(), WriteOrders(keys="123456"))
+    actions = BESIDE_ERASED_ORDERS
+
+
+class ErasingLookups(WithErasures):
+    first_steps = (*WithLookups.first_steps, OnTime(count=4))
+    actions = BESIDE_ERASED_LOOKUPS
 
 
 def add_rule(machine_class, action, name):
@@ -69,11 +144,16 @@ for action in ACTIONS:
         for number in range(weight):
             add_rule(machine_class, action, f"{action.__name__}_{number}")
 
+for machine_class in WithErasures.__subclasses__():
+    erasing = [action for action in ERASURE_ACTIONS for _ in range(action.weight)]
+    for number, action in enumerate([*machine_class.actions, *erasing, *BESIDE_ERASURES]):
+        add_rule(machine_class, action, f"{action.__name__}_{number}")
+
 
 def generate(number, length, is_possible, machine=Mixed):
     """The steps of a seed. They begin with events, and leave out what the deployment cannot do."""
     configuration.set_hypothesis_home_dir(tempfile.gettempdir())
-    sequences = []
+    machine, sequences = machine.of_seed(number), []
     options = settings(
         max_examples=CANDIDATES,
         stateful_step_count=length * 3 // 2,
@@ -85,4 +165,4 @@ def generate(number, length, is_possible, machine=Mixed):
     )
     run_state_machine_as_test(seed(number)(lambda: machine(is_possible, sequences)), settings=options)
     candidates = [[*machine.first_steps, *steps][:length] for steps in sequences]
-    return max(candidates, key=lambda steps: (len(steps), len(set(map(type, steps)))))
+    return machine.completed(max(candidates, key=lambda steps: (len(steps), len(set(map(type, steps))))))

@@ -7,7 +7,8 @@ due nor wrong. Each such band is a `Gap` whose two times differ, and has a comme
 from dataclasses import dataclass, field, replace
 from math import inf
 
-from .definitions import LATENESS, NEVER, Definitions
+from .definitions import LATENESS, NEVER, USER, Definitions
+from .lookups.definitions import ViewLookup
 
 USERS = ("ann", "bob", "eve")
 
@@ -59,6 +60,22 @@ class Export:
     start: int | None = None
     is_append: bool = False
     is_complete: bool = False
+
+
+@dataclass(frozen=True)
+class Erasure:
+    """It concerns the records from before its arrival, and the imported rows from before its time on the nodes."""
+
+    arrival: int
+    time: float
+
+
+@dataclass(frozen=True)
+class Kept:
+    """The erased events that a column of another entity has until it is computed again, each with its arrival."""
+
+    events: tuple
+    is_certain: bool = True
 
 
 @dataclass(frozen=True)
@@ -119,6 +136,14 @@ class Model:
     history_starts: dict = field(default_factory=dict)
     # The newest time of any record or imported row, also of those that do not count.
     newest_seen: float = NEVER
+    # The last erasure of each join key and value.
+    erasures: dict = field(default_factory=dict)
+    # The erased events. Their records and rows stay in the model, because their times remain.
+    erased: set = field(default_factory=set)
+    # By column, what it has kept from each erasure.
+    kept: dict = field(default_factory=dict)
+    # The rows of all files that were given to `import`, whatever has become of them.
+    offered: set = field(default_factory=set)
     counter: int = 0
 
     def next_number(self):
@@ -154,7 +179,7 @@ class Model:
 
     def dead_letters(self, reason):
         """Those that a replay takes: not the ones whose time was imported after they had arrived."""
-        letters = [record for record in self.records if record.fate == reason and not record.is_replayed]
+        letters = [record for record in self.unerased(self.records) if record.fate == reason and not record.is_replayed]
         intervals = [*self.intervals, *filter(None, [self.importing])]
         return [record for record in letters if not any(it.replaces(record) for it in intervals)]
 
@@ -164,8 +189,9 @@ class Model:
             self.append(record.event, record.partition, "accepted")
 
     def counting(self):
-        """The accepted records that no import has replaced."""
-        return [record for record in self.accepted() if not any(it.replaces(record) for it in self.intervals)]
+        """The accepted records that are not erased, and that no import has replaced."""
+        accepted = self.unerased(self.accepted())
+        return [record for record in accepted if not any(it.replaces(record) for it in self.intervals)]
 
     # --- imports
 
@@ -200,7 +226,7 @@ class Model:
         counting = [
             it for it in self.counting() if it.arrival < arrival and (is_whole or it.event.time >= self.until())
         ]
-        return self.lost_by(export, counting + self.lacking)
+        return self.lost_by(export, counting + self.unerased(self.lacking))
 
     def possibly_lost(self, export, arrival=inf):
         """Band: a whole import also meets the events that were replaced before, and so does one in a former gap."""
@@ -217,10 +243,17 @@ class Model:
         self.lacking = staying + self.certainly_lost(export, arrival)
         if not (export.is_append and self.intervals and not replaced):
             self.compute_again(max(new.until, self.until() if new.start == NEVER else NEVER))
+        elif self.may_compute_again(new):
+            self.compute_again(NEVER)
         earlier = self.intervals if new.start > NEVER else []
         before = [part for it in earlier for part in it.within(NEVER, new.start)]
         self.intervals = [*before, new, *(part for it in earlier for part in it.within(new.until, self.now))]
         self.newest_seen = max(self.newest_seen, newest(new.rows))
+
+    def may_compute_again(self, appended):
+        """Band: an append also computes views again if it changes lookups, and may if it replaces erased events."""
+        looks_up_view = any(isinstance(it, ViewLookup) for it in self.definitions.lookups.values())
+        return looks_up_view or any(appended.replaces(it) for it in self.accepted() if it.event in self.erased)
 
     def gap_after(self, export, new):
         def arrived(records):
@@ -259,12 +292,41 @@ class Model:
             else:
                 # Band: the state of a view may reach further back than its windows.
                 self.partial[column] = replace(coverage, gap=replace(coverage.gap, due=NEVER))
+        self.kept = {
+            column: [replace(it, is_certain=False) for it in kept]
+            for column, kept in self.kept.items()
+            if column.view not in reaching
+        }
+
+    # --- erasures
+
+    def erase(self, join_key, value, time):
+        if join_key == USER:
+            own = Kept(tuple(it for it in self.events() if it[0].user == value))
+            for column in self.definitions.columns().values():
+                if column.is_keyless:
+                    self.kept.setdefault(column, []).append(own)
+            known = [*self.offered, *(record.event for record in self.records if record.event)]
+            self.erased |= {event for event in known if event.user == value}
+        self.erasures[join_key, value] = Erasure(self.next_number(), time)
+
+    def unerased(self, records):
+        return [record for record in records if record.event not in self.erased]
+
+    def is_left_out(self, row):
+        """Of an import."""
+        erasure = self.erasures.get((USER, row.user))
+        return bool(erasure) and row.time < erasure.time
+
+    def stored_after(self, erasure):
+        sent = [record.event for record in self.records if record.event and record.arrival > erasure.arrival]
+        return sent + [row for row in self.offered if row.time >= erasure.time]
 
     # --- definitions
 
     def apply(self, definitions, from_now=False, rebuild=()):
         before, self.definitions = self.definitions.columns(), definitions
-        partial = {}
+        partial, kept = {}, {}
         for name, column in definitions.columns().items():
             is_unchanged = before.get(name) == column and column.view not in rebuild
             if from_now and column not in before.values():
@@ -273,18 +335,21 @@ class Model:
                 partial[column] = Coverage(self.next_number(), gap)
             elif column in self.partial and (from_now or is_unchanged):
                 partial[column] = self.partial[column]
-        self.partial = partial
+            if column in self.kept and (from_now or is_unchanged):
+                kept[column] = self.kept[column]
+        self.partial, self.kept = partial, kept
 
     # --- values
 
     def events(self):
         """All events that count, each with its arrival."""
-        rows = {row: interval.arrival for interval in self.intervals for row in interval.rows}
+        rows = {row: it.arrival for it in self.intervals for row in it.rows if not self.is_left_out(row)}
         return [*rows.items(), *((record.event, record.arrival) for record in self.counting())]
 
-    def expect(self, column, user, time, coverage):
+    def expect(self, column, user, time, coverage, kept=()):
         start = column.feature.start(time)
-        events = [it for it in self.events() if start <= it[0].time < time and column.takes(it[0], user)]
+        known = self.events() + [event for it in kept for event in it.events]
+        events = [it for it in known if start <= it[0].time < time and column.takes(it[0], user)]
         gap = self.gap | coverage.gap
         return Expected(
             events=[event for event, _ in events],
@@ -295,7 +360,10 @@ class Model:
         )
 
     def served(self, column, user):
-        return self.expect(column, user, self.now, self.partial.get(column, Coverage()))
+        """The possible results: several only if the column may have been computed again since an erasure."""
+        kept, coverage = self.kept.get(column, []), self.partial.get(column, Coverage())
+        doubtful = sum(not it.is_certain for it in kept)
+        return [self.expect(column, user, self.now, coverage, kept[lost:]) for lost in range(doubtful + 1)]
 
     def trained(self, column, user, time):
         """The definitions apply to the whole past, but the history may have lost its beginning."""

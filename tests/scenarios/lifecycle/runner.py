@@ -10,6 +10,7 @@ from collections import Counter
 from .actions.action import Action
 from .checks import check_definitions, check_reads, view_checks
 from .definitions import MINUTE
+from .erasures import check_erasures
 from .lookups.checks import check_derived_source
 from .orders.checks import order_checks
 from .tables.checks import check_table_reads, table_checks
@@ -41,22 +42,28 @@ class Runner:
     deploy: object
     ignored: tuple = ()
 
-    def run(self, steps, checks_each_step=True, checks_views=True):
+    def run(self, steps, checks_each_step=True, checks_views=True, checks_tables=True):
         """Without checks after each step, the last one gets all of them, for every feature and reply."""
         with self.deploy() as deployment:
             world, taken = World(deployment, self.ignored), []
             try:
+                for part in (part for step in steps for part in step.parts()):
+                    part.prepare(world)
                 world.write_file(world.file)
                 deployment.start()
                 for turn, step in enumerate(steps):
                     taken.append(step)
                     take(world, step)
-                    if checks_each_step:
+                    if checks_each_step and step.needs_all_checks:
+                        check(world, checks(world, turn))
+                    elif checks_each_step:
                         of_views = checks_views and step.concerns_views
-                        check(world, checks(world, turn, of_views, step.concerns_tables, step.concerns_orders))
+                        of_tables = checks_tables and step.concerns_tables
+                        check(world, checks(world, turn, of_views, of_tables, step.concerns_orders))
                     else:
                         is_last = turn == len(steps) - 1
                         check(world, checks(world, None, is_last, is_last, is_last))
+                check_erasures(world)
                 restore(world)
                 check(world, checks(world, len(steps)))
             except Exception as error:

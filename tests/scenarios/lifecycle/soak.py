@@ -52,7 +52,7 @@ def run_seeds(runner, seeds, *, length, nodes, width, machine=Mixed, on_pass=lam
     """Runs `width` sequences at a time, because they mostly wait. Fails with the shortest sequence of each fault."""
 
     def run_seed(seed, steps):
-        outcome = runner.run(steps, checks_views=machine.checks_views)
+        outcome = runner.run(steps, checks_views=machine.checks_views, checks_tables=machine.checks_tables)
         if outcome.fault:
             print(f"seed {seed} fails in step {len(outcome.steps)}: {str(outcome.fault)[:600]}", flush=True)
         else:

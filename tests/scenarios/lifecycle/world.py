@@ -9,12 +9,13 @@ import grpc
 
 from python_package import import_package
 
-from .definitions import HOUR
+from .definitions import HOUR, USER
 from .deployment import FIRST_RANGES, REPAIR, until
 from .lookups.definitions import DERIVED
 from .lookups.model import Lookups
 from .model import Model
 from .orders.model import Orders
+from .tables.definitions import KEY
 from .tables.sources import TableSources
 
 
@@ -87,9 +88,21 @@ class World:
         self.tables.apply(definitions.tables)
         self.orders.apply(definitions.order_views, self.deployment.now())
         if is_refill:
-            self.lookups.clear()
+            self.lookups.refill()
         self.lookups.follow(self.model, self.tables, filled)
         self.versions.append(definitions)
+
+    def add_import(self, export, arrival):
+        self.model.add_import(export, arrival)
+        self.lookups.may_rebuild()
+
+    def erase(self, join_key, value, time):
+        with self.lookups.erasing(self.model, (join_key, value)):
+            self.model.erase(join_key, value, time)
+        if join_key == KEY:
+            self.tables.erase(value)
+        elif join_key != USER:
+            self.orders.erase(join_key, value)
 
     def has_started(self):
         """All nodes have. They apply a file that was edited since their last start, and not in force meanwhile."""
@@ -182,6 +195,7 @@ class World:
         yield
         if self.lookups:
             until("the lookups are repaired", lambda: not self.derived_summary().needs_repair)
+        self.lookups.may_rebuild()
         self.deployment.settings[REPAIR] = "off"
 
     def write_history(self):

@@ -2,6 +2,7 @@
 
 from .changes import Apply, ApplyOwnFile, Cancel, Import, Rebuild
 from .damage import Damage
+from .erasures import CrashAtErasure, CrashWithErasure, Erase, EraseDuringBackfill, VerifyErasures
 from .events import Invalid, Late, Midnight, OnTime, PushMany, Repeat, Replay, Rest
 from .lookups import Refill, RemoveLookup, SetLookup
 from .operations import CopyStore, Evict, KeepHistory, LaggingPartition, Restart, Restore, Split
@@ -51,6 +52,13 @@ ORDER_ACTIONS = (
 )
 # The other actions that can harm the state or the history of orders. A repeated one is more likely.
 BESIDE_ORDERS = (*[Midnight, Restore] * 2, Rebuild, Import, Restart, Split, Evict, KeepHistory, CopyStore, Crash)
+# They are not among `ACTIONS`, because the model knows their effects only beside the actions that follow.
+ERASURE_ACTIONS = (Erase, VerifyErasures, CrashWithErasure, CrashAtErasure, EraseDuringBackfill)
+BESIDE_ERASURES = (OnTime, Midnight, Restart, Restore, Restore, Split, Evict, CopyStore)
+BESIDE_ERASED_EVENTS = (*[Import] * 4, *[Apply, Rebuild, Late, Replay] * 2, OnTime, Repeat, PushMany, Detach, Crash)
+BESIDE_ERASED_ROWS = (*[WriteFile, SyncTable, PushRows, ChangeTable] * 2, AddTable, RenameTable, RemoveTable)
+BESIDE_ERASED_ORDERS = (*[WriteOrders, CompareOrders, ChangeOrderViews] * 2, SpoilOrders, DeleteOrders, RemoveOrders)
+BESIDE_ERASED_LOOKUPS = (*[SetLookup, Refill, Import] * 2, OnTime, Late, Replay, RemoveLookup, Repair)
 ACTIONS = (
     *(OnTime, Late, Repeat, Invalid, PushMany, Replay, Midnight, Rest),
     *(Apply, ApplyOwnFile, Rebuild, Cancel, Import),

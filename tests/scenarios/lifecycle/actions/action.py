@@ -25,6 +25,8 @@ class Action:
     concerns_views = True
     concerns_tables = True
     concerns_orders = False
+    # Whether all of them follow it, also in a sequence that otherwise leaves them to its end.
+    needs_all_checks = False
 
     def __init_subclass__(cls):
         dataclasses.dataclass(cls, frozen=True, repr=False)
@@ -55,6 +57,9 @@ class Action:
     def needs(self):
         """The abilities without which it cannot run: a command and a word of its help, or `one node`."""
         return []
+
+    def prepare(self, world):
+        """Changes the settings before the first start of a sequence that has this action."""
 
     def run(self, world):
         raise NotImplementedError

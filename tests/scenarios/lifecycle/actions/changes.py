@@ -154,6 +154,7 @@ class Import(ViewAction):
     def run(self, world, *flags):
         model, deployment = world.model, world.deployment
         export = self.export(model)
+        model.offered.update(export.rows)
         file = deployment.write("export.jsonl", "".join(payload(row) + "\n" for row in reversed(export.rows)))
         deployment.note("#", "rows", *(f"{row.user}:{row.amount}@{iso(row.time)[5:-1]}" for row in export.rows))
         flags = [*flags, *{"all": [], "append": ["--append"], "from": ["--from", iso(export.start or 0)]}[self.mode]]
@@ -176,7 +177,11 @@ class Import(ViewAction):
         is_loss = self.mode == "all" and any(row.time < export.rows[0].time for row in model.imported())
         arrival = model.next_number()
         interval = model.interval_of(export, arrival)
-        finish(world, done, lambda: model.add_import(export, arrival), is_import=True)
+        if erased := sum(map(model.is_left_out, interval.rows)):
+            world.counts["import with erased rows"] += 1
+            is_counted = json_lines(done.stdout)[-1]["erased"] == erased
+            world.expect(is_counted, "import: erased rows", f"the model has {erased}; {said(done)}")
+        finish(world, done, lambda: world.add_import(export, arrival), is_import=True)
         model.importing = interval if world.backfill else None
         # A repeated command finds its import in force.
         if is_loss and not world.await_recovery:

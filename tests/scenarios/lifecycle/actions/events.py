@@ -83,7 +83,9 @@ class Repeat(ViewAction):
 
     def run(self, world):
         model = world.model
-        known = [it.event for it in model.accepted() if model.fate(it.event, it.partition) == "duplicate"]
+        # The copy of an erased event is dropped when it arrives, but counts in a backfill. That is a known limit.
+        accepted = model.unerased(model.accepted())
+        known = [it.event for it in accepted if model.fate(it.event, it.partition) == "duplicate"]
         if not known:
             send(world, event := model.new_event(USERS[0], model.now - 1))
             known = [event]
@@ -153,7 +155,10 @@ class Replay(ViewAction):
     def run(self, world):
         deployment, model = world.deployment, world.model
         for reason in ("late", "before_import"):
-            if not (count := len(model.dead_letters(reason))):
+            count = len(model.dead_letters(reason))
+            has_erased = any(it.fate == reason and it.event in model.erased for it in model.records)
+            world.counts["replay that meets erased dead letters"] += has_erased
+            if not (count or has_erased):
                 continue
 
             def are_stored():

@@ -190,28 +190,41 @@ class CrashWithOrders(Crash):
     during: Action = action_among(WriteOrders, CompareOrders, ChangeOrderViews, ChangeOrderViews, RemoveOrders)
 
 
-class CrashAtSegment(Crash):
-    """The node crashes before or after it writes a segment of orders. If it writes none, it is killed afterwards."""
+class CrashAtPoint(Crash):
+    """The node crashes at the `point` of a subclass."""
 
-    weight = 1
-    during: Action = action_among(WriteOrders, DeleteOrders, RepeatOrders)
     millis: int = choice(0)
-    point: str = choice("before_segment", "after_segment")
 
     def run(self, world):
-        node, definitions = world.deployment.nodes[-1], world.model.definitions
-        # Another loader could reach that point during the start, and so could a file that the start applies.
-        if not (definitions.tables or definitions.lookups or world.file in world.doubtful_files):
-            world.deployment.note("export", f"{CRASH_AT}={self.point}:1")
-            node.env[CRASH_AT] = f"{self.point}:1"
-            world.restart(kill=True)
-            del node.env[CRASH_AT]
+        self.arm(world)
+        node = world.deployment.nodes[-1]
         logged = len(node.log())
         super().run(world)
         world.counts[f"crash at {self.point}"] += self.point in node.log()[logged:]
 
+    def arm(self, world):
+        node = world.deployment.nodes[-1]
+        world.deployment.note("export", f"{CRASH_AT}={self.point}:1")
+        node.env[CRASH_AT] = f"{self.point}:1"
+        world.restart(kill=True)
+        del node.env[CRASH_AT]
+
     def await_moment(self, node, awaited):
         until("the node has crashed, or the action has ended", lambda: not node.is_alive() or awaited.is_set())
+
+
+class CrashAtSegment(CrashAtPoint):
+    """The node crashes before or after it writes a segment of orders. If it writes none, it is killed afterwards."""
+
+    weight = 1
+    during: Action = action_among(WriteOrders, DeleteOrders, RepeatOrders)
+    point: str = choice("before_segment", "after_segment")
+
+    def arm(self, world):
+        definitions = world.model.definitions
+        # Another loader could reach that point during the start, and so could a file that the start applies.
+        if not (definitions.tables or definitions.lookups or world.file in world.doubtful_files):
+            super().arm(world)
 
 
 class PanicWithOrders(PanicWithTable):

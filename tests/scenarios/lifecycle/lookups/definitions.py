@@ -17,6 +17,9 @@ class ViewLookup:
     feature: object
     user: str | None = None
 
+    def key_for(self, event):
+        return "user", self.user or event.user
+
     def document(self, name, table):
         return {"view": f"past_{name}"} | ({"key": {"user": f'"{self.user}"'}} if self.user else {})
 
@@ -30,6 +33,9 @@ class TableLookup:
 
     even: str
     odd: str
+
+    def key_for(self, event):
+        return KEY, self.odd if event.amount % 2 else self.even
 
     def document(self, name, table):
         return {"view": table, "key": {KEY: f'amount % 2 == 0 ? "{self.even}" : "{self.odd}"'}}

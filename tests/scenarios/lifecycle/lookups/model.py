@@ -1,10 +1,11 @@
 """The values that each event may have looked up. Right after a fill, it has only one."""
 
-from dataclasses import dataclass, field
+import contextlib
+from dataclasses import dataclass, field, replace
 from math import inf
 
-from ..definitions import Feature
-from .definitions import KINDS, WINDOW, ViewLookup, in_force, looked_up_table
+from ..definitions import USER, Feature
+from .definitions import KINDS, WINDOW, ViewLookup, derived_views, in_force, looked_up_table
 
 
 @dataclass(frozen=True)
@@ -46,15 +47,46 @@ class Recorded:
 
     def of_table(self, event, arrival):
         """Band: a row that is corrected later counts if a fill computes the lookup again."""
-        key = self.lookup.odd if event.amount % 2 else self.lookup.even
+        _, key = self.lookup.key_for(event)
         states = [loaded for until, loaded in self.tables.items() if until >= arrival]
         if any(key in loaded.doubtful_keys for loaded in states):
             return {0, inf}
         return {(loaded.at(key, event.time) or {}).get("value") or 0 for loaded in states}
 
 
+@dataclass(frozen=True)
+class DerivedRecord:
+    """`found` has the values that each lookup may have. Unless it is certain, the views may lack the record."""
+
+    event: object
+    found: dict
+    is_certain: bool
+    is_user_erased: bool = False
+
+    def terms(self, user, kind):
+        """What it may add to each feature, by the full name."""
+        amount, is_own = self.event.amount, self.event.user == user and not self.is_user_erased
+        terms = {"by_user__amount": {amount * is_own}}
+        for name, values in self.found.items():
+            terms[f"by_user__{name}_value"] = values if is_own else {0}
+            terms[f"by_{name}__amount"] = {amount * (KINDS[value > 0] == kind) for value in values}
+        return {name: values if self.is_certain else values | {0} for name, values in terms.items()}
+
+
+def is_erased_by(lookups, event, arrival, model):
+    """A derived record also belongs to the keys of its lookups."""
+    erasures = filter(None, (model.erasures.get(it.key_for(event)) for it in lookups))
+    return any(event.time < it.time if event in model.imported() else arrival < it.arrival for it in erasures)
+
+
 class Lookups(dict):
     """Those in force, by name."""
+
+    def __init__(self):
+        # All that have been in force.
+        self.used = set()
+        # The erased records that the views have until they are rebuilt.
+        self.kept = []
 
     def follow(self, model, tables, filled=0):
         """Notes the present definitions and rows. The fill of a new lookup has seen the arrivals before `filled`."""
@@ -67,15 +99,49 @@ class Lookups(dict):
             states = self[name].tables
             if column and states.setdefault(inf, loaded) != loaded:
                 states[model.next_number()], states[inf] = states[inf], loaded
+        self.used |= {it.lookup for it in self.values()}
+        if not self:
+            self.kept = []
+        elif self != before:
+            self.may_rebuild()
 
-    def expect(self, model, user, kind):
+    def refill(self):
+        self.clear()
+        self.kept = []
+
+    def may_rebuild(self):
+        """Band: the model does not know which views the end of a fill or of a repair rebuilds."""
+        self.kept = [replace(it, is_certain=False) for it in self.kept]
+
+    @contextlib.contextmanager
+    def erasing(self, model, key):
+        """The block erases that key in the model."""
+        before = self.records(model) if self else []
+        yield
+        left = {it.event for it in self.records(model)}
+        kept = self.kept + [it for it in before if it.event not in left]
+        self.kept = [replace(it, is_user_erased=True) if (USER, it.event.user) == key else it for it in kept]
+
+    def records(self, model):
+        """Band: a record that only a former lookup connects with an erased key may be gone."""
+        return [
+            DerivedRecord(
+                event,
+                {name: it.values(event, arrival, model) for name, it in self.items()},
+                is_certain=not is_erased_by(self.used, event, arrival, model),
+            )
+            for event, arrival in dict(model.events()).items()
+            if not is_erased_by((it.lookup for it in self.values()), event, arrival, model)
+        ]
+
+    def has_erased(self, model):
+        """Whether the views may have records that training sets lack."""
+        return bool(self.kept) or not all(it.is_certain for it in self.records(model))
+
+    def expect(self, model, user, kind, is_served):
         """By the full names of the features."""
         start = Feature("sum", WINDOW, 0).start(model.now)
-        events = {event: arrival for event, arrival in model.events() if start <= event.time < model.now}
-        bands = {"by_user__amount": Band.of_sum([[it.amount] for it in events if it.user == user])}
-        for name, recorded in self.items():
-            found = {event: recorded.values(event, arrival, model) for event, arrival in events.items()}
-            amounts = [[it.amount * (KINDS[value > 0] == kind) for value in found[it]] for it in events]
-            bands[f"by_user__{name}_value"] = Band.of_sum([found[it] for it in events if it.user == user])
-            bands[f"by_{name}__amount"] = Band.of_sum(amounts)
-        return bands
+        records = self.records(model) + self.kept * is_served
+        terms = [it.terms(user, kind) for it in records if start <= it.event.time < model.now]
+        names = [f"{name}__{feature}" for name, view in derived_views(self).items() for feature in view["features"]]
+        return {name: Band.of_sum([it[name] for it in terms if name in it]) for name in names}

@@ -4,7 +4,7 @@ Times are those of the nodes' clock, because it dates the versions.
 """
 
 import json
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 
 from ..definitions import NEVER
 from ..deployment import iso
@@ -31,10 +31,13 @@ class Order:
     def is_flawless(self, load_time):
         return self.is_dated_for(load_time) and self.customer and isinstance(self.tip, int)
 
+    def belongs_to(self, join_key, party):
+        return getattr(self, join_key) == party
+
     def counts_in(self, view, party):
         is_rejected = any(isinstance(getattr(self, it.field), str) for it in view.features.values())
         is_skipped = view.skips_cancelled and self.status == "cancelled"
-        return getattr(self, view.entity) == party and not is_rejected and not is_skipped
+        return self.belongs_to(view.entity, party) and not is_rejected and not is_skipped
 
 
 @dataclass(frozen=True)
@@ -98,6 +101,19 @@ class Orders:
             self.versions = []
         elif not self.versions:
             self.load({key: it for key, it in self.in_topic().items() if it != self.undated.get(key)}, now)
+
+    def erase(self, join_key, party):
+        """Each order of the party becomes a deletion, also in the past. So other parties lose it at once."""
+
+        def left(order):
+            return None if order and order.belongs_to(join_key, party) else order
+
+        def without(rows):
+            return replace(rows, orders={key: order for key, order in rows.orders.items() if left(order)})
+
+        self.records = [(key, left(order)) for key, order in self.records]
+        self.versions = list(map(without, self.versions))
+        self.reads = [replace(read, rows=without(read.rows)) for read in self.reads]
 
     def load(self, orders, now):
         dated = {key: order for key, order in orders.items() if order and order.is_dated_for(now)}

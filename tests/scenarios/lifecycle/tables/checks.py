@@ -89,7 +89,9 @@ def check_table_tokens(world):
 
 
 def first_loads(world):
-    """What a new cluster makes of the tables that have changed."""
+    """What a new cluster makes of the tables that have changed. It would know nothing of erasures."""
+    if world.model.erasures:
+        return {}
     tables = world.model.definitions.tables
     return {name: Loaded(tables[name]).load(world.tables.of(tables[name])) for name in sorted(world.tables.changed)}
 

@@ -1,7 +1,7 @@
 """The content of a table's file, and its bytes."""
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -27,6 +27,8 @@ class File:
     format: str = "csv"
     damage: str | None = None
     has_line_end: bool = True
+    # The keys that were erased after it was written.
+    erased: frozenset = field(default=frozenset(), compare=False)
 
     def content(self):
         rows = [{name: iso(row[name]) if name in TIMES else row[name] for name in self.columns} for row in self.rows]

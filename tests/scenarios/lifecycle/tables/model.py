@@ -69,6 +69,10 @@ class Loaded:
             return replace(loaded, refused=(table.path,) * is_refused)
         return loaded
 
+    def without(self, key):
+        rows = {slot: row for slot, row in self.rows.items() if slot[0] != key}
+        return replace(self, rows=rows, stale=self.stale.intersection(rows))
+
     def load_topic(self, records):
         rows = {}
         for key, cells in records:
@@ -131,7 +135,8 @@ class Loaded:
         for name in files:
             kept = [row for row in self.rows.values() if row.file == name]
             for row in [Row(name, it) for it in usable(self.table, good[name])] if name in good else kept:
-                slots.setdefault(self.slot(row.cells), []).append(row)
+                if row.cells[KEY] not in files[name].erased:
+                    slots.setdefault(self.slot(row.cells), []).append(row)
         ranked = {slot: sorted(rows, key=created) for slot, rows in slots.items()}
         pairs = [rows[-2:] for rows in ranked.values() if len(rows) > 1]
         has_ties = any(

@@ -3,6 +3,7 @@
 import itertools
 import os
 from collections import defaultdict
+from dataclasses import replace
 from datetime import datetime
 
 from ..definitions import DAY, HOUR
@@ -14,7 +15,7 @@ from .model import Loaded
 SUCCESS = "_SUCCESS"
 PARTS = ("part-10", "part-2")
 SUBFOLDERS = ("country=DE/", "", "country=FR/")
-# Files are dated back, because a load waits for one that has changed within the last seconds.
+# Until an erasure, files are dated back, because a load waits for one that has changed within the last seconds.
 FIRST_MODIFIED = 10**9
 # More than the past versions that a key keeps.
 ROWS_AHEAD = 70
@@ -33,6 +34,9 @@ class TableSources:
         self.replies = []
         # That of the last read.
         self.time = None
+        self.has_erasures = False
+        # The keys of all rows that were written, unless they were erased afterwards.
+        self.written_keys = set()
         self.numbers = itertools.count(100)
 
     def of(self, table):
@@ -53,10 +57,21 @@ class TableSources:
         self.loaded = {name: loaded.get(name) or self.loaded[name] for name in tables}
         self.changed = self.changed & tables.keys() | loaded.keys()
 
+    def erase(self, key):
+        self.has_erasures = True
+        self.written_keys.discard(key)
+        for files in self.files.values():
+            files.update({name: replace(file, erased=file.erased | {key}) for name, file in files.items()})
+        for records in self.records.values():
+            records[:] = [record for record in records if record[0] != key]
+        self.loaded = {name: loaded.without(key) for name, loaded in self.loaded.items()}
+        self.replies = [replace(it, values=None) if it.key == key else it for it in self.replies]
+
     # --- contents
 
     def cells(self, key, time=0):
         """Every value is new, and has the same length. The order of `made` is not that of the writes."""
+        self.written_keys.add(key)
         number = next(self.numbers) % 9000 + 1000
         values = {column: (number * 10 + at) * 1000 for at, column in enumerate("xwv")} | {"l": [number, None]}
         return {KEY: key, "ts": time, "made": FIRST_MODIFIED + number * number % 7 * HOUR} | values
@@ -135,7 +150,8 @@ class TableSources:
     def put(self, path, content):
         part = self.deployment.path("part")
         part.write_bytes(content)
-        os.utime(part, (FIRST_MODIFIED + next(self.numbers),) * 2)
+        modified = self.deployment.now() if self.has_erasures else FIRST_MODIFIED + next(self.numbers)
+        os.utime(part, (modified, modified))
         path.parent.mkdir(parents=True, exist_ok=True)
         part.replace(path)
 

@@ -119,7 +119,7 @@ def check_explain(world, turn):
 
 
 def check_explain_reply(world, turn):
-    """An earlier reply is explained with its own value. Only a flag or an erasure excuses a check that is incomplete."""
+    """An earlier reply is explained with its own value. Only a flag or an erasure excuses an incomplete check."""
     for reply, name in some(world.replies[: -len(USERS)], turn):
         views = {
             view: {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::control::{ControlDecision, ControlEntry, PartitionStart};
+use crate::erasure::{ErasureProgress, NodeErasureProgress};
 use crate::format_level::FormatLevel;
 use crate::history::{FirstBacklog, HistoryBookmark, HistoryCoverage, HistoryStarts};
 use crate::import::ImportIndex;
@@ -88,6 +89,8 @@ stored! {
     41 1 SinkDeadLetters, "dead letters of a sink";
     45 1 NodeName, "name of a node";
     60 1 CopyRecord, "record of a copy";
+    80 1 ErasureProgress, "progress of erasures";
+    81 1 NodeErasureProgress, "progress of erasures on a node";
 }
 
 impl StoredRecord for Manifest {

@@ -18,7 +18,7 @@ use featuregrid_actors::tables::TableLoader;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Span;
 
-pub use self::erasure::{ERASURE, run_erasures};
+pub use self::erasure::run_erasures;
 use self::world::{ORDERS, OrderWorld};
 use crate::loaders::{self, LoaderWorld, REPLICAS};
 use crate::report::{CheckResult, RunReport};

@@ -23,7 +23,7 @@ use thiserror::Error;
 pub use self::size::parse_ranges;
 use crate::plan::RunPlan;
 use crate::report::{InvariantViolation, RunReport};
-use crate::scenarios::{self, Scenario};
+use crate::scenarios::{self, Scenario, erasure};
 use crate::windows::golden::{self, GoldenError};
 use crate::world::{self, recording::RunRecording};
 use crate::{changes, derived, tables, truncation};
@@ -185,8 +185,8 @@ fn run_recorded<'t>(
     let run = || match &plan.scenario {
         name if name == tables::SCENARIO.name => tables::run(plan.seed, trace),
         name if name == changes::SCENARIO.name => changes::run(plan.seed, trace),
-        name if name == tables::ERASURE.name => tables::run_erasures(plan.seed, trace),
-        name if name == changes::ERASURE.name => changes::run_erasures(plan.seed, trace),
+        name if name == erasure::TABLES.name => tables::run_erasures(plan.seed, trace),
+        name if name == erasure::CHANGES.name => changes::run_erasures(plan.seed, trace),
         name if name == derived::SCENARIO.name => derived::run(plan.seed, trace),
         name if name == truncation::SCENARIO.name => truncation::run(plan.seed, trace),
         _ => world::run_recorded(plan, trace, recording),
@@ -330,7 +330,7 @@ fn mutation_median(name: &str, options: &SeedArguments) -> Result<bool, CliError
 }
 
 fn all_scenarios() -> impl Iterator<Item = Scenario> {
-    scenarios::all().into_iter().chain([tables::ERASURE, changes::ERASURE, scenarios::erasure::MIXED]).chain([
+    scenarios::all().into_iter().chain([erasure::TABLES, erasure::CHANGES, erasure::MIXED]).chain([
         tables::SCENARIO,
         changes::SCENARIO,
         derived::SCENARIO,

@@ -15,7 +15,7 @@ use featuregrid_actors::tables::TableLoader;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::Span;
 
-pub use self::erasure::{ERASURE, run_erasures};
+pub use self::erasure::run_erasures;
 use self::world::{SimTable, TableWorld};
 use crate::loaders::{self, LoaderWorld};
 use crate::report::{CheckResult, RunReport};

@@ -110,8 +110,8 @@ pub trait LoaderPorts {
     /// For a source with `row_key`, the rows with these hashes, from replicas that have reached `end`.
     fn stored_records(&self, hashes: &[KeyHash], end: Offset) -> Result<Vec<StoredRow>, LoadError>;
 
-    /// Passes on the records of the table log that were accepted when they were written. If some of them are lost, it
-    /// returns a description of that.
+    /// Passes on the records of the table log that were accepted when they were written, and are not erased. If some
+    /// of them are lost, it returns a description of that.
     fn read_log(
         &self,
         offsets: Range<Offset>,

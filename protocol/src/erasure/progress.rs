@@ -3,7 +3,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::StoredRecord;
 use crate::ids::ControlIndex;
 
 /// The steps in the object store. The owner of the first range writes it.
@@ -21,12 +20,6 @@ pub struct ErasureProgress {
     pub problems: Vec<String>,
 }
 
-impl StoredRecord for ErasureProgress {
-    const KIND: u16 = 80;
-    const VERSION: u16 = 1;
-    const NAME: &'static str = "progress of erasures";
-}
-
 /// The steps of one node, which writes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeErasureProgress {
@@ -38,10 +31,4 @@ pub struct NodeErasureProgress {
     pub cleaned: ControlIndex,
     /// Why the last attempt to clean it has failed.
     pub problem: Option<String>,
-}
-
-impl StoredRecord for NodeErasureProgress {
-    const KIND: u16 = 81;
-    const VERSION: u16 = 1;
-    const NAME: &'static str = "progress of erasures on a node";
 }

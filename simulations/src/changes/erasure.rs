@@ -4,21 +4,14 @@ use std::cell::RefCell;
 
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::erasure::{ErasureKey, ErasureRequest};
-use featuregrid_protocol::mutations::Mutation;
+use featuregrid_protocol::time::Timestamp;
+use serde_json::Value;
 
 use super::database::CUSTOMERS;
 use super::world::{DEFINITIONS, ORDERS, OrderWorld};
 use super::{change_definitions, run_phase};
 use crate::loaders::erasure::{self, LogRewrite};
 use crate::report::{CheckResult, RunReport};
-use crate::scenarios::{RunPlanBuilder, Scenario};
-
-pub const ERASURE: Scenario = Scenario {
-    name: "erasure_changes",
-    about: "customers are erased while their rows change, and all views are rebuilt",
-    mutations: &[Mutation::X8KeepsRows],
-    expand: |seed| RunPlanBuilder::new("erasure_changes", seed).finish(),
-};
 
 /// The steps before the first erasure, and after each erasure and each rebuild.
 const PHASE_STEPS: usize = 8;
@@ -51,12 +44,17 @@ fn has_key(bytes: &[u8], ErasureKey { join_key, value }: &ErasureKey) -> bool {
     String::from_utf8_lossy(bytes).contains(&format!("\"{join_key}\":{value},"))
 }
 
+fn event_time(row: &[u8]) -> Option<Timestamp> {
+    Timestamp::parse(serde_json::from_slice::<Value>(row).ok()?["ts"].as_str()?).ok()
+}
+
 impl OrderWorld {
     /// For the reference implementation, each version of the customer has always been a deletion.
     fn erase(&mut self, key: &ErasureKey, request: Box<ErasureRequest>) -> CheckResult {
         self.database.rows.retain(|_, row| !has_key(row.to_string().as_bytes(), key));
         for version in &mut self.versions.0 {
-            version.record.payload.take_if(|row| has_key(row, key));
+            let erased = version.record.payload.take_if(|row| has_key(row, key));
+            self.newest_erased = self.newest_erased.max(erased.as_deref().and_then(event_time));
         }
 
         self.catch_up();

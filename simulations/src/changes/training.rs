@@ -10,6 +10,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::value::EdgePrecision;
 
 use super::checks::AnsweredRead;
 use super::reference::{OrderVersions, ReferenceOrders};
@@ -47,10 +48,24 @@ impl OrderWorld {
             queries.push(query.view, &query.key, query.as_of, &VisibilityCutoff::Token(token));
         }
         let found = self.evaluate(queries, TrainingInput::TableLog)?;
-        served.iter().enumerate().try_for_each(|(number, AnsweredRead { query, end, reading })| {
-            self.compare(query, &found[&number], reading.evaluation_time, &reading.readings)
-                .map_err(|found| format!("offset {end}: {found}"))
+        served.iter().enumerate().try_for_each(|(number, read)| {
+            self.compare_with_served(read, &found[&number]).map_err(|found| format!("offset {}: {found}", read.end))
         })
+    }
+
+    /// A page keeps the time of a retracted row, and rounds the reads up to it. If that row is erased, training does
+    /// not know it, and has the exact value.
+    fn compare_with_served(&mut self, served: &AnsweredRead, found: &ViewReading) -> Result<(), String> {
+        let AnsweredRead { query, end, reading } = served;
+        let is_more_exact = reading.edge == EdgePrecision::Rounded && found.edge == EdgePrecision::Exact;
+        if !is_more_exact || self.newest_erased < Some(query.as_of) {
+            return self.compare(query, found, reading.evaluation_time, &reading.readings);
+        }
+        self.run.mark("rounded_by_erased_row");
+        let rows = self.versions.current(|it| it.record.offset < *end);
+        let mut reference = ReferenceOrders::new(&self.reference_plan, rows);
+        let wanted = reference.read(&self.plan.views[query.view].name, &query.key, query.as_of);
+        self.compare(query, found, query.as_of, &wanted)
     }
 
     /// The input is complete from the time `start` on.

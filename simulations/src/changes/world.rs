@@ -8,7 +8,7 @@ use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::TableSegment;
-use featuregrid_protocol::time::Span;
+use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::checks::AnsweredRead;
 use super::database::OrderDatabase;
@@ -29,6 +29,8 @@ pub(super) struct OrderWorld {
     pub(super) segments: Vec<TableSegment>,
     /// Those of the segments.
     pub(super) versions: OrderVersions,
+    /// The newest event time of an erased version.
+    pub(super) newest_erased: Option<Timestamp>,
     pub(super) replicas: [TableReplica; REPLICAS],
     /// Under the current definitions.
     pub(super) served: Vec<AnsweredRead>,
@@ -44,6 +46,7 @@ impl OrderWorld {
             database: OrderDatabase::new(SimTopic::new(seed.is_multiple_of(2))),
             segments: Vec::new(),
             versions: OrderVersions::default(),
+            newest_erased: None,
             replicas: std::array::from_fn(|_| TableReplica::new(&plan)),
             served: Vec::new(),
             parts,

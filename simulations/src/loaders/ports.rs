@@ -4,15 +4,16 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::listing::{FolderListing, SourceFile};
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::shard::{RecordQuery, StoredKey, StoredRow, TableSection};
 use featuregrid_actors::tables::{
     FileShape, LoadError, LoadMode, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState,
 };
-use featuregrid_protocol::ids::{Offset, ViewId};
+use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::table_log::{TableRecord, TableSegment};
@@ -106,7 +107,16 @@ impl<W: LoaderWorld> LoaderPorts for SimPorts<'_, W> {
     ) -> Result<Option<String>, LoadError> {
         let world = self.world.borrow();
         let segments = world.segments(self.table).iter().filter(|it| offsets.contains(&it.head.first));
-        segments.flat_map(|segment| &segment.records).cloned().try_for_each(take).map(|()| None)
+        let partition = PartitionId::of_table(world.view(self.table).source);
+        let mut decoder =
+            RecordDecoder::without_views(Arc::clone(world.plan()), partition, PartitionPosition::start(0));
+        for (place, record) in segments.flat_map(|segment| segment.records_from(segment.head.first)) {
+            let raw = RawRecord::at(place, record);
+            if !raw.is_erased() && decoder.remains(&raw).is_none() {
+                take(record.clone())?;
+            }
+        }
+        Ok(None)
     }
 
     fn schema(&self, _: &NeededSchema) -> Result<Arc<ParsedSchema>, LoadError> {

@@ -1,18 +1,31 @@
 //! Scenarios for the traces of protocol X (erasure). Those of loaders and evicted entities run in the worlds of
-//! [`tables`] and [`changes`].
+//! `tables` and `changes`.
 
 use featuregrid_protocol::mutations::Mutation;
 
 use super::{RunPlanBuilder, Scenario, backfill};
 use crate::environment::net::{MessageClass, NetRuleAction};
 use crate::plan::{RunPlan, SimFaultKind};
-use crate::{changes, tables};
 
 pub(crate) const MIXED: Scenario = Scenario {
     name: "erasure",
     about: "erasures under the faults of the random scenarios, and the three scenarios `erasure_*`",
     mutations: &[],
     expand: mixed,
+};
+
+pub(crate) const TABLES: Scenario = Scenario {
+    name: "erasure_tables",
+    about: "users are erased from tables while they are evicted, and the sources are compared again",
+    mutations: &[Mutation::X2EvictedReturns, Mutation::X5LoadsErased],
+    expand: |seed| RunPlanBuilder::new("erasure_tables", seed).finish(),
+};
+
+pub(crate) const CHANGES: Scenario = Scenario {
+    name: "erasure_changes",
+    about: "customers are erased while their rows change, and all views are rebuilt",
+    mutations: &[Mutation::X8KeepsRows],
+    expand: |seed| RunPlanBuilder::new("erasure_changes", seed).finish(),
 };
 
 pub(super) const ALL: &[Scenario] = &[Scenario {
@@ -24,7 +37,7 @@ pub(super) const ALL: &[Scenario] = &[Scenario {
 
 /// The seeds of each world are consecutive, because their parity selects the kind of a topic.
 fn mixed(seed: u64) -> RunPlan {
-    [scripted, tables::ERASURE.expand, changes::ERASURE.expand, with_faults][(seed % 4) as usize](seed / 4)
+    [scripted, TABLES.expand, CHANGES.expand, with_faults][(seed % 4) as usize](seed / 4)
 }
 
 fn scripted(seed: u64) -> RunPlan {

@@ -5,7 +5,6 @@ use std::cell::RefCell;
 use featuregrid_actors::tables::LoadMode;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};
 use featuregrid_protocol::erasure::{ErasureKey, ErasureRequest};
-use featuregrid_protocol::mutations::Mutation;
 
 use super::reference::has_user;
 use super::sources::USERS;
@@ -15,14 +14,6 @@ use crate::definitions::plan_after;
 use crate::loaders::erasure::{self, LogRewrite};
 use crate::loaders::{self, LoaderWorld};
 use crate::report::{CheckResult, RunReport};
-use crate::scenarios::{RunPlanBuilder, Scenario};
-
-pub const ERASURE: Scenario = Scenario {
-    name: "erasure_tables",
-    about: "users are erased from tables while they are evicted, and the sources are compared again",
-    mutations: &[Mutation::X2EvictedReturns, Mutation::X5LoadsErased],
-    expand: |seed| RunPlanBuilder::new("erasure_tables", seed).finish(),
-};
 
 const ERASURES: usize = 4;
 /// The steps before the first erasure, and after each.

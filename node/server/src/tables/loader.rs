@@ -244,7 +244,7 @@ impl SharedLoader {
     }
 }
 
-/// Begins at the end of the table log if there is no loader, and drops one that is interrupted.
+/// Starts at the end of the table log if there is no loader, and drops one that is interrupted.
 fn with_loader<T>(
     loader: &mut Option<TableLoader>,
     ports: &NodePorts<'_>,

@@ -1,4 +1,4 @@
-//! Copies the dead-letter file without some dead letters, while others are written to it.
+//! Rewrites the dead-letter file without some dead letters, while others are written to it.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -51,6 +51,8 @@ impl<'a> RecordHeaders<'a> {
     /// In remains in the embedded log, this and the name of a source with `row_key` name the canonical key of their
     /// row.
     pub const ERASED_ROW_PREFIX: &'static str = "featuregrid-erased-row-";
+    /// In a segment, marks a record that has had other rows for other entities before an erasure rewrote it.
+    pub const REWRITTEN: &'static str = "featuregrid-erased-rewritten";
     /// In the log of a table of files, this and the name of a column name its vector, as little-endian floats.
     pub const VECTOR_PREFIX: &'static str = "featuregrid-vector-";
 
@@ -61,9 +63,18 @@ impl<'a> RecordHeaders<'a> {
 
     /// Whether only the loader of a table may set this header in a table log.
     pub(crate) fn is_of_loader(name: &[u8]) -> bool {
-        [Self::FIRST_TIMESTAMP, Self::ROW_KEY, Self::REPLACES, Self::FILE, Self::WITHDRAWS, Self::STAGE, Self::ERASED]
-            .iter()
-            .any(|own| own.as_bytes() == name)
+        [
+            Self::FIRST_TIMESTAMP,
+            Self::ROW_KEY,
+            Self::REPLACES,
+            Self::FILE,
+            Self::WITHDRAWS,
+            Self::STAGE,
+            Self::ERASED,
+            Self::REWRITTEN,
+        ]
+        .iter()
+        .any(|own| own.as_bytes() == name)
     }
 
     /// Passes each name and value to `visit`, in order.

@@ -30,7 +30,7 @@ use crate::shard::{
 /// Instrumentation hook that wraps the application of each frame. It must call the closure once, be fast and not block.
 pub type ApplyHook = Arc<dyn Fn(&Frame, &mut dyn FnMut()) + Send + Sync>;
 
-/// Instrumentation hook that wraps each snapshot slice. It must call the closure once, be fast and not block.
+/// Wraps each slice of a snapshot or of a switch. It must call the closure once, be fast and not block.
 pub type SliceHook = Arc<dyn Fn(&mut dyn FnMut()) + Send + Sync>;
 
 /// The start arguments of a shard actor. Ranges are installed later.
@@ -133,7 +133,7 @@ impl Actor for ShardActor {
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Switch(plan, at) => {
-                let past = state.shard.switch(&plan, &at)?;
+                let past = state.shard.switch_in_slices(&plan, &at, &*state.slice_hook)?;
                 if let Some(range) = past.first() {
                     // Fail, so that the restarted shard replays the log and activates the plan at the right offsets.
                     return Err(format!(

@@ -15,7 +15,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::repair::cursor_under;
 use super::{EventLookups, LookupEvaluator};
-use crate::decode::{RawRecord, RecordDecoder};
+use crate::decode::{RawRecord, RecordDecoder, RecordHeaders};
 use crate::ownership::control::ActivationHistory;
 use crate::ports::MonotonicTime;
 use crate::schemas::NeededSchema;
@@ -124,7 +124,7 @@ impl PartitionLoader {
         }
         let RawRecord { offset, log_timestamp, admit, key, payload, .. } = *record;
         let mut headers = record.headers.to_vec();
-        headers.retain(|(name, _)| !name.starts_with(RecordLookups::HEADER));
+        headers.retain(|(name, _)| !name.starts_with(RecordLookups::HEADER) && name != RecordHeaders::REWRITTEN);
         let copy = TableRecord { key: key.map(<[u8]>::to_vec), payload: payload.map(<[u8]>::to_vec), headers };
         // A key that is looked up itself is left to the readers and to the rewriting of the segment.
         let remains =

@@ -45,7 +45,7 @@ pub trait EvictionStore: Debug + Send {
     /// An I/O error or a missing record.
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>>;
 
-    /// Copies more records to new storage, if the old one retains deleted bytes. Returns whether more remain. After
+    /// Moves more records to new storage, if the old one retains deleted bytes. Returns whether more remain. After
     /// the last slice, nothing is left of the records that were deleted before the first.
     ///
     /// # Errors
@@ -273,6 +273,16 @@ impl BoundedShard {
     /// # Errors
     /// As [`BoundedShard::enforce_limit`].
     pub fn switch(&mut self, plan: &Arc<Plan>, at: &OffsetVector) -> io::Result<Vec<RangeId>> {
+        self.switch_in_slices(plan, at, &|slice| slice())
+    }
+
+    /// Like [`Self::switch`]. `run` must call its argument, which converts one range.
+    pub(crate) fn switch_in_slices(
+        &mut self,
+        plan: &Arc<Plan>,
+        at: &OffsetVector,
+        run: &dyn Fn(&mut dyn FnMut()),
+    ) -> io::Result<Vec<RangeId>> {
         let past = self.shard.begin_switch(Arc::clone(plan), at);
         let is_older = |range: &RangeId| self.shard.index(*range).is_some_and(|index| index < plan.index);
         let ranges: Vec<RangeId> = self.shard.ranges().filter(is_older).collect();
@@ -282,7 +292,7 @@ impl BoundedShard {
                 false => self.shard.evicted_records_in(range),
             };
             self.reload(&changing)?;
-            self.shard.switch_range(range, Arc::clone(plan));
+            run(&mut || self.shard.switch_range(range, Arc::clone(plan)));
             self.enforce_limit()?;
         }
         Ok(past)

@@ -167,6 +167,7 @@ fn code_of_log(error: &LogError) -> Code {
         LogError::Refused { .. } => Code::FailedPrecondition,
         LogError::Retention { .. }
         | LogError::LostSegment { .. }
+        | LogError::Rewritten { .. }
         | LogError::DamagedSegment { .. }
         | LogError::Truncated { .. }
         | LogError::Recreated { .. }

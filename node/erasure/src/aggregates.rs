@@ -12,13 +12,39 @@ use featuregrid_actors::shard::PageOwners;
 use featuregrid_files::event_files::SharedSchemas;
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::snapshot::{FOOTER_BYTES, PartFooter, PartIndex};
+use featuregrid_protocol::snapshot::{FOOTER_BYTES, PartFooter, PartIndex, SnapshotPage};
 
 use crate::mentions::MentionSearch;
 use crate::store::{ObjectReport, PassStore};
 
 /// A few MiB.
 const BLOCKS_PER_REQUEST: usize = 128;
+
+/// The entities of the searched keys, and the others that mention one.
+#[derive(Default)]
+pub struct EntityCounts {
+    pub found: u64,
+    pub mentions: u64,
+}
+
+impl EntityCounts {
+    /// Counts each entity one time, whatever its ladders are. Its pages must be adjacent.
+    pub fn of<'p>(
+        pages: impl Iterator<Item = &'p SnapshotPage>,
+        mentions: &MentionSearch,
+        mut is_of_keys: impl FnMut(&SnapshotPage) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<Self> {
+        let mut counts = Self::default();
+        for entity in Vec::from_iter(pages).chunk_by(|one, other| one.view == other.view && one.key == other.key) {
+            if is_of_keys(entity[0])? {
+                counts.found += 1;
+            } else if entity.iter().any(|page| mentions.is_in(&page.key) || mentions.is_in(&page.bytes)) {
+                counts.mentions += 1;
+            }
+        }
+        Ok(counts)
+    }
+}
 
 pub(crate) struct AggregateSearch<'a> {
     pub(crate) mentions: MentionSearch,
@@ -63,16 +89,11 @@ impl<'a> AggregateSearch<'a> {
             for (number, block) in (first..).zip(blocks) {
                 let within = (block.stored.start - start) as usize..(block.stored.end - start) as usize;
                 let pages = index.read_block(number, bytes.get(within).unwrap_or_default())?;
-                for entity in pages.chunk_by(|one, other| one.view == other.view && one.key == other.key) {
-                    if owners.is_of_keys(index.head.range, &entity[0], |needed| schemas.get(needed))? {
-                        report.found += 1;
-                    } else if entity
-                        .iter()
-                        .any(|page| self.mentions.is_in(&page.key) || self.mentions.is_in(&page.bytes))
-                    {
-                        report.mentions += 1;
-                    }
-                }
+                let counts = EntityCounts::of(pages.iter(), &self.mentions, |page| {
+                    owners.is_of_keys(index.head.range, page, |needed| schemas.get(needed))
+                })?;
+                report.found += counts.found;
+                report.mentions += counts.mentions;
             }
         }
         Ok(report)

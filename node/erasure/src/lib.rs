@@ -27,6 +27,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+pub use self::aggregates::EntityCounts;
 pub use self::findings::ErasureFindings;
 pub use self::import_file::{ImportFileEraser, RewrittenObject};
 pub use self::mentions::MentionSearch;

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
-use featuregrid_actors::decode::RawRecord;
+use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_actors::health::{HourProfiles, ReferenceProfiles};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::{ListedObject, ObjectKey};
@@ -34,7 +34,7 @@ use crate::history_file;
 use crate::import_file::{self, ImportFileEraser};
 use crate::mentions::MentionSearch;
 use crate::parquet_file::StoredParquet;
-use crate::records::{self, RecordFinder, Replacements};
+use crate::records::{self, RecordFinder, RemainsByOffset};
 use crate::sink_objects::SinkObjects;
 use crate::store::{ObjectReport, PassStore};
 
@@ -107,7 +107,7 @@ struct RunningPass<'a> {
 /// The result for the records of one object.
 #[derive(Default)]
 struct FoundRecords {
-    replacements: Replacements,
+    replacements: RemainsByOffset,
     mentions: u64,
 }
 
@@ -130,12 +130,8 @@ impl<'a> RunningPass<'a> {
 
     /// Whether an object that begins at this offset can have a record of the keys, or must be read for mentions.
     fn is_concerned(&self, partition: PartitionId, first: Offset) -> bool {
-        let Some((source, last)) = self.plan.source(partition.source()).zip(self.plan.erasures.all().last()) else {
-            return false;
-        };
-        self.search.is_some()
-            || source.past.keys.precedes(last, partition, first, Timestamp::MIN)
-                && records::decoder(self.plan, partition).has_erasures()
+        self.plan.may_erase(partition, first, Timestamp::MIN)
+            && (self.search.is_some() || records::decoder(self.plan, partition).has_erasures())
     }
 
     /// The derived partitions that have no records of their own for an object of their parent, each with its start.
@@ -237,7 +233,7 @@ impl<'a> RunningPass<'a> {
     fn report(
         &self,
         FoundRecords { replacements, mentions }: FoundRecords,
-        encode: impl FnOnce(Replacements) -> anyhow::Result<Vec<u8>>,
+        encode: impl FnOnce(RemainsByOffset) -> anyhow::Result<Vec<u8>>,
     ) -> anyhow::Result<ObjectReport> {
         let found = replacements.len() as u64;
         let replacement = (found > 0 && self.search.is_none()).then(|| encode(replacements)).transpose()?;
@@ -280,7 +276,12 @@ impl<'a> RunningPass<'a> {
                 all.mentions += found.mentions;
                 from = until;
             }
+            let feeds_others =
+                self.plan.has_row_key(partition.source()) || self.plan.derived(partition.source()).is_some();
             self.report(all, |mut new| {
+                if feeds_others {
+                    new.values_mut().for_each(|record| record.add_header(RecordHeaders::REWRITTEN, ""));
+                }
                 let records =
                     segment.records_from(0).map(|(at, old)| new.remove(&at.offset).unwrap_or_else(|| old.clone()));
                 segment.records = records.collect();

@@ -237,6 +237,12 @@ impl Plan {
         both.filter(move |plan| plan.declares_derived(source))
     }
 
+    /// Whether it is a derived source that has no loader any more.
+    #[must_use]
+    pub fn is_removed_derived(&self, source: SourceId) -> bool {
+        self.derived(source).is_some() && self.declaring(source).next().is_none()
+    }
+
     /// The derived sources that have a loader: those in force, and those that a running backfill adds.
     pub fn loaded_derived(&self) -> impl Iterator<Item = SourceId> {
         self.source_ids().filter(|source| self.declaring(*source).next().is_some())

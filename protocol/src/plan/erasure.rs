@@ -41,6 +41,13 @@ pub struct FormerKeys {
 }
 
 impl RecordKeys {
+    /// The time of a record for [`Self::precedes`].
+    #[must_use]
+    pub fn deciding_time(partition: PartitionId, log_timestamp: Timestamp, event_time: Option<Timestamp>) -> Timestamp {
+        let logged = Some(log_timestamp).filter(|time| *time < Timestamp::MAX && !partition.is_import());
+        logged.or(event_time).unwrap_or(Timestamp::MIN)
+    }
+
     /// Whether a record is from before an erasure. `time` decides if the erasure has no offset for it.
     #[must_use]
     pub fn precedes(&self, erasure: &Erasure, partition: PartitionId, offset: Offset, time: Timestamp) -> bool {
@@ -115,6 +122,14 @@ impl Plan {
         let mut parts = view.keys.iter().zip(key::split(key));
         self.erasures.last_index() > since
             && parts.any(|((name, _), part)| self.erasures.find(name, part, &later).is_some())
+    }
+
+    /// False if a record is from after the last erasure, whatever its content is.
+    #[must_use]
+    pub fn may_erase(&self, partition: PartitionId, offset: Offset, log_timestamp: Timestamp) -> bool {
+        let time = RecordKeys::deciding_time(partition, log_timestamp, None);
+        let both = self.source(partition.source()).zip(self.erasures.all().last());
+        both.is_some_and(|(source, last)| source.past.keys.precedes(last, partition, offset, time))
     }
 
     /// Those of a source, after those of its parent.

@@ -8,25 +8,26 @@ mod schemas;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_actors::health::{HourProfiles, ReferenceProfiles};
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
-use featuregrid_protocol::codec::{StoredRecord, decode, encode_body};
+use featuregrid_protocol::codec::{StoredRecord, decode, decode_body, encode_body};
 use featuregrid_protocol::control::{ControlDecision, ControlEntry, PartitionStart};
-use featuregrid_protocol::erasure::{ErasureProgress, NodeErasureProgress};
+use featuregrid_protocol::erasure::{ErasureProgress, NodeErasureProgress, rewritten};
 use featuregrid_protocol::history::{HistoryBookmark, HistoryCoverage};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::import::ImportIndex;
 use featuregrid_protocol::lease::{Lease, NodeName};
 use featuregrid_protocol::log_ends::LogEnds;
-use featuregrid_protocol::lookups::{BlockId, DerivedCursor, FillIndex, LookupBlock, RecordLookups};
-use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::lookups::{BlockId, BlockPlace, DerivedCursor, FillIndex, LookupBlock, RecordLookups};
+use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::{KnownSchema, SubjectSchema};
 use featuregrid_protocol::snapshot::{RangeHead, SnapshotPage, read_part, unseal_pages};
 use featuregrid_protocol::store_copy::CopyRecord;
-use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, TableRecord, TableSegment};
+use featuregrid_protocol::table_log::{SegmentHead, SourcePosition, TableLedger, TableRecord, TableSegment};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::topics::KnownTopic;
 use featuregrid_protocol::varint::{ByteReader, put};
@@ -111,6 +112,8 @@ fn lookups(plain: &[u8]) {
     drop(RecordLookups::decode(plain));
     let Ok(packed) = zstd::bulk::compress(plain, 1) else { return };
     drop(LookupBlock::decode(BlockId::of(&packed), &packed));
+    let block = rewritten::seal([&packed, plain].concat(), 0);
+    drop((LookupBlock::decode(BlockId(0), &block), BlockPlace::of_block(&block)));
     let mut head = SegmentHead::default();
     head.cursor.position = SourcePosition::Parent(DerivedCursor::default());
     let Ok(head) = encode_body(&(head, crc32c::crc32c(&packed)), "head") else { return };
@@ -143,6 +146,17 @@ fn records(body: &[u8]) {
     record::<ReferenceProfiles>(body);
     drop(TableSegment::decode(body));
     drop(TableRecord::take(&mut ByteReader(body)));
+    drop(decode_body::<TableLedger>(body, "ledger"));
+    erasure_marks(body);
+}
+
+/// Reads `bytes` as a rewritten file, as the name of a part, and as the times in remains.
+fn erasure_marks(bytes: &[u8]) {
+    _ = BlockPlace::of_block(bytes);
+    _ = SnapshotPart::erasure_in(&String::from_utf8_lossy(bytes));
+    let mut remains = TableRecord::default();
+    remains.add_header(RecordHeaders::ERASED, bytes);
+    _ = RawRecord::from(&remains).erased_times();
 }
 
 fn record<T: StoredRecord>(body: &[u8]) {

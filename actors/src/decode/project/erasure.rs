@@ -146,7 +146,13 @@ impl ErasureFilter {
             let faults = &mut FieldFaults::default();
             encode_key(&key.part, &key.inputs, &mut RecordCells::new(&key.inputs, faults), &event, &mut self.buffer)
                 .ok()?;
-            plan.erasures.find(&key.named.join_key, key::split(&self.buffer).next()?, &key.erasures)
+            let value = key::split(&self.buffer).next()?;
+            // With `reading: 1`, a column of whole floats gives integers only if a view has it as its key.
+            let is_float =
+                matches!(key.named.value, JoinKey::Field(slot) if matches!(event.fields[slot], DecodedField::Float(_)));
+            let spellings = [value].into_iter().chain(value.strip_suffix(b".0").filter(|_| is_float));
+            let found = spellings.filter_map(|value| plan.erasures.find(&key.named.join_key, value, &key.erasures));
+            found.max_by_key(|erasure| erasure.index)
         });
         found.max_by_key(|erasure| erasure.index)
     }

@@ -11,7 +11,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::RECORD_ROWS_MAX;
 use featuregrid_protocol::lookups::{LookupValue, RecordLookups};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, RecordKeys};
 use featuregrid_protocol::table_log::{TableRecord, TimeRange};
 use featuregrid_protocol::time::Timestamp;
 
@@ -54,6 +54,13 @@ impl RawRecord<'_> {
     #[must_use]
     pub fn is_erased(&self) -> bool {
         self.payload.is_none() && self.leader_epoch.is_none() && self.headers.last(RecordHeaders::ERASED).is_some()
+    }
+
+    /// Whether it has [`RecordHeaders::REWRITTEN`], and so must feed no replica (trace X10).
+    #[must_use]
+    #[inline]
+    pub fn is_rewritten(&self) -> bool {
+        self.leader_epoch.is_none() && self.headers.last(RecordHeaders::REWRITTEN).is_some()
     }
 
     /// The record with another content at its place.
@@ -177,23 +184,14 @@ impl RecordDecoder {
         survey.is_erased.then(|| survey.remains())
     }
 
-    /// The time that decides for a record for which an erasure has no offset.
-    fn age(&self, log_timestamp: Timestamp, event_time: Option<Timestamp>) -> Timestamp {
-        let logged = Some(log_timestamp).filter(|time| *time < Timestamp::MAX && !self.partition.is_import());
-        logged.or(event_time).unwrap_or(Timestamp::MIN)
-    }
-
     fn precedes(&self, erasure: &Erasure, event: &ParsedRecord<'_>) -> bool {
-        let age = self.age(event.log_timestamp, event.event_time);
+        let age = RecordKeys::deciding_time(self.partition, event.log_timestamp, event.event_time);
         self.source_plan().past.keys.precedes(erasure, self.partition, event.offset, age)
     }
 
     /// Spares the records after the last erasure all further work.
     fn may_be_erased(&self, offset: Offset, log_timestamp: Timestamp) -> bool {
-        let precedes = |last: &Arc<Erasure>| {
-            self.source_plan().past.keys.precedes(last, self.partition, offset, self.age(log_timestamp, None))
-        };
-        self.has_erasures() && self.skips_erased && self.plan.erasures.all().last().is_some_and(precedes)
+        self.has_erasures() && self.skips_erased && self.plan.may_erase(self.partition, offset, log_timestamp)
     }
 
     /// Unlike the classification, it also reads a record that is too large or has no time.

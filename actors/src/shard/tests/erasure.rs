@@ -1,5 +1,6 @@
 //! Checks that an erased entity returns by no way: older rows, older parts, or the eviction store.
 
+use std::cell::Cell;
 use std::iter::once;
 use std::sync::Arc;
 
@@ -151,4 +152,17 @@ fn scan_from_before_the_switch_keeps_its_state_and_delays_the_cleanup() {
     assert_eq!(rig.clean(), CleanupProgress::Waiting);
     assert_eq!(rig.pages(), ErasureRig::at(USERS).pages());
     assert_eq!(rig.clean(), CleanupProgress::Done);
+}
+
+#[test]
+fn switch_shows_progress_for_each_range() {
+    let ErasureRig { old, new, .. } = ErasureRig::at(USERS);
+    let mut bounded = BoundedShard::new(shard(&old, 4).0, None);
+    let slices = Cell::new(0);
+    let count = |slice: &mut dyn FnMut()| {
+        slice();
+        slices.set(slices.get() + 1);
+    };
+    assert!(bounded.switch_in_slices(&new, &far(), &count).unwrap().is_empty());
+    assert_eq!(slices.get(), 4);
 }

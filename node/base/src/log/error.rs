@@ -36,6 +36,11 @@ pub enum LogError {
         /// Where the next segment begins.
         earliest: Offset,
     },
+    /// A replica needs a record as it was before an erasure. The partition halts; its state is intact up to there.
+    #[error(
+        "{partition}: offset {offset} is needed, but an erasure has rewritten it; restart this node, which then restores newer snapshots"
+    )]
+    Rewritten { partition: PartitionId, offset: Offset },
     /// A segment of a table log does not decode. It is read again, because it may be restored.
     #[error("{object}: {why}; {RESTORE_HELP}")]
     DamagedSegment { object: String, why: String },
@@ -108,6 +113,7 @@ impl LogError {
         match self {
             Self::Retention { partition, .. }
             | Self::LostSegment { partition, .. }
+            | Self::Rewritten { partition, .. }
             | Self::Truncated { partition, .. }
             | Self::Replaced { partition, .. }
             | Self::Recreated { partition, .. } => Some(*partition),

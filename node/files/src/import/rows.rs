@@ -231,6 +231,8 @@ impl RecordVisitor for TrialDecoder<'_> {
         let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
         self.schemas.prepare(&mut self.decoder, record, &raw)?;
         let outcome = self.decoder.record_and_inspect(&raw, |event| self.times.extend(event.event_time));
+        // A copy of an event history has remains, which are stored like those that the node makes.
+        self.times.extend(self.decoder.erased_times().map(|times| times.newest));
         self.judge(&raw, outcome, row);
         Ok(())
     }

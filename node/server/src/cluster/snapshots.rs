@@ -27,6 +27,7 @@ use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_base::{background, clock};
 use featuregrid_protocol::limits::SNAPSHOT_SCANS_MAX;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
+use featuregrid_protocol::position::all_offsets;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
@@ -37,6 +38,7 @@ use self::pending_uploads::PendingUploads;
 use super::ownership::{OwnershipHandle, SnapshotCommitError};
 use crate::machine::affordable;
 use crate::routing::ReadRouter;
+use crate::state::progress::IngestProgress;
 
 /// How late a snapshot may begin.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -130,6 +132,7 @@ impl SnapshotCounters {
 #[derive(Clone)]
 struct SnapshotContext {
     router: Arc<ReadRouter>,
+    progress: Arc<IngestProgress>,
     ownership: OwnershipHandle,
     applied: AppliedRecordsFn,
     scheduler: Arc<Mutex<SnapshotScheduler>>,
@@ -157,12 +160,14 @@ impl SnapshotTask {
     #[must_use]
     pub fn start(
         router: Arc<ReadRouter>,
+        progress: Arc<IngestProgress>,
         ownership: OwnershipHandle,
         interval: Span,
         applied: AppliedRecordsFn,
     ) -> Self {
         let context = SnapshotContext {
             router,
+            progress,
             ownership,
             applied,
             scheduler: Arc::new(Mutex::new(SnapshotScheduler::new(interval, SNAPSHOT_RECORDS))),
@@ -264,11 +269,16 @@ impl SnapshotContext {
         if may_idle && changed.is_some_and(|changed| !changed.has_rows) {
             return Ok(AttemptOutcome::Idle);
         }
-        let scanned = shard
+        let mut scanned = shard
             .scan(range, SnapshotScope::next(&manifest, &plan))
             .await
             .map_err(|_| SnapshotAttemptError::ShardRestarting)?
             .ok_or(SnapshotAttemptError::ShardRestarting)?;
+        // A shard has no position in an empty partition, which may begin at any offset.
+        if let Some(plan) = self.router.plans.history().plan(scanned.head().index) {
+            scanned.erasure =
+                plan.erasures.last_passed(&self.progress.with_starts(all_offsets(&scanned.head().positions)));
+        }
         let is_delta = scanned.head().since.is_some();
         // An upper bound: length prefixes enlarge pages and ids before compression.
         let ids: usize = scanned.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();

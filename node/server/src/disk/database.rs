@@ -14,6 +14,8 @@ use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use parking_lot::Mutex;
 use redb::{Builder, Database, WriteTransaction};
 
+use self::replace::PendingRename;
+
 /// An opening verifies the whole file, so the pause before the next one is this many times as long.
 const PAUSE_FACTOR: u32 = 4;
 const HELP: &str = "free space on its disk, or repair it; the next write then continues";
@@ -26,7 +28,7 @@ pub(crate) struct DatabaseFile {
     cache_bytes: usize,
     state: Mutex<FileState>,
     /// Held during a write, and while a copy takes the place of the file.
-    writing: Mutex<()>,
+    writing: Mutex<PendingRename>,
     /// Held while a copy is made.
     replacing: Mutex<()>,
     obstacle: ObstacleReporter,
@@ -79,7 +81,8 @@ impl DatabaseFile {
 
     /// Like [`Self::read`]. A success ends the obstacle.
     pub(crate) fn write<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
-        let _writing = self.writing.lock();
+        let mut writing = self.writing.lock();
+        writing.sync()?;
         self.read(act).inspect(|_| self.obstacle.clear())
     }
 

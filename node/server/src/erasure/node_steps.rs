@@ -55,10 +55,7 @@ async fn passed(services: &NodeServices) -> Option<ControlIndex> {
     if !view.is_restored() || is_restoring || positions.len() < fed.len() {
         return None;
     }
-    // A partition is at its start offset until its first frame.
-    let mut reached =
-        OffsetVector(progress.partitions().into_iter().map(|it| (it, progress.start_offset(it))).collect());
-    reached.raise(&offsets(&common(positions.values())));
+    let reached = progress.with_starts(offsets(&common(positions.values())));
     Some(if positions.is_empty() { plan.erasures.last_index() } else { plan.erasures.last_passed(&reached) })
 }
 

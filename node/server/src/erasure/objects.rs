@@ -18,6 +18,7 @@ use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::sinks::SinkPositions;
 
+use crate::history::{EventHistoryError, HistoryChain};
 use crate::past::read_in_background;
 use crate::services::NodeServices;
 
@@ -50,14 +51,30 @@ async fn check_history(services: &NodeServices, plan: &Plan, erasure: &Erasure) 
     for (partition, end) in ends(services, erasure) {
         let id = partition.source();
         let Some(source) = plan.source(id).filter(|_| services.has_history || plan.needs_history(id)) else { continue };
-        let is_removed = source.derived.is_some() && plan.declaring(id).next().is_none();
-        if !is_removed && coverage.sources.get(&source.name).is_none_or(|written| written.end(partition.number()) < end)
-        {
+        let written = if plan.is_removed_derived(id) {
+            chain_end(services, &source.name, partition).await.map_err(ClassifiedError::unavailable)?
+        } else {
+            coverage.sources.get(&source.name).map(|written| written.end(partition.number()))
+        };
+        if written < Some(end) {
             let name = plan.partition_name(partition);
             return Err(ClassifiedError::unavailable(format!("waiting for the event history of {name}")));
         }
     }
     Ok(())
+}
+
+/// For a source that the coverage no longer follows.
+async fn chain_end(
+    services: &NodeServices,
+    source: &str,
+    partition: PartitionId,
+) -> Result<Option<Offset>, EventHistoryError> {
+    let Some(mut chain) = HistoryChain::find(Arc::clone(&services.objects), source, partition).await? else {
+        return Ok(None);
+    };
+    chain.follow().await?;
+    Ok(Some(chain.end().next))
 }
 
 async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) -> Result<(), ClassifiedError> {

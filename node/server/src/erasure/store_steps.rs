@@ -72,6 +72,8 @@ pub(super) async fn rewrite_objects(services: &NodeServices, mut states: watch::
 #[derive(Default)]
 struct ObjectSteps {
     archived: ControlIndex,
+    /// It stays until it is archived, because a sink may always be behind the latest erasure.
+    awaited: Option<Arc<Erasure>>,
     obstacle: Option<String>,
     /// Each makes small files, and the obstacle may be a sink that is down for days.
     flushes: ErasureRetries,
@@ -81,9 +83,14 @@ struct ObjectSteps {
 }
 
 impl ObjectSteps {
+    fn next_to_archive(&mut self, durable: Option<Arc<Erasure>>) -> Option<Arc<Erasure>> {
+        self.awaited = self.awaited.take().into_iter().chain(durable).find(|erasure| erasure.index > self.archived);
+        self.awaited.clone()
+    }
+
     async fn follow_archives(&mut self, services: &NodeServices) {
         self.obstacle = None;
-        let Some(erasure) = last_durable(services).filter(|erasure| erasure.index > self.archived) else { return };
+        let Some(erasure) = self.next_to_archive(last_durable(services)) else { return };
         self.obstacle = objects::obstacle(services, &erasure).await;
         let now = clock::monotonic();
         if self.obstacle.is_none() {
@@ -144,4 +151,25 @@ async fn passed_by_manifests(services: &NodeServices, limit: ControlIndex) -> Op
         let manifest: Manifest = codec::decode(stored.get(key)?).ok()?;
         Some(passed_by_parts(manifest.parts.iter().map(|part| ObjectKey::of_part(&manifest, part)), least))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::erasure::ErasureRequest;
+    use featuregrid_protocol::position::OffsetVector;
+
+    use super::*;
+
+    #[test]
+    fn later_erasures_do_not_delay_the_awaited_one() {
+        let mut steps = ObjectSteps::default();
+        let awaited = [[0, 1], [0, 2], [1, 3], [3, 3]].map(|indexes| {
+            let [archived, index] = indexes.map(ControlIndex);
+            let durable =
+                Erasure { index, request: ErasureRequest::default(), at: OffsetVector::default(), sources: 0 };
+            steps.archived = archived;
+            steps.next_to_archive(Some(Arc::new(durable))).map(|erasure| erasure.index.0)
+        });
+        assert_eq!(awaited, [Some(1), Some(1), Some(3), None]);
+    }
 }

@@ -16,11 +16,8 @@ use crate::state::progress::IngestProgress;
 ///
 /// Its time is that of the newest sample of log ends that the files cover. A sample reads the clock before the ends; in
 /// the other order, the time would cover a record that was appended in between.
-pub(super) fn measure(plan: &Plan, progress: &IngestProgress, mut written: OffsetVector) -> HistoryCoverage {
-    let starts = progress.partitions().into_iter().map(|partition| (partition, progress.start_offset(partition)));
-    for (partition, start) in starts {
-        written.0.entry(partition).or_insert(start);
-    }
+pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVector) -> HistoryCoverage {
+    let written = progress.with_starts(written);
     let now = clock::wall();
     let sources = (0..).map(SourceId).zip(&plan.sources).filter_map(|(id, source)| {
         let ends = written.0.iter().filter(|(partition, _)| partition.source() == id);
@@ -29,8 +26,7 @@ pub(super) fn measure(plan: &Plan, progress: &IngestProgress, mut written: Offse
             ends: ends.map(|(partition, end)| (partition.number(), *end)).collect(),
         };
         // The partitions of a new source may not have been found yet.
-        let is_removed = source.derived.is_some() && plan.declaring(id).next().is_none();
-        (!coverage.ends.is_empty() && !is_removed).then(|| (source.name.clone(), coverage))
+        (!coverage.ends.is_empty() && !plan.is_removed_derived(id)).then(|| (source.name.clone(), coverage))
     });
     HistoryCoverage { sources: sources.collect() }
 }

@@ -22,7 +22,6 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryFileName, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
-use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RecordFingerprint};
 use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
@@ -165,7 +164,6 @@ impl HistoryWriter {
         let runtime = Handle::current();
         let thread = tasks::spawn_thread(TaskKind::History, move |cancellation| {
             let writer = WriterThread {
-                plan_at_start: own_context.plans.latest(),
                 context: Arc::clone(&own_context),
                 settings,
                 visibility: Arc::clone(&visibility),
@@ -242,8 +240,6 @@ async fn sample_visibility(context: Arc<HistoryContext>, visibility: VisibilityB
 }
 
 struct WriterThread<'a> {
-    /// Its erasures may have been completed while the history was off. Later ones wait for the writer.
-    plan_at_start: Arc<Plan>,
     context: Arc<HistoryContext>,
     settings: HistorySettings,
     visibility: VisibilityByPartition,
@@ -454,7 +450,8 @@ impl WriterThread<'_> {
         let plans = plans.history();
         let plan = plans.plan_at(partition, from.next);
         let mut draft = HistoryFileBuilder::new(plan, partition, from, memory::share(64, HISTORY_FILE_BYTES))?;
-        draft.apply_erasures(&self.plan_at_start);
+        // An erasure may have been completed while the source had no history.
+        draft.apply_erasures(&plans.latest().plan);
         let PartitionBounds { earliest, .. } = log.bounds(partition)?;
         if earliest > from.next {
             let PartitionPosition { next, max, .. } = self.resume_position(partition, from.next, earliest)?;

@@ -100,6 +100,7 @@ impl ActiveReplays {
         self.close(partition, id);
         match error {
             LogError::Retention { earliest, .. } => self.lost.push((partition, id, Err(*earliest))),
+            LogError::Rewritten { offset, .. } => self.lost.push((partition, id, Err(offset + 1))),
             _ => context.progress.halt(partition, &error.to_string()),
         }
     }
@@ -113,7 +114,7 @@ impl Replay {
             consumer.assign_positions((!schema_wait.is_waiting()).then(|| (partition, decoder.position())));
         }
         // The same thread reads the live log, and waits there.
-        consumer.poll(Duration::ZERO, &mut |event| decode_until(&context.schemas, decoder, until, event))?;
+        consumer.poll_originals(Duration::ZERO, &mut |event| decode_until(&context.schemas, decoder, until, event))?;
         context.metrics.unverified_starts.inc_by(consumer.take_unverified());
         decoder.cut();
         ready.extend(decoder.take());

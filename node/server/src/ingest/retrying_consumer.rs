@@ -87,6 +87,24 @@ impl RetryingConsumer {
         Ok(())
     }
 
+    /// Like [`Self::poll`], for replicas: it fails before a record that an erasure has rewritten (trace X10). The other
+    /// partitions must then be assigned again.
+    pub(crate) fn poll_originals(
+        &mut self,
+        wait: Duration,
+        sink: &mut impl FnMut(LogEvent<'_>),
+    ) -> Result<(), LogError> {
+        let mut delivered = Ok(());
+        self.poll(wait, &mut |event| match &event {
+            _ if delivered.is_err() => {}
+            LogEvent::Record(partition, record) if record.is_rewritten() => {
+                delivered = Err(LogError::Rewritten { partition: *partition, offset: record.offset });
+            }
+            _ => sink(event),
+        })?;
+        delivered
+    }
+
     fn try_poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
         let consumer = match &mut self.consumer {
             Some(consumer) => consumer,

@@ -353,7 +353,8 @@ impl IngestWorker {
         let mut newest = Timestamp::MAX;
         let mut replayed = 0;
         let mut records = 0;
-        let polled = self.consumer.poll(if parks { Duration::ZERO } else { wait }, &mut |event| match event {
+        let timeout = if parks { Duration::ZERO } else { wait };
+        let polled = self.consumer.poll_originals(timeout, &mut |event| match event {
             LogEvent::Record(partition, record) => {
                 records += 1;
                 let Some(state) = feeds.get_mut(&partition).filter(|state| !state.halted) else { return };

@@ -17,11 +17,13 @@ pub(super) struct ShardObserver {
     metrics: Arc<NodeMetrics>,
     /// Frames that were applied, counted once in each shard.
     pub(super) frames: AtomicU64,
+    /// They show progress during a long switch, when no frame moves.
+    slices: AtomicU64,
 }
 
 impl ShardObserver {
     pub(super) fn new(metrics: Arc<NodeMetrics>) -> Self {
-        Self { metrics, frames: AtomicU64::new(0) }
+        Self { metrics, frames: AtomicU64::new(0), slices: AtomicU64::new(0) }
     }
 }
 
@@ -42,12 +44,13 @@ pub(super) fn fold_hook(observer: &Arc<ShardObserver>) -> ApplyHook {
     })
 }
 
-/// The hook that times each snapshot slice, during which the shard's other messages wait.
+/// The hook that times each slice of a snapshot or of a switch, during which the shard's other messages wait.
 pub(super) fn slice_hook(observer: &Arc<ShardObserver>) -> SliceHook {
     let observer = Arc::clone(observer);
     Arc::new(move |slice: &mut dyn FnMut()| {
         let begin = clock::monotonic();
         slice();
+        observer.slices.fetch_add(1, Ordering::Relaxed);
         observer.metrics.record_stage(PipelineStage::Snapshot, clock::monotonic() - begin);
     })
 }
@@ -63,8 +66,8 @@ pub(super) fn liveness_check(
     let observer = Arc::clone(observer);
     let seen = AtomicU64::new(0);
     Box::new(move || {
-        let frames = observer.frames.load(Ordering::Relaxed);
-        let moved = seen.swap(frames, Ordering::Relaxed) != frames;
+        let steps = observer.frames.load(Ordering::Relaxed) + observer.slices.load(Ordering::Relaxed);
+        let moved = seen.swap(steps, Ordering::Relaxed) != steps;
         // Readers cannot make progress until every range is restored and the log has answered.
         let reads = progress.take_iterated() || !router.replicas().view().has_started || !progress.rebuild.has_begun();
         (reads, moved || router.handles().iter().all(ShardHandle::is_idle))

@@ -426,5 +426,11 @@ fn start_log_end_writer(services: &NodeServices) -> TaskHandle {
 fn start_snapshots(interval: Span, services: &NodeServices) -> SnapshotTask {
     let visible = Arc::clone(&services.visible);
     let applied = Arc::new(move || visible.records());
-    SnapshotTask::start(Arc::clone(&services.router), services.ownership.clone(), interval, applied)
+    SnapshotTask::start(
+        Arc::clone(&services.router),
+        Arc::clone(&services.progress),
+        services.ownership.clone(),
+        interval,
+        applied,
+    )
 }

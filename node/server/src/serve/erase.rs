@@ -57,15 +57,13 @@ pub(super) async fn erase(
     if request.dry_run {
         return Ok(response);
     }
-    let index = activate(node, &keys, deadline).await.map_err(|error| match error {
-        AttemptError::NotErased(error) => error.context("the keys were not erased"),
-        AttemptError::Undecided(why) => ClassifiedError::timed_out(format!(
-            "it is not known whether the keys were erased: {why}; check `featuregrid members`, then erase them again"
-        )),
-    })?;
-    crash::at(CrashPoint::AfterErasureDecision);
+    let mut index = erase_once(node, &keys, deadline).await?;
+    let incomplete =
+        |error: ClassifiedError| error.context("a loader may have brought back erased rows; erase the keys again");
+    while has_broken_hold(node, index).await.map_err(incomplete)? {
+        index = erase_once(node, &keys, deadline).await.map_err(incomplete)?;
+    }
     tracing::info!(%index, keys = response.keys, "keys are erased");
-    await_switch(node, index, deadline).await?;
     if sources.iter().any(|source| source.row_key().is_some()) {
         await_deletions(node, index, deadline.min(Instant::now() + DELETIONS_TIMEOUT)).await;
     }
@@ -100,6 +98,33 @@ fn check(plan: &Plan, keys: &[ErasureKey]) -> Result<CheckedKeys, ClassifiedErro
         ));
     }
     Ok(checked)
+}
+
+async fn erase_once(node: &Node, keys: &[ErasureKey], deadline: Instant) -> Result<ControlIndex, ClassifiedError> {
+    let index = activate(node, keys, deadline).await.map_err(|error| match error {
+        AttemptError::NotErased(error) => error.context("the keys were not erased"),
+        AttemptError::Undecided(why) => ClassifiedError::timed_out(format!(
+            "it is not known whether the keys were erased: {why}; check `featuregrid members`, then erase them again"
+        )),
+    })?;
+    crash::at(CrashPoint::AfterErasureDecision);
+    await_switch(node, index, deadline).await?;
+    Ok(index)
+}
+
+/// Whether a loader has appended behind the activation offsets without knowing the erasure. A hold ends with its node.
+async fn has_broken_hold(node: &Node, index: ControlIndex) -> Result<bool, ClassifiedError> {
+    let history = node.plans.wait_for(index).await;
+    let Some(erasure) = history.plan(index).and_then(|plan| plan.erasures.all().last()) else { return Ok(false) };
+    for (table, held) in &erasure.request.tables {
+        let log = node.table_logs.of(*table);
+        if log.refresh().await?.end > held.log_end
+            && log.segment_with(held.log_end).await?.is_none_or(|next| next.head.cursor.ledger.last_erasure < index)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn activate(node: &Node, keys: &[ErasureKey], deadline: Instant) -> Result<ControlIndex, AttemptError> {

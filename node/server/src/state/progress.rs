@@ -137,6 +137,15 @@ impl IngestProgress {
         self.of(partition).map_or(0, |progress| progress.start_offset)
     }
 
+    /// Adds the partitions that have had no frame yet, at their start offsets.
+    #[must_use]
+    pub fn with_starts(&self, mut offsets: OffsetVector) -> OffsetVector {
+        for partition in self.partitions() {
+            offsets.0.entry(partition).or_insert_with(|| self.start_offset(partition));
+        }
+        offsets
+    }
+
     /// The partition's position before its first frame.
     #[must_use]
     pub fn start_position(&self, partition: PartitionId) -> PartitionPosition {
@@ -165,7 +174,7 @@ impl IngestProgress {
     /// Like [`Self::record_log_ends`]. A derived source is as stale as it is behind its parent (PROTOCOLS L R9).
     pub fn record_ends_under(&self, plan: &Plan, LogEndSample { at, mut ends }: LogEndSample) {
         ends.0.extend(self.unreachable_ends());
-        ends.0.retain(|it, _| plan.derived(it.source()).is_none() || plan.declaring(it.source()).next().is_some());
+        ends.0.retain(|it, _| !plan.is_removed_derived(it.source()));
         self.record_log_ends(LogEndSample { at, ends: plan.with_derived_ends(ends) });
     }
 

@@ -134,7 +134,7 @@ pub const STAGE: MetricDescriptor = seconds(
     &["stage"],
     "Time of one batch in a stage: queue (append to the log until poll), decode, route (frames to all shards), \
      fold (consecutive frames in one shard), visible (from the start of the hand-over until reads see the frame), \
-     read (shards answer), snapshot (one slice in one shard), activate (evicted entities of a batch are read from disk)",
+     read (shards answer), snapshot (one slice, also of a switch), activate (evicted entities are read from disk)",
 );
 /// Reads.
 pub const READ: MetricDescriptor = seconds(

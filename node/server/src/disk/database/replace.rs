@@ -17,6 +17,18 @@ const SHORT_PASS_BYTES: usize = 1 << 20;
 /// Writers may be as fast as the copy.
 const PASSES_MAX: usize = 16;
 
+/// The folder of a rename that a power loss may still undo, with all later writes.
+#[derive(Debug, Default)]
+pub(super) struct PendingRename(Option<File>);
+
+impl PendingRename {
+    pub(super) fn sync(&mut self) -> io::Result<()> {
+        self.0.iter().try_for_each(File::sync_all)?;
+        self.0 = None;
+        Ok(())
+    }
+}
+
 impl DatabaseFile {
     /// `copy` gets the old and the new database. It commits to the new one what has changed since its last call, and
     /// returns the size of that. Writers wait during its last call. A crash leaves one of the two files, whole.
@@ -47,15 +59,36 @@ impl DatabaseFile {
                 break;
             }
         }
-        let writing = self.writing.lock();
+        let mut writing = self.writing.lock();
         let old = self.database()?;
         copy(&old, &new)?;
         crash::at(CrashPoint::DuringErasureCleanup);
         std::fs::rename(path, &self.path)?;
         *self.state.lock() = FileState::Open(Arc::new(new), Instant::now());
-        folder.sync_all()?;
+        *writing = PendingRename(Some(folder));
+        writing.sync()?;
         // Before the old file is closed, which frees its blocks.
         drop(writing);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::OwnedFd;
+
+    use super::*;
+
+    #[test]
+    fn no_write_succeeds_before_the_rename_is_durable() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = DatabaseFile::open(&folder.path().join("file.redb"), 1 << 20).unwrap();
+        let writes_with = |folder: File| {
+            *file.writing.lock() = PendingRename(Some(folder));
+            [(); 2].map(|()| file.write(|_| Ok(())).is_ok())
+        };
+        // A pipe cannot be synced.
+        assert_eq!(writes_with(OwnedFd::from(io::pipe().unwrap().0).into()), [false; 2]);
+        assert_eq!(writes_with(File::open(folder.path()).unwrap()), [true; 2]);
     }
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 use anyhow::{Context as _, ensure};
 use featuregrid_actors::shard::{PageOwners, RangeSnapshot};
 use featuregrid_base::background;
-use featuregrid_erasure::{ErasureFindings, MentionSearch};
+use featuregrid_erasure::{EntityCounts, ErasureFindings, MentionSearch};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::ids::SourceId;
@@ -83,7 +83,6 @@ impl<'a> LocalSearch<'a> {
         }
     }
 
-    /// Counts each entity one time, whatever its ladders are. Its pages must be adjacent.
     fn count_pages<'p>(
         &mut self,
         what: &str,
@@ -92,10 +91,11 @@ impl<'a> LocalSearch<'a> {
         pages: impl Iterator<Item = &'p SnapshotPage>,
     ) -> anyhow::Result<()> {
         check(self.is_cancelled)?;
-        for entity in Vec::from_iter(pages).chunk_by(|one, other| one.view == other.view && one.key == other.key) {
-            let is_found = owners.is_of_keys(range, entity[0], |needed| self.schemas.get(needed))?;
-            self.count(what, is_found, |it| entity.iter().any(|page| it.is_in(&page.key) || it.is_in(&page.bytes)));
-        }
+        let counts = EntityCounts::of(pages, &self.mentions, |page| {
+            owners.is_of_keys(range, page, |needed| self.schemas.get(needed))
+        })?;
+        self.findings.add_found(self.local.place(what), counts.found);
+        self.findings.add_mentions(self.local.place(what), counts.mentions);
         Ok(())
     }
 

@@ -12,7 +12,6 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::table_log::TableRecord;
-use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
@@ -69,9 +68,7 @@ impl DeadLetterEraser {
 }
 
 fn may_be_erased(plan: &Plan, &DeadLetter { partition, offset, timestamp, .. }: &DeadLetter) -> bool {
-    let time = if timestamp == Timestamp::MAX { Timestamp::MIN } else { timestamp };
-    let both = plan.source(partition.source()).zip(plan.erasures.all().last());
-    both.is_some_and(|(source, last)| source.past.keys.precedes(last, partition, offset, time))
+    plan.may_erase(partition, offset, timestamp)
 }
 
 /// Writes no erased dead letter. A reader decodes each record under the plan of its offset, which lacks later erasures.

@@ -73,6 +73,8 @@ impl IngestWorker {
         }
         self.pause(PauseReason::Shard(at), true);
         let done = loop {
+            // The progress of the shards decides on the lease meanwhile.
+            self.context.progress.mark_iteration();
             if let Some(done) = self.try_for(STOP_CHECK_INTERVAL, handle, share) {
                 break done;
             }

@@ -40,6 +40,12 @@ pub(super) async fn have_overtaken(
         return Ok(false);
     }
     let Some(now) = read_control_log(source).await? else { return Ok(false) };
-    let passed = |manifest: &Manifest| now.log.served().erasures.last_passed(&offsets(&manifest.positions));
+    // An empty partition has no position, whatever its offset in an erasure is.
+    let read = BTreeSet::from_iter(now.log.current(&now.manifests).flat_map(|manifest| manifest.positions.keys()));
+    let passed = |manifest: &Manifest| {
+        let reached = offsets(&manifest.positions);
+        let mut erasures = now.log.served().erasures.all().iter();
+        erasures.rposition(|erasure| read.iter().all(|it| reached.get(**it) >= erasure.at.get(**it)))
+    };
     Ok(now.log.current(&now.manifests).map(passed).min() > copied.iter().map(passed).min())
 }

@@ -14,7 +14,7 @@ use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::table_log::TableRecord;
 
 use crate::parquet_file::StoredParquet;
-use crate::records::Replacements;
+use crate::records::RemainsByOffset;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ColumnRole {
@@ -37,7 +37,7 @@ impl ColumnRole {
 }
 
 /// A replacement with a payload differs only in its headers.
-pub(crate) fn rewrite(content: Bytes, replacements: &Replacements) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn rewrite(content: Bytes, replacements: &RemainsByOffset) -> anyhow::Result<Vec<u8>> {
     let file = StoredParquet::open(content)?;
     let schema = Arc::new(with_room_for_remains(&file.schema));
     let mut writer = file.writer(Arc::clone(&schema), history_format::properties()?)?;

@@ -8,7 +8,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportTable;
 use featuregrid_protocol::plan::Plan;
 
-use crate::records::{RecordFinder, Replacements};
+use crate::records::{RecordFinder, RemainsByOffset};
 
 #[derive(Clone, Copy)]
 pub struct ImportFileEraser<'a> {
@@ -46,6 +46,6 @@ impl<'a> ImportFileEraser<'a> {
     }
 }
 
-pub(crate) fn encode(file: &[u8], block: &ImportBlock<'_>, replacements: &Replacements) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn encode(file: &[u8], block: &ImportBlock<'_>, replacements: &RemainsByOffset) -> anyhow::Result<Vec<u8>> {
     Ok(rewritten::seal(block.encode_with(replacements)?, rewritten::checksum(file)))
 }

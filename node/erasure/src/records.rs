@@ -19,7 +19,7 @@ use crate::fills::SourceFills;
 use crate::mentions::MentionSearch;
 
 /// What takes the place of the records at some offsets.
-pub(crate) type Replacements = BTreeMap<Offset, TableRecord>;
+pub(crate) type RemainsByOffset = BTreeMap<Offset, TableRecord>;
 
 pub(crate) struct RecordFinder<'a, 's> {
     decoder: RecordDecoder,
@@ -30,7 +30,7 @@ pub(crate) struct RecordFinder<'a, 's> {
     pub(crate) sequence: RecordSequence,
     /// Set for the records of a parent: the offset from which the derived source has its own.
     pub(crate) inherited_until: Option<Offset>,
-    pub(crate) found: Replacements,
+    pub(crate) found: RemainsByOffset,
     pub(crate) mentions: u64,
 }
 
@@ -47,7 +47,7 @@ impl<'a> RecordFinder<'a, '_> {
             fills: None,
             sequence: RecordSequence::Partition(partition.number()),
             inherited_until: None,
-            found: Replacements::new(),
+            found: RemainsByOffset::new(),
             mentions: 0,
         }
     }

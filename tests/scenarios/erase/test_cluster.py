@@ -6,13 +6,13 @@ import time
 import pytest
 
 from clusters import balanced
-from erasure_shop import EXAMPLE, PLACES, SINK_FILES, ErasureShop, arguments, event, new_key
+from erasure_shop import EXAMPLE, NOT_FOUND, PLACES, SINK_FILES, ErasureShop, arguments, event, new_key
 from servers import WAIT, Servers, until
 from stored_texts import files_with
 
 EVICTED = 'featuregrid_actors{state="passivated"}'
 RELOADED = "featuregrid_reloaded_entities_total"
-FILLERS = 3_500
+FILLERS = 5_000
 
 
 @pytest.fixture(scope="module")
@@ -86,6 +86,13 @@ def test_erasure_survives_a_kill(shop, point):
     shop.assert_erased(person, others)
 
 
+def test_range_that_moves_after_its_new_base_does_not_hold_up_the_erasure(shop):
+    shop.erase(person := stored_person(shop))
+    shop.node.command("snapshot", "wait", *WAIT)
+    shop.nodes.restart(shop.node)
+    shop.assert_nothing_stored(person)
+
+
 def test_node_that_was_stopped_erases_at_its_start(shop):
     person, others = stored_person(shop), shop.of_others()
     absent = next(node for node in shop.nodes if "dead_letters" in str(files_with(person, node.data)))
@@ -133,18 +140,22 @@ def test_evicted_entity_is_erased(shop):
     person, returning = shop.fill(), stored_person(shop)
     others = shop.of_others()
     for node in shop.nodes:
-        node.kill()
-        node.flags += ["--memory-budget", "2MiB"]
-    start_all(shop.nodes)
+        node.flags += ["--memory-budget", "4MiB"]
+        shop.nodes.restart(node)
+    balanced(shop.nodes)
 
     def total(metric):
         return sum(node.metric(metric) for node in shop.nodes)
 
+    def send(source, events):
+        """A digest would read all evicted entities."""
+        shop.send(source, events)
+        shop.node.command("snapshot", "wait", *WAIT)
+
     def evict():
         """The long keys of these entities take more than the budget."""
         before = total(EVICTED)
-        shop.send("visits", [event("u0", merchant=new_key() * 30) for _ in range(FILLERS)])
-        shop.catch_up()
+        send("visits", [event("u0", merchant=new_key() * 30) for _ in range(FILLERS)])
         until("entities are evicted", lambda: total(EVICTED) > before + FILLERS)
 
     def was_evicted(user):
@@ -157,6 +168,7 @@ def test_evicted_entity_is_erased(shop):
     until("the person is evicted", lambda: was_evicted(person))
     evict()
     shop.erase(person, returning)
-    shop.pay(event(returning, 5, merchant="another"))
+    send("payments", [event(returning, 5, merchant="another")])
+    until("the payment is served", lambda: shop.of_users("spend", returning) != [NOT_FOUND])
     assert shop.of_users("spend", returning) == [5]
     shop.assert_erased(person, others)

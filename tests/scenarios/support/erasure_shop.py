@@ -186,9 +186,8 @@ class ErasureShop:
 
     def await_completion(self):
         status = self.status(*COMPLETION)
-        assert status["complete"] and all(it["complete"] and not it["pending"] for it in status["erasures"]), str(
-            status
-        )
+        assert status["complete"], str(status)
+        assert all(it["complete"] and not it["pending"] for it in status["erasures"])
 
     def verify(self, *users):
         done = self.node.command("erase", "verify", *arguments(*users), "-o", "json", check=False)

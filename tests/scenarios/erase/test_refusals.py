@@ -49,7 +49,6 @@ def assert_refused(shop, arguments, pattern):
     assert len(shop.status()["erasures"]) == count
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("arguments", BAD_ARGUMENTS)
 def test_bad_argument_is_refused(shop, arguments):
     assert_refused(shop, arguments.split(), BAD_ARGUMENTS[arguments])
@@ -61,6 +60,7 @@ def test_bad_file_is_refused(shop, name):
     assert_refused(shop, ["--file", shop.servers.write(name, text)], pattern)
 
 
+@pytest.mark.quick
 def test_verify_does_not_take_a_wrong_name_for_an_erased_key(shop):
     assert_refused(shop, ["verify", "user=u1"], "`user`.*user_id")
 

@@ -55,7 +55,13 @@ impl Manifest {
     /// Whether its base has not passed the erasure with this index (PROTOCOLS X R3).
     #[must_use]
     pub fn precedes_erasure(&self, erasure: ControlIndex) -> bool {
-        self.parts.first().is_some_and(|base| SnapshotPart::erasure_in(self.location_of(base).1) < erasure)
+        self.base_erasure().is_some_and(|passed| passed < erasure)
+    }
+
+    /// The index of the last erasure that its base has passed; `None` without a base.
+    #[must_use]
+    pub fn base_erasure(&self) -> Option<ControlIndex> {
+        self.parts.first().map(|base| SnapshotPart::erasure_in(self.location_of(base).1))
     }
 
     /// The first state of a range that was split from this one, with the same parts (PROTOCOLS H2).

@@ -49,7 +49,7 @@ pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use derived_source::{DerivedPast, DerivedPlan, LookupInput, LookupPlan};
 pub use doubts::DoubtCounters;
 pub use entity_size::{LargestEntity, LargestPage};
-pub use erasure::{FormerKeys, NamedKey, RecordKeys};
+pub use erasure::{FallbackKey, FormerKeys, NamedKey, RecordKeys};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, NULL_SPELLINGS, ReadingVersion, RecordPart};
 pub use fill::FillPlan;
 pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};

@@ -272,7 +272,9 @@ fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> 
         return Err(CommitError::OldIndex { range, have: snapshot.index, want });
     }
     (next.positions, next.index) = (snapshot.positions, snapshot.index);
-    let name = SnapshotPart::name_after(ObjectKey::part_name(name), snapshot.erasure);
+    // A delta has passed what its base has. With a lower index it would hold up the erasure, and nothing replaces it.
+    let of_base = next.base_erasure().filter(|_| snapshot.since.is_some()).unwrap_or(ControlIndex(0));
+    let name = SnapshotPart::name_after(ObjectKey::part_name(name), snapshot.erasure.max(of_base));
     let part = SnapshotPart { name: name.clone(), bytes: snapshot.part.len() as u64, v };
     match &snapshot.since {
         None => next.parts = vec![part],

@@ -14,6 +14,7 @@ use featuregrid_base::clock;
 use featuregrid_files::event_files::SharedSchemas;
 use featuregrid_files::past::{ListedHistoryFile, PastError, checksums};
 use featuregrid_files::schemas::OfflineSchemas;
+use featuregrid_files::stored::DamagedObject;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::erasure::{ErasureKey, rewritten};
@@ -36,7 +37,7 @@ use crate::mentions::MentionSearch;
 use crate::parquet_file::StoredParquet;
 use crate::records::{self, RecordFinder, RemainsByOffset};
 use crate::sink_objects::SinkObjects;
-use crate::store::{ObjectReport, PassStore};
+use crate::store::{ObjectReport, PassStore, REMEDY};
 
 /// This long after its time, every node knows an erasure and applies it to the files that it receives for an import.
 const ERASURE_KNOWN_AFTER: Span = Span::seconds(120);
@@ -119,6 +120,12 @@ impl<'a> RunningPass<'a> {
     fn note_problem(&mut self, key: &ObjectKey, error: anyhow::Error) -> Result<(), PastError> {
         let problem = match PastError::of(error) {
             error @ (PastError::StoreUnavailable(_) | PastError::Cancelled) => return Err(error),
+            // The reader of the history advises an option of backfills.
+            PastError::Damaged(damaged)
+                if matches!(key, ObjectKey::History(_)) && damaged.object == key.to_string() =>
+            {
+                DamagedObject::new(self.store.objects, key, damaged.problem, REMEDY).to_string()
+            }
             PastError::Damaged(damaged) => damaged.to_string(),
             other => self.store.damaged(key, other).to_string(),
         };

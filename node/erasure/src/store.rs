@@ -20,6 +20,9 @@ use tokio::runtime::Handle;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The other writer is the pass of an earlier coordinator, which writes an object one time.
 const ATTEMPTS_MAX: usize = 4;
+/// A new erasure ends the pause after a failed pass.
+pub(crate) const REMEDY: &str =
+    "restore it from a copy of the object store, or delete it if nothing needs it; then run `featuregrid erase` again";
 
 #[derive(Clone, Copy)]
 pub(crate) struct PassStore<'a> {
@@ -45,8 +48,7 @@ impl PassStore<'_> {
     }
 
     pub(crate) fn damaged(self, key: &ObjectKey, why: impl Display) -> DamagedObject {
-        let remedy = "restore it from a copy of the object store, or delete it if nothing needs it";
-        DamagedObject::new(self.objects, key, format!("cannot be read: {why}"), remedy)
+        DamagedObject::new(self.objects, key, format!("cannot be read: {why}"), REMEDY)
     }
 
     pub(crate) fn list(self) -> anyhow::Result<Vec<ListedObject>> {

@@ -9,6 +9,7 @@ mod waiting;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::Subcommand;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::{remark, say};
@@ -87,6 +88,10 @@ enum EraseCommand {
 pub(super) async fn run(
     EraseArguments { command, options, address, output }: EraseArguments,
 ) -> anyhow::Result<ExitCode> {
+    ensure!(
+        command.is_none() || options.keys.is_empty(),
+        "keys cannot come before a subcommand; write `featuregrid erase verify --file FILE`"
+    );
     match command {
         None => erase(&address, options, output).await.map(|()| ExitCode::SUCCESS),
         Some(EraseCommand::Status { wait }) => status::run(&address, wait.unwrap_or_default(), output).await,
@@ -100,15 +105,17 @@ async fn erase(address: &str, options: EraseOptions, output: OutputFormat) -> an
     let counts = keys::counts(&keys);
     let mut client = client::admin(address, Duration::ZERO).await?;
     let request = |dry_run| timed(EraseRequest { keys: keys::to_wire(&keys), dry_run }, timeout);
+    let mut shown = Vec::new();
     if !dry_run && confirm.would_ask() {
         let planned = with_progress("checking the keys", client.erase(request(true))).await?;
         print_warnings(&planned.warnings);
         remark!("this erases {counts}, each by itself, and cannot be undone");
         scope(&planned).iter().for_each(|line| remark!("{line}"));
         confirm.ask()?;
+        shown = planned.warnings;
     }
     let reply = with_progress("waiting for the cluster", client.erase(request(dry_run))).await.map_err(with_advice)?;
-    print_warnings(&reply.warnings);
+    print_warnings(&Vec::from_iter(reply.warnings.iter().filter(|it| !shown.contains(it)).cloned()));
     show(&reply, &counts, output);
     Ok(())
 }

@@ -271,7 +271,7 @@ async fn put(client: &mut AdminClient<NodeChannel>, file: PutImportFileRequest) 
 }
 
 fn about_erased(rows: u64) -> Option<String> {
-    (rows > 0).then(|| format!("{rows} rows belong to erased keys, and are left out; remove them from the files too"))
+    (rows > 0).then(|| format!("erased keys leave out {rows} of the rows; remove these keys from the files too"))
 }
 
 fn report(counts: &ImportCounts, checked: &ImportResponse) -> Value {

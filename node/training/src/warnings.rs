@@ -20,7 +20,7 @@ pub(crate) fn about_counts(counters: &PartitionCounters) -> Option<String> {
 pub(crate) fn about_erasures(plan: &Plan, facts: &HistoryFacts) -> impl Iterator<Item = String> {
     facts.erased.iter().map(|(source, records)| {
         let name = &plan.sources[usize::from(source.0)].name;
-        format!("{records} records of `{name}` are erased, so values of other entities may differ from the served ones")
+        format!("`{name}` has erased records ({records}), so values of other entities may differ from the served ones")
     })
 }
 

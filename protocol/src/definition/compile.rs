@@ -129,7 +129,7 @@ pub(super) fn plan(
         erasures: previous.map(|previous| previous.erasures.clone()).unwrap_or_default(),
         metadata: Arc::default(),
     };
-    record_keys::resolve(draft, &fields, &mut plan);
+    record_keys::resolve(draft, &fields, previous, &mut plan);
     plan.services = draft.services.iter().map(|service| service::resolve(service, &plan, errors)).collect();
     // A view or sink with an error is missing, and each use of it would be another error.
     if errors.is_empty() {

@@ -17,6 +17,10 @@ use crate::time::Timestamp;
 pub struct RecordKeys {
     /// The fields that are named like a join key, and the keys of lookups. A table has only its own join keys.
     pub declared: Vec<NamedKey>,
+    /// Those that were changed or removed, newest first.
+    pub fallbacks: Vec<FallbackKey>,
+    /// The erased join keys that no entity has any more.
+    pub without_entity: BTreeSet<String>,
     /// Those at earlier erasures, so that a changed field brings no record back.
     pub former: Vec<FormerKeys>,
     /// The fields that these need and the source lacks. They follow its slots.
@@ -28,7 +32,18 @@ pub struct RecordKeys {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedKey {
     pub join_key: String,
+    /// The lookup that has it; `None` for the record's own key.
+    pub lookup: Option<String>,
     pub value: JoinKey,
+}
+
+/// An earlier definition of a key. It counts only for an event that has no value under any newer one, because it may
+/// have been a mistake, and name another person (trace X11).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FallbackKey {
+    /// As it was then, without its past.
+    pub source: Arc<SourcePlan>,
+    pub key: NamedKey,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,8 +51,22 @@ pub struct FormerKeys {
     /// As it was then, without its past.
     pub source: Arc<SourcePlan>,
     pub keys: Vec<NamedKey>,
+    pub fallbacks: Vec<FallbackKey>,
     /// The erasures for which they hold.
     pub erasures: RangeInclusive<ControlIndex>,
+}
+
+impl NamedKey {
+    /// Whether both are definitions of the same key.
+    #[must_use]
+    pub fn is_version_of(&self, other: &Self) -> bool {
+        self.join_key == other.join_key && self.lookup == other.lookup
+    }
+
+    /// Those that it is made of, in the source that it was compiled for.
+    pub fn fields<'s>(&self, source: &'s SourcePlan) -> impl Iterator<Item = &'s FieldPlan> {
+        self.value.slots().into_iter().map(|slot| &source.fields[slot])
+    }
 }
 
 impl RecordKeys {
@@ -74,23 +103,36 @@ impl SourcePlan {
     /// Whether its records can belong to a value of one of these join keys.
     #[must_use]
     pub fn has_any_key(&self, join_keys: &BTreeSet<String>) -> bool {
-        self.past.keys.declared.iter().any(|key| join_keys.contains(&key.join_key))
+        let RecordKeys { declared, fallbacks, .. } = &self.past.keys;
+        declared.iter().chain(fallbacks.iter().map(|it| &it.key)).any(|key| join_keys.contains(&key.join_key))
+    }
+
+    pub(crate) fn without_past(&self) -> Arc<Self> {
+        Arc::new(Self { past: SourcePast::default(), ..self.clone() })
     }
 
     fn note_erasure(&mut self, index: ControlIndex) {
         // A changing row that an earlier erasure has missed was not deleted, and may be retracted later (trace X8).
         let first = if self.row_key().is_some() { index } else { ControlIndex(0) };
-        let source = Arc::new(Self { past: SourcePast::default(), ..self.clone() });
-        let RecordKeys { declared, former, .. } = &mut self.past.keys;
-        match former.last_mut().filter(|last| last.source == source && last.keys == *declared) {
+        let source = self.without_past();
+        let RecordKeys { declared, fallbacks, former, .. } = &mut self.past.keys;
+        match former.last_mut().filter(|it| it.source == source && it.keys == *declared && it.fallbacks == *fallbacks) {
             Some(last) => last.erasures = *last.erasures.start()..=index,
-            None => former.push(FormerKeys { source, keys: declared.clone(), erasures: first..=index }),
+            None => former.push(FormerKeys {
+                source,
+                keys: declared.clone(),
+                fallbacks: fallbacks.clone(),
+                erasures: first..=index,
+            }),
         }
     }
 
-    fn add_former_fields(&mut self, former: &[FormerKeys]) {
-        for FormerKeys { source, keys, .. } in former {
-            for field in keys.iter().flat_map(|key| key.value.slots()).map(|slot| &source.fields[slot]) {
+    fn add_former_fields(&mut self, former: &[FormerKeys], erased: &BTreeSet<String>) {
+        let own = self.past.keys.fallbacks.clone();
+        let fallbacks = former.iter().flat_map(|it| &it.fallbacks).chain(&own).map(|it| (&it.source, &it.key));
+        let all = former.iter().flat_map(|it| it.keys.iter().map(|key| (&it.source, key))).chain(fallbacks);
+        for (source, key) in all.filter(|(_, key)| erased.contains(&key.join_key)) {
+            for field in key.fields(source) {
                 if field.from != RecordPart::Lookups && self.slot_like(field).is_none() {
                     self.past.keys.former_fields.push(field.clone());
                 }
@@ -104,6 +146,17 @@ impl Plan {
     #[must_use]
     pub fn erasable_keys(&self) -> BTreeSet<&str> {
         self.sources.iter().flat_map(|source| &source.past.keys.declared).map(|key| key.join_key.as_str()).collect()
+    }
+
+    /// The erased join keys that no entity, or no source, has any more. Under another name, their values may return.
+    #[must_use]
+    pub fn lost_join_keys(&self) -> BTreeSet<&str> {
+        let in_force = self.sources.iter().filter(|source| !source.past.is_pending).map(|source| &source.past.keys);
+        let has = |keys: &RecordKeys, name: &str| {
+            !keys.without_entity.contains(name) && keys.declared.iter().any(|key| key.join_key == name)
+        };
+        let erased = self.erasures.join_keys().iter().map(String::as_str);
+        erased.filter(|name| !in_force.clone().any(|keys| has(keys, name))).collect()
     }
 
     /// How the sources spell a value. If they differ, each spelling may be another person.
@@ -141,20 +194,27 @@ impl Plan {
     /// These definitions with one erasure, which covers every record of the request's keys. Its index follows theirs.
     #[must_use]
     pub fn erasing_all(&self, request: &ErasureRequest) -> Self {
+        self.with_only_erasure(request, |_| false)
+    }
+
+    /// Like [`Self::erasing_all`], for keys in clear text. It also covers what their earlier erasures have recognized.
+    #[must_use]
+    pub fn searching(&self, keys: &[ErasureKey]) -> Self {
+        self.with_only_erasure(&self.erasures.request(keys, ErasureSalt::default(), Timestamp::MAX), |former| {
+            keys.iter().any(|key| self.erasures.find(&key.join_key, key.value.as_bytes(), &former.erasures).is_some())
+        })
+    }
+
+    fn with_only_erasure(&self, request: &ErasureRequest, still_counts: impl Fn(&FormerKeys) -> bool) -> Self {
         let index = ControlIndex(self.index.0 + 1);
         let mut plan = Self { erasures: ErasureList::default(), ..self.clone() };
-        for former in plan.sources.iter_mut().flat_map(|source| &mut source.past.keys.former) {
-            former.erasures = index..=index;
+        for former in plan.sources.iter_mut().map(|source| &mut source.past.keys.former) {
+            former.retain(&still_counts);
+            former.iter_mut().for_each(|it| it.erasures = index..=index);
         }
         let request = ErasureRequest { time: Timestamp::MAX, ..request.clone() };
         plan.add_erasure(Erasure { index, request, at: OffsetVector::default(), sources: 0 });
         plan
-    }
-
-    /// Like [`Self::erasing_all`], for keys in clear text.
-    #[must_use]
-    pub fn searching(&self, keys: &[ErasureKey]) -> Self {
-        self.erasing_all(&self.erasures.request(keys, ErasureSalt::default(), Timestamp::MAX))
     }
 
     /// For other definitions that read the past of a cluster. Sources correspond by name.
@@ -202,7 +262,7 @@ impl Plan {
         for at in 0..self.sources.len() {
             let former = Vec::from_iter(self.former_keys(SourceId(at as u16)).cloned());
             self.sources[at].past.keys.former_fields.clear();
-            self.sources[at].add_former_fields(&former);
+            self.sources[at].add_former_fields(&former, self.erasures.join_keys());
         }
     }
 }

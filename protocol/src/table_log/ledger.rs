@@ -34,7 +34,7 @@ impl TableLedger {
     pub fn erasure_warning(&self) -> Option<String> {
         let rows: u64 = self.files.values().map(|file| file.facts.returned_rows).sum();
         let advice = "remove the keys from the export, and run `featuregrid erase` again";
-        (rows > 0).then(|| format!("{rows} rows of erased keys were loaded from files written later; {advice}"))
+        (rows > 0).then(|| format!("files written later have loaded erased keys in {rows} of its rows; {advice}"))
     }
 }
 

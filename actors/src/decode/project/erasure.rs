@@ -7,7 +7,7 @@ use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{ControlIndex, LookupId, SourceId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::lookups::LookupValue;
-use featuregrid_protocol::plan::{FieldSlot, JoinKey, NamedKey, Plan, SourcePlan};
+use featuregrid_protocol::plan::{FallbackKey, FieldSlot, JoinKey, NamedKey, Plan, SourcePlan};
 use featuregrid_protocol::row::RowPlace;
 
 use super::{CompiledKeyPart, ProjectionInput, encode_key};
@@ -27,10 +27,16 @@ pub(in crate::decode) struct ErasureFilter {
 
 #[derive(Debug)]
 struct ErasableKey {
+    /// Newest first. The first under which an event has a value decides.
+    versions: Vec<KeyVersion>,
+    erasures: RangeInclusive<ControlIndex>,
+}
+
+#[derive(Debug)]
+struct KeyVersion {
     named: NamedKey,
     /// The definitions that it was compiled for, unless they are those in force.
     former: Option<Arc<SourcePlan>>,
-    erasures: RangeInclusive<ControlIndex>,
     inputs: ExpressionInputs,
     part: [CompiledKeyPart; 1],
     /// One for each of its slots.
@@ -50,12 +56,30 @@ enum InputOrigin {
 }
 
 impl ErasableKey {
-    fn new(
-        named: &NamedKey,
-        former: Option<&Arc<SourcePlan>>,
-        source: &SourcePlan,
-        erasures: RangeInclusive<ControlIndex>,
-    ) -> Self {
+    /// Groups versions, which come newest first, by their key.
+    fn all(versions: impl Iterator<Item = KeyVersion>, erasures: &RangeInclusive<ControlIndex>) -> Vec<Self> {
+        let mut keys: Vec<Self> = Vec::new();
+        for version in versions {
+            match keys.iter_mut().find(|key| key.versions[0].named.is_version_of(&version.named)) {
+                // An event may lack that value only because its lookups are still to come.
+                Some(key) if key.versions.iter().any(KeyVersion::uses_lookups) => {}
+                Some(key) => key.versions.push(version),
+                None => keys.push(Self { versions: vec![version], erasures: erasures.clone() }),
+            }
+        }
+        keys
+    }
+
+    /// Whether it finds all that the other does.
+    fn includes(&self, other: &Self) -> bool {
+        self.erasures == EVERY_ERASURE
+            && self.versions.len() >= other.versions.len()
+            && self.versions.iter().zip(&other.versions).all(|(own, others)| own.is_alike(others))
+    }
+}
+
+impl KeyVersion {
+    fn new(named: &NamedKey, former: Option<&Arc<SourcePlan>>, source: &SourcePlan) -> Self {
         let then = former.map_or(source, |former| former);
         let lookup_at = |slot| then.derived.as_ref().and_then(|it| Some(it.inputs[it.input_at(slot)?].id));
         let origin = |slot: FieldSlot| match lookup_at(slot) {
@@ -68,18 +92,45 @@ impl ErasableKey {
             origins: named.value.slots().into_iter().map(|slot| KeyInput { slot, origin: origin(slot) }).collect(),
             named: named.clone(),
             former: former.cloned(),
-            erasures,
             inputs,
         }
     }
 
-    /// Whether it finds all that the other does.
-    fn includes(&self, other: &Self) -> bool {
+    fn uses_lookups(&self) -> bool {
+        self.origins.iter().any(|it| matches!(it.origin, Some(InputOrigin::Lookup(_))))
+    }
+
+    fn is_alike(&self, other: &Self) -> bool {
         let has_same_value = match (&self.named.value, &other.named.value) {
             (JoinKey::Field(_), JoinKey::Field(_)) => self.origins[0].origin == other.origins[0].origin,
             (own, others) => own == others && self.origins == other.origins,
         };
-        self.erasures == EVERY_ERASURE && self.named.join_key == other.named.join_key && has_same_value
+        self.named.join_key == other.named.join_key && has_same_value
+    }
+
+    /// Those of its value in an event of `source`; `None` if it has no value there.
+    fn spellings<'b>(
+        &self,
+        source: &SourcePlan,
+        &ParsedRecord { fields, event_time, .. }: &ParsedRecord<'_>,
+        lookups: &[LookupValue],
+        buffer: &'b mut Vec<u8>,
+    ) -> Option<impl Iterator<Item = &'b [u8]> + use<'b>> {
+        let arranged = self.arrange(fields, lookups);
+        let event = ProjectionInput {
+            source: self.former.as_deref().unwrap_or(source),
+            fields: arranged.as_deref().unwrap_or(fields),
+            ts: event_time.unwrap_or_default(),
+            place: RowPlace::of(0),
+            id: Ok(None),
+        };
+        let faults = &mut FieldFaults::default();
+        encode_key(&self.part, &self.inputs, &mut RecordCells::new(&self.inputs, faults), &event, buffer).ok()?;
+        let value = key::split(buffer).next().filter(|value| !value.is_empty())?;
+        // With `reading: 1`, a column of whole floats gives integers only if a view has it as its key.
+        let is_float =
+            matches!(self.named.value, JoinKey::Field(slot) if matches!(event.fields[slot], DecodedField::Float(_)));
+        Some([value].into_iter().chain(value.strip_suffix(b".0").filter(|_| is_float)))
     }
 
     /// The fields of an event in the slots that the key expects; `None` if they are there already.
@@ -104,16 +155,18 @@ impl ErasureFilter {
     /// erasures count.
     pub(in crate::decode) fn new(plan: &Plan, id: SourceId, uses_declared: bool) -> Option<Box<Self>> {
         let source = plan.source(id)?;
-        let is_erased = |key: &&NamedKey| plan.erasures.join_keys().contains(&key.join_key);
-        let declared = source.past.keys.declared.iter().filter(|key| uses_declared && is_erased(key));
-        let former = plan.former_keys(id).flat_map(|it| {
-            it.keys
-                .iter()
-                .filter(is_erased)
-                .map(|key| ErasableKey::new(key, Some(&it.source), source, it.erasures.clone()))
-        });
+        let compile = |keys: &[NamedKey], then: Option<&Arc<SourcePlan>>, fallbacks: &[FallbackKey], erasures| {
+            let earlier = fallbacks.iter().map(|it| (&it.key, Some(&it.source)));
+            let all = keys.iter().map(|key| (key, then)).chain(earlier);
+            let erased = all.filter(|(key, _)| plan.erasures.join_keys().contains(&key.join_key));
+            ErasableKey::all(erased.map(|(key, then)| KeyVersion::new(key, then, source)), &erasures)
+        };
+        let own = &source.past.keys;
+        let declared = uses_declared.then(|| compile(&own.declared, None, &own.fallbacks, EVERY_ERASURE));
+        let former =
+            plan.former_keys(id).map(|it| compile(&it.keys, Some(&it.source), &it.fallbacks, it.erasures.clone()));
         let mut keys: Vec<ErasableKey> = Vec::new();
-        for key in declared.map(|key| ErasableKey::new(key, None, source, EVERY_ERASURE)).chain(former) {
+        for key in declared.into_iter().chain(former).flatten() {
             if !keys.iter().any(|known| known.includes(&key)) {
                 keys.push(key);
             }
@@ -123,7 +176,7 @@ impl ErasureFilter {
 
     /// Whether a key is computed from a looked-up value.
     pub(in crate::decode) fn uses_lookups(&self) -> bool {
-        self.keys.iter().flat_map(|key| &key.origins).any(|it| matches!(it.origin, Some(InputOrigin::Lookup(_))))
+        self.keys.iter().flat_map(|key| &key.versions).any(KeyVersion::uses_lookups)
     }
 
     /// The latest erasure of a key of an event of `source`.
@@ -131,28 +184,16 @@ impl ErasureFilter {
         &mut self,
         plan: &'p Plan,
         source: &SourcePlan,
-        &ParsedRecord { fields, event_time, .. }: &ParsedRecord<'_>,
+        event: &ParsedRecord<'_>,
         lookups: &[LookupValue],
     ) -> Option<&'p Arc<Erasure>> {
-        let found = self.keys.iter().filter_map(|key| {
-            let arranged = key.arrange(fields, lookups);
-            let event = ProjectionInput {
-                source: key.former.as_deref().unwrap_or(source),
-                fields: arranged.as_deref().unwrap_or(fields),
-                ts: event_time.unwrap_or_default(),
-                place: RowPlace::of(0),
-                id: Ok(None),
-            };
-            let faults = &mut FieldFaults::default();
-            encode_key(&key.part, &key.inputs, &mut RecordCells::new(&key.inputs, faults), &event, &mut self.buffer)
-                .ok()?;
-            let value = key::split(&self.buffer).next()?;
-            // With `reading: 1`, a column of whole floats gives integers only if a view has it as its key.
-            let is_float =
-                matches!(key.named.value, JoinKey::Field(slot) if matches!(event.fields[slot], DecodedField::Float(_)));
-            let spellings = [value].into_iter().chain(value.strip_suffix(b".0").filter(|_| is_float));
-            let found = spellings.filter_map(|value| plan.erasures.find(&key.named.join_key, value, &key.erasures));
-            found.max_by_key(|erasure| erasure.index)
+        let found = self.keys.iter().filter_map(|ErasableKey { versions, erasures }| {
+            let mut with_value = versions.iter().filter_map(|version| {
+                let spellings = version.spellings(source, event, lookups, &mut self.buffer)?;
+                let found = spellings.filter_map(|value| plan.erasures.find(&version.named.join_key, value, erasures));
+                Some(found.max_by_key(|erasure| erasure.index))
+            });
+            with_value.next()?
         });
         found.max_by_key(|erasure| erasure.index)
     }

@@ -151,3 +151,12 @@ fn delta_must_continue_the_committed_parts() {
     empty.manifest.parts.clear();
     assert!(matches!(begin(&empty, delta(&[(0, 70), (1, 20)])), Err(CommitError::Detached(_))));
 }
+
+#[test]
+fn delta_has_passed_the_erasure_of_its_base() {
+    let mut manifest = known().manifest;
+    manifest.parts[0].name = SnapshotPart::name_after("old".to_owned(), ControlIndex(2));
+    let delta = EncodedSnapshot { since: Some(manifest.parts_offsets()), ..snapshot(&[(0, 90), (1, 20)]) };
+    add_snapshot(&mut manifest, delta, Nonce(1)).unwrap();
+    assert_eq!(SnapshotPart::erasure_in(&manifest.parts[1].name), ControlIndex(2));
+}

@@ -114,7 +114,7 @@ impl ReplicaContext {
 
     async fn final_snapshot(&self, range: RangeId, since: Option<OffsetVector>) -> Option<Box<EncodedSnapshot>> {
         let scanned = self.router.shard_of(range).scan(range, since).await.ok()??;
-        let encoded = background::run(move || EncodedSnapshot::of(&scanned.into_snapshot())).await.ok()?;
+        let encoded = background::run(move || EncodedSnapshot::of_scan(scanned)).await.ok()?;
         encoded
             .inspect_err(|error| tracing::warn!(%range, %error, "cannot encode the last snapshot of a moving range"))
             .ok()

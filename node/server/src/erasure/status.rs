@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::erasure::{ErasureMember, ErasureState};
+use featuregrid_actors::erasure::{ErasureMember, ErasureState, lost_key_warning};
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::erasure::Erasure;
@@ -23,7 +23,8 @@ impl ErasureService {
         let plan = self.services.plans.latest();
         let erasures = self.statuses(plan.erasures.all()).await?;
         let join_keys = plan.erasable_keys().into_iter().map(String::from).collect();
-        let warnings = self.tables.erasure_warnings().await;
+        let mut warnings = self.tables.erasure_warnings().await;
+        warnings.extend(plan.lost_join_keys().into_iter().map(lost_key_warning));
         Ok(v1::GetErasuresResponse { complete: erasures.iter().all(|it| it.complete), erasures, warnings, join_keys })
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_access::{AccessRole, CallerIdentity};
+use featuregrid_actors::erasure::lost_key_warning;
 use featuregrid_actors::ownership::control::PlanActivation;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
@@ -162,6 +163,8 @@ impl ApplyAttempt<'_> {
         for owner in definition::removed_owners(served, &planned.target).filter(|_| !request.only) {
             planned.losses.push(format!("this change removes all objects of owner `{owner}`; --only would keep them"));
         }
+        let lost_keys = &planned.target.lost_join_keys() - &served.lost_join_keys();
+        planned.losses.extend(lost_keys.into_iter().map(lost_key_warning));
         if must_wait {
             planned.warnings.push("this change has to wait for a backfill or an import of another owner".to_owned());
         } else {

@@ -1,9 +1,11 @@
 //! The `Erase` and `VerifyErasure` calls (PROTOCOLS X R1 and R7).
 
+mod unknown_keys;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::erasure::CheckedKeys;
+use featuregrid_actors::erasure::{CheckedKeys, shared_record_warnings};
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::retry::RetryPolicy;
@@ -45,6 +47,7 @@ pub(super) async fn erase(
     let plan = node.plans.latest();
     let checked = check(&plan, &keys)?;
     let join_keys = checked.join_keys();
+    let unknown = unknown_keys::warnings(node, &plan, &checked.keys, deadline).await;
     let views = plan.views.iter().filter(|view| view.keys.iter().any(|(name, _)| join_keys.contains(name)));
     let sources = Vec::from_iter(plan.sources.iter().filter(|source| source.has_any_key(&join_keys)));
     let response = v1::EraseResponse {
@@ -52,7 +55,7 @@ pub(super) async fn erase(
         keys: checked.keys.len() as u32,
         views: views.map(|view| view.name.clone()).collect(),
         sources: sources.iter().map(|source| source.name.clone()).collect(),
-        warnings: checked.warnings,
+        warnings: [checked.warnings, unknown, shared_record_warnings(&plan, &join_keys)].concat(),
     };
     if request.dry_run {
         return Ok(response);

@@ -167,7 +167,7 @@ impl DeadLetterReplay<'_> {
         let left_out = (replaced > 0).then(|| format!(
             "{replaced} records are left out, because their time was imported after they had arrived; if the files lack one, select it with --partition and --offset"
         ));
-        let erased = (erased > 0).then(|| format!("{erased} records are left out, because their keys were erased"));
+        let erased = (erased > 0).then(|| format!("erased keys leave out {erased} of the records"));
         twice.into_iter().chain(left_out).chain(erased).collect()
     }
 }

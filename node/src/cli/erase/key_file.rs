@@ -11,6 +11,10 @@ use featuregrid_files::input::{self, ExpectedRows, FileRows, ParquetTypes, RowLo
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::limits::ERASURE_KEYS_MAX;
 
+/// Only for CSV: a value of JSON that is cut off does not parse.
+const NO_LINE_END: &str =
+    "the last line has no line end, so its value may be cut off and name another key; add one if the file is whole";
+
 #[derive(Debug, Default)]
 pub(super) struct KeyFile {
     pub(super) keys: BTreeSet<ErasureKey>,
@@ -25,6 +29,8 @@ struct KeyColumn<'k> {
 impl KeyFile {
     pub(super) fn read(path: &Path, join_keys: &[String]) -> anyhow::Result<Self> {
         let shown = path.display();
+        ensure!(path != Path::new("-"), "--file does not take `-`; for a pipe, write --file /dev/stdin");
+        ensure!(!path.is_dir(), "{shown} is a folder; name one file with the keys");
         let mut file = Self::default();
         // The Parquet library panics on some damage.
         catch_unwind(AssertUnwindSafe(|| file.add_rows(path, join_keys)))
@@ -32,7 +38,7 @@ impl KeyFile {
         ensure!(!file.keys.is_empty(), "{shown} has no keys; write one in each row, below the name of their join key");
         let padded = file.keys.iter().filter(|key| key.value.trim() != key.value).count();
         if padded > 0 {
-            file.warnings.push(format!("{shown}: {padded} values have outer spaces, which count as part of the key"));
+            file.warnings.push(format!("{shown}: outer spaces count as part of the key in {padded} of the values"));
         }
         Ok(file)
     }
@@ -48,7 +54,8 @@ impl KeyFile {
                 let columns = key_columns(table.names.iter(), join_keys).with_context(shown)?;
                 table.try_for_each(|batch| self.add_batch(&batch?, &columns, |line| RowLocation::Line(path, line)))?;
                 ensure!(!table.signs.has_nul.get(), "{}: the text has NUL characters; export it again", shown());
-                self.warnings.extend(table.warning().map(|warning| format!("{}: {warning}", shown())));
+                let cut = (table.signs.has_line_end.get() == Some(false)).then(|| NO_LINE_END.to_owned());
+                self.warnings.extend(table.warning().into_iter().chain(cut).map(|it| format!("{}: {it}", shown())));
                 Ok(())
             }
             FileRows::Parquet(table) => {
@@ -116,7 +123,16 @@ fn key_text(cell: TableCell<'_>) -> anyhow::Result<String> {
         other => other.into_text().into_owned(),
     };
     ensure!(!text.trim().is_empty(), "the value is empty; fill it in, or remove the row");
+    ensure!(
+        !is_rounded_number(text.trim()),
+        "a spreadsheet seems to have rounded the key; export it as text, or write NAME=VALUE if it is right"
+    );
     Ok(text)
+}
+
+/// Such as `1.23457E+18`. Without the sign, it may be a hexadecimal key.
+fn is_rounded_number(text: &str) -> bool {
+    (text.contains("E+") || text.contains("e+")) && text.replace(',', ".").parse::<f64>().is_ok()
 }
 
 #[cfg(test)]
@@ -149,6 +165,8 @@ mod tests {
             ("{\"user_id\": 1}\n{\"user\": 2}\n", ":2: no column is named like a join key"),
             ("u1\nu2\n", "one of `shop`, `user_id`"),
             ("user_id\n", "has no keys"),
+            ("user_id\n12e45\njoe+1\n1.23457E+18\n", ":4: column `user_id`: a spreadsheet"),
+            ("user_id;note\n1,2E+18;a\n", ":2: column `user_id`: a spreadsheet"),
         ] {
             let error = read(text).unwrap_err();
             assert!(error.contains(expected), "{error}");

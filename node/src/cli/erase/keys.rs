@@ -22,6 +22,10 @@ pub(super) struct KeyArguments {
 }
 
 impl KeyArguments {
+    pub(super) fn is_empty(&self) -> bool {
+        self.values.is_empty() && self.file.is_none()
+    }
+
     /// The node at `address` tells which columns are join keys.
     pub(super) async fn read(&self, address: &str) -> anyhow::Result<BTreeSet<ErasureKey>> {
         let mut keys = BTreeSet::new();
@@ -39,7 +43,8 @@ impl KeyArguments {
 }
 
 fn parse(argument: &str) -> anyhow::Result<ErasureKey> {
-    let (join_key, value) = argument.split_once('=').context("write it as NAME=VALUE, such as user_id=u1")?;
+    let advice = "write it as NAME=VALUE, such as user_id=u1; the subcommands `status` and `verify` come before keys";
+    let (join_key, value) = argument.split_once('=').context(advice)?;
     ensure!(!value.is_empty(), "the value is empty; write {join_key}=VALUE");
     Ok(ErasureKey { join_key: join_key.to_owned(), value: value.to_owned() })
 }

@@ -5,26 +5,52 @@ use std::collections::BTreeSet;
 use super::fields::FieldResolver;
 use crate::definition::draft::DefinitionsDraft;
 use crate::ids::SourceId;
-use crate::plan::{JoinKey, NamedKey, Plan};
+use crate::plan::{FallbackKey, JoinKey, NamedKey, Plan, SourcePlan};
 
 /// `fields` are those of each source. One that is no longer declared keeps its keys, because it keeps its history.
-pub(super) fn resolve(draft: &DefinitionsDraft, fields: &[FieldResolver<'_>], plan: &mut Plan) {
+pub(super) fn resolve(
+    draft: &DefinitionsDraft,
+    fields: &[FieldResolver<'_>],
+    previous: Option<&Plan>,
+    plan: &mut Plan,
+) {
     let declared = draft.entities.iter().flatten().flat_map(|entity| entity.join_keys.iter().flatten());
-    let names = BTreeSet::from_iter(declared.map(|name| &name.value).chain(plan.erasures.join_keys()).cloned());
-    for (source, fields) in (0..).map(SourceId).zip(fields) {
-        let keys = keys_of(plan, source, fields, &names);
-        let log = Some(plan.root_source(source));
-        let past = &mut plan.sources[usize::from(source.0)].past;
-        if !past.is_pending {
-            past.keys.declared = keys;
-            past.keys.log = log;
+    let of_entities = BTreeSet::from_iter(declared.map(|name| name.value.clone()));
+    let names = &of_entities | plan.erasures.join_keys();
+    for (id, fields) in (0..).map(SourceId).zip(fields) {
+        let keys = keys_of(plan, id, fields, &names);
+        let log = Some(plan.root_source(id));
+        let source = &mut plan.sources[usize::from(id.0)];
+        if !source.past.is_pending {
+            source.past.keys.declared = keys;
+            source.past.keys.without_entity = &names - &of_entities;
+            source.past.keys.log = log;
+            if let Some(before) = previous.and_then(|plan| plan.source(id)) {
+                source.past.keys.fallbacks = fallbacks(before, source);
+            }
         }
     }
     plan.find_former_fields();
 }
 
+fn fallbacks(before: &SourcePlan, now: &SourcePlan) -> Vec<FallbackKey> {
+    let is_needed =
+        |key: &NamedKey, then: &SourcePlan| match now.past.keys.declared.iter().find(|it| it.is_version_of(key)) {
+            Some(new) => {
+                let are_fields = matches!((&key.value, &new.value), (JoinKey::Field(_), JoinKey::Field(_)));
+                !((are_fields || key.value == new.value) && key.fields(then).eq(new.fields(now)))
+            }
+            // The records after a removed lookup, and the rows of a table with another entity, are those of others.
+            None => key.lookup.is_none() && (now.table.is_none() || now.row_key().is_some()),
+        };
+    let changed = before.past.keys.declared.iter().filter(|key| is_needed(key, before));
+    let older = before.past.keys.fallbacks.iter().filter(|it| is_needed(&it.key, &it.source));
+    changed.map(|key| FallbackKey { source: before.without_past(), key: key.clone() }).chain(older.cloned()).collect()
+}
+
 fn keys_of(plan: &Plan, source: SourceId, fields: &FieldResolver<'_>, names: &BTreeSet<String>) -> Vec<NamedKey> {
-    let named = |name: &String, value: &JoinKey| NamedKey { join_key: name.clone(), value: value.clone() };
+    let named =
+        |name: &String, value: &JoinKey| NamedKey { join_key: name.clone(), lookup: None, value: value.clone() };
     if let Some(table) = plan.views.iter().find(|view| view.source == source && view.table.is_some()) {
         return table.keys.iter().map(|(name, value)| named(name, value)).collect();
     }
@@ -32,7 +58,8 @@ fn keys_of(plan: &Plan, source: SourceId, fields: &FieldResolver<'_>, names: &BT
     // The record has the values of the entity that it has looked up (trace L16).
     for lookup in plan.derived(source).into_iter().flat_map(|derived| &derived.lookups) {
         let of_view = plan.view(&lookup.view).into_iter().flat_map(|view| &view.keys);
-        keys.extend(of_view.zip(&lookup.key).map(|((name, _), value)| named(name, value)));
+        let parts = of_view.zip(&lookup.key).map(|((name, _), value)| named(name, value));
+        keys.extend(parts.map(|key| NamedKey { lookup: Some(lookup.name.clone()), ..key }));
     }
     keys
 }

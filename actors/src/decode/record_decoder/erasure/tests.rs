@@ -96,6 +96,7 @@ struct DecodedRecord {
 
 #[derive(Clone)]
 struct TestLog {
+    definitions: String,
     plan: Arc<Plan>,
     partition: PartitionId,
     records: Vec<TableRecord>,
@@ -105,7 +106,7 @@ impl TestLog {
     fn new(source: &str, records: impl IntoIterator<Item = TableRecord>) -> Self {
         let plan = compile(SHOP, "test", None, ControlIndex(0)).unwrap_or_else(|errors| panic!("{errors}"));
         let partition = PartitionId::of(plan.source_id(source).unwrap(), 0).unwrap();
-        Self { plan: Arc::new(plan), partition, records: records.into_iter().collect() }
+        Self { definitions: SHOP.into(), plan: Arc::new(plan), partition, records: records.into_iter().collect() }
     }
 
     /// At the end of the log.
@@ -118,11 +119,17 @@ impl TestLog {
         self.plan = Arc::new(next_plan(Some(&self.plan), &entry, FormatLevel::NEWEST, &at).unwrap());
     }
 
+    fn redefine(&mut self, old: &str, new: &str) {
+        self.definitions = self.definitions.replace(old, new);
+        let definitions = self.definitions.clone();
+        self.activate(ControlChange::Definitions { definitions, start_offsets: OffsetVector::default() });
+    }
+
     /// In second 100.
     fn erase(&mut self, user: &str) {
         let keys = [ErasureKey { join_key: "user_id".into(), value: user.into() }];
         let request = Box::new(self.plan.erasures.request(&keys, ErasureSalt([1, 2]), second(100)));
-        self.activate(ControlChange::Erase { definitions: SHOP.into(), request });
+        self.activate(ControlChange::Erase { definitions: self.definitions.clone(), request });
     }
 
     fn decoder(&self) -> RecordDecoder {
@@ -284,6 +291,56 @@ fn earlier_and_later_fields_both_count() {
     for plan in [Arc::new(experiment), earlier.plan.with_erasures_of(&log.plan), log.plan] {
         assert_eq!(TestLog { plan, ..earlier.clone() }.skipped(), [true, true, false]);
     }
+}
+
+/// Trace X11.
+#[test]
+fn newest_definition_with_a_value_decides() {
+    let payloads = [
+        json!({ "payer": "ann" }),
+        json!({ "payer": "ann", "buyer": "bob" }),
+        json!({ "payer": "bob", "buyer": "ann", "uid": "" }),
+        json!({ "buyer": "ann", "uid": "bob" }),
+        json!({ "payer": "bob", "uid": "ann" }),
+    ];
+    for source in ["payments", "transfers", "orders"] {
+        let mut log = TestLog::new(source, payloads.iter().map(record));
+        log.erase("eve");
+        log.redefine("user_id: payer", "user_id: buyer");
+        log.redefine("user_id: buyer", "user_id: uid");
+        let searching = log.plan.searching(&[ErasureKey { join_key: "user_id".into(), value: "ann".into() }]);
+        log.erase("ann");
+        let at_erasure = Arc::clone(&log.plan);
+        log.redefine("user_id: uid", "user_id: absent");
+        for plan in [Arc::new(searching), at_erasure, Arc::clone(&log.plan)] {
+            let rewritten = TestLog { plan, ..log.clone() }.rewritten();
+            let are_erased = Vec::from_iter(rewritten.records.iter().map(|it| it.payload.is_none()));
+            assert_eq!(are_erased, [true, false, true, false, true], "{source}");
+        }
+    }
+}
+
+#[test]
+fn removed_field_is_read_only_after_an_erasure() {
+    let mut log = TestLog::new("payments", ["ann", "bob"].map(|user| record(&payment(user, 0))));
+    log.redefine("user_id: payer, ", "");
+    assert!(
+        log.plan.sources.iter().all(|it| it.past.keys.former_fields.is_empty() && it.past.keys.fallbacks.len() < 2)
+    );
+    // The loader of `orders` must delete the rows that its decoders will skip (trace X8).
+    assert!(log.plan.sources.iter().all(|source| source.has_any_key(&["user_id".into()].into())));
+    log.erase("ann");
+    assert_eq!(log.skipped(), [true, false]);
+}
+
+#[test]
+fn changed_key_of_a_lookup_has_its_own_fallback() {
+    let mut payload = payment("bob", 0);
+    payload["recipient"] = "ann".into();
+    let mut log = TestLog::new("transfers", [record(&payload)]);
+    log.redefine("recipient: recipient", "recipient: payee");
+    log.erase("ann");
+    assert_eq!(log.skipped(), [true]);
 }
 
 #[test]

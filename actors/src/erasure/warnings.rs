@@ -1,0 +1,86 @@
+//! Warnings about definitions under which an erasure removes the events of others, or does not last.
+
+use std::collections::BTreeSet;
+
+use featuregrid_protocol::plan::{NamedKey, Plan, RecordPart, SourcePlan};
+
+/// For one of [`Plan::lost_join_keys`].
+#[must_use]
+pub fn lost_key_warning(join_key: &str) -> String {
+    format!(
+        "values of `{join_key}` were erased, and the definitions no longer have that join key; if it has a new name, \
+        files and topics may bring them back, so erase them again under that name"
+    )
+}
+
+/// About the sources in which a record of one of these join keys may also have the events of other values.
+#[must_use]
+pub fn shared_record_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<String> {
+    let warnings = plan.sources.iter().filter(|source| !source.past.is_pending).filter_map(|source| {
+        let mut keys = source.past.keys.declared.iter().filter(|key| join_keys.contains(&key.join_key));
+        let cause = keys.find_map(|key| why_shared(source, key))?;
+        let effect = "whole records are erased, so other entities lose these events in training sets and rebuilds";
+        Some(format!("source `{}` {cause}; {effect}", source.name))
+    });
+    warnings.collect()
+}
+
+fn why_shared(source: &SourcePlan, key: &NamedKey) -> Option<String> {
+    let name = &key.join_key;
+    if !source.past.keys.declared.contains(&NamedKey { lookup: None, ..key.clone() }) {
+        return Some(format!("looks up `{name}` by another field than the record's own key"));
+    }
+    // Each step on the way to the list may be a list too.
+    let outermost = source.explode.as_ref()?.get(..1).unwrap_or_default();
+    let is_inside = key.fields(source).any(|it| it.from == RecordPart::Payload && it.path.starts_with(outermost));
+    is_inside.then(|| format!("has `{name}` inside `explode`"))
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::definition;
+    use featuregrid_protocol::erasure::ErasureKey;
+    use featuregrid_protocol::ids::ControlIndex;
+
+    use super::*;
+
+    const SHOP: &str = "project: shop
+entities: { user: { join_keys: [id] }, merchant: { join_keys: [shop] } }
+sources:
+  carts:
+    kafka: { topic: carts }
+    format: json
+    reading: 2
+    explode: items
+    fields: { id: items.id, shop: shop, seller: seller }
+    event_timestamp: ts
+  own: { from: carts, with: { it: seen }, fields: { before: it.n } }
+  other: { from: carts, with: { it: { view: seen, key: { shop: seller } } }, fields: { before: it.n } }
+feature_views:
+  seen: { entity: merchant, source: carts, features: { n: { count: true, window: 1h } } }
+";
+
+    fn compile(text: &str, previous: Option<&Plan>) -> Plan {
+        let index = ControlIndex(previous.map_or(0, |plan| plan.index.0 + 1));
+        definition::compile(text, "shop.yaml", previous, index).unwrap_or_else(|errors| panic!("{errors}"))
+    }
+
+    #[test]
+    fn only_a_key_in_a_list_or_of_another_entity_shares_records() {
+        let warnings = |name: &str| shared_record_warnings(&compile(SHOP, None), &[name.to_owned()].into());
+        assert!(warnings("id")[0].starts_with("source `carts` has `id` inside `explode`"));
+        assert!(matches!(&warnings("shop")[..], [only] if only.starts_with("source `other` looks up `shop`")));
+    }
+
+    #[test]
+    fn erased_join_key_is_lost_with_its_entity_or_its_last_field() {
+        let plan = compile(SHOP, None);
+        let erased = plan.searching(&[ErasureKey { join_key: "id".into(), value: "7".into() }]);
+        for text in [SHOP.replace("[id]", "[seller]"), SHOP.replace("id: items.id, ", "")] {
+            let changed = compile(&text, Some(&erased));
+            assert_eq!(changed.lost_join_keys(), ["id"].into());
+            assert!(compile(SHOP, Some(&changed)).lost_join_keys().is_empty());
+            assert!(compile(&text, Some(&plan)).lost_join_keys().is_empty());
+        }
+    }
+}

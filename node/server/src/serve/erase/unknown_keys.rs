@@ -1,0 +1,69 @@
+//! Counts the keys of a request that have no entity, because erasing a misspelled key looks like a success.
+
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::shard::ResultSelection;
+use featuregrid_actors::window::AsOf;
+use featuregrid_base::clock;
+use featuregrid_protocol::erasure::ErasureKey;
+use featuregrid_protocol::key;
+use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
+use featuregrid_protocol::plan::Plan;
+use tokio::time::timeout_at;
+
+use crate::node::Node;
+use crate::routing::{EntityLookup, RoutedRead};
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// `keys` are sorted. It leaves most of the time until `deadline` to the erasure.
+pub(super) async fn warnings(node: &Node, plan: &Plan, keys: &[ErasureKey], deadline: Instant) -> Vec<String> {
+    let now = Instant::now();
+    let deadline = now + TIMEOUT.min(deadline.saturating_duration_since(now) / 4);
+    let mut warnings = Vec::new();
+    for keys in keys.chunk_by(|one, next| one.join_key == next.join_key) {
+        if let Ok(Some(unknown @ 1..)) = timeout_at(deadline.into(), count_unknown(node, plan, keys, deadline)).await {
+            let name = &keys[0].join_key;
+            let advice = "check the spelling; a computed key takes its computed value";
+            warnings.push(format!("no entity was found for {unknown} of the values of `{name}`; {advice}"));
+        }
+    }
+    warnings
+}
+
+/// Among values of one join key. `None` if no view has only that join key, or if a read fails.
+async fn count_unknown(node: &Node, plan: &Plan, keys: &[ErasureKey], deadline: Instant) -> Option<usize> {
+    let fits = |view: &usize| matches!(&plan.views[*view].keys[..], [(name, _)] if *name == keys[0].join_key);
+    let views = Vec::from_iter((0..plan.views.len()).filter(fits));
+    if views.is_empty() {
+        return None;
+    }
+    let ends = node.all_log_ends().await.ok()?;
+    let mut unknown = Vec::from_iter(keys.iter().filter(|key| key.value.len() <= KEY_PART_BYTES_MAX).map(entity));
+    let too_long = keys.len() - unknown.len();
+    for view in views {
+        let mut at_least = ends.clone();
+        at_least.0.retain(|it, end| it.source() == plan.views[view].source && *end > node.progress.start_offset(*it));
+        for entities in std::mem::take(&mut unknown).chunks(READ_ENTITIES_MAX) {
+            let read = RoutedRead {
+                index: plan.index,
+                selections: [ResultSelection { view, results: [].into() }].into(),
+                sent: [].into(),
+                entities: entities.into(),
+                at_least: at_least.clone(),
+                deadline,
+                ticket: None,
+            };
+            let answers = node.router.read(read).await.ok()?;
+            let absent = answers.iter().zip(entities).filter(|(answer, _)| answer.context.newest_event.is_none());
+            unknown.extend(absent.map(|(_, entity)| entity.clone()));
+        }
+    }
+    Some(unknown.len() + too_long)
+}
+
+fn entity(key: &ErasureKey) -> EntityLookup {
+    let mut encoded = Vec::new();
+    key::encode([key.value.as_str()], &mut encoded);
+    EntityLookup { key: encoded[..].into(), as_of: AsOf::Now { clock: clock::wall() } }
+}

@@ -10,8 +10,8 @@ use featuregrid_files::input::cell::TableCell;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::plan::sink::{SinkKey, SinkPlan};
-use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters};
+use featuregrid_protocol::plan::sink::SinkPlan;
+use featuregrid_protocol::sinks::{DeadLetterContent, SinkDeadLetter, SinkDeadLetters, SinkKey};
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 

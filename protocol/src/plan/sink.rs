@@ -6,14 +6,12 @@
 
 mod body;
 mod destination;
-mod erasure;
 mod model;
 
 pub use self::body::{BodyTemplate, BodyValue};
 pub use self::destination::{
     EntityKeyType, HttpDestination, KafkaDestination, RedisDestination, RedisLayout, SinkDestination, SinkFormat,
 };
-pub use self::erasure::SinkKey;
 pub use self::model::{ModelErrorPolicy, ModelPlan, ModelProtocol, TensorType};
 use super::{JoinKey, Plan, ResultType};
 use crate::control::ActivationPoint;

@@ -67,7 +67,7 @@ def test_empty_partition_that_begins_late_does_not_delay_snapshots(servers, kafk
     refunds = Topic(kafka, name="refunds")
     refunds.produce([json.dumps(event("u1"))] * 500)
     refunds.delete_records(1)
-    shop.apply(merged(VIEWS, REFUNDS), "--from-now")
+    shop.apply(merged(VIEWS, REFUNDS), "--allow-gap")
     person = shop.fill()
     shop.erase(person)
     shop.assert_nothing_stored(person)

@@ -84,7 +84,8 @@ def check_stored_events(world):
 def check_table_warnings(world):
     of_files = [it for it in world.tables.loaded.values() if it.table.kind != "topic"]
     if returned := {key for it in of_files for key, _ in it.rows if (KEY, key) in world.model.erasures}:
-        require(erasure_status(world).warnings, "erase status: no warning of a newer file", sorted(returned))
+        is_warned = any("written later" in it for it in erasure_status(world).warnings)
+        require(is_warned, "erase status: no warning of a newer file", sorted(returned))
         world.counts["newer file with an erased key"] += 1
 
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{EventInput, SinkPlan, SlotIndex};
+use super::SinkRecord;
 use crate::erasure::{Erasure, ErasureList};
+use crate::plan::sink::{EventInput, SinkPlan, SlotIndex};
 use crate::plan::{FieldPlan, Plan};
-use crate::sinks::SinkRecord;
 use crate::value::Value;
 
 /// A slot that tells to whom a record belongs, if a join key has its name.

@@ -42,7 +42,7 @@ def may_have_data(world, join_key, value):
         return any(event.user == value for event in later)
     if join_key == KEY:
         return value in world.tables.written_keys
-    return any(order and order.belongs_to(join_key, value) for _, order in world.orders.records)
+    return any(order.belongs_to(join_key, value) for order in world.orders.stored())
 
 
 def verify(world, keys):

@@ -37,7 +37,9 @@ class SpoilOrders(WriteOrders):
 
     def run_on(self, world, views):
         super().run_on(world, views)
-        append(world, None, new_order(world).payload(), may_be_refused=True)
+        order = new_order(world)
+        if append(world, None, order.payload(), may_be_refused=True):
+            world.orders.keyless.append(order)
 
 
 class DeleteOrders(OrderAction):

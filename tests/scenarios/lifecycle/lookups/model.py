@@ -91,6 +91,7 @@ class Lookups(dict):
     def follow(self, model, tables, filled=0):
         """Notes the present definitions and rows. The fill of a new lookup has seen the arrivals before `filled`."""
         loaded, before = tables.loaded.get(looked_up_table(model.definitions)), dict(self)
+        served = self.records(model) if self and model.erasures else []
         self.clear()
         for name, lookup in in_force(model.definitions).items():
             column = None if isinstance(lookup, ViewLookup) else loaded.table.column
@@ -103,6 +104,8 @@ class Lookups(dict):
         if not self:
             self.kept = []
         elif self != before:
+            # A new lookup of an erased key erases earlier records too.
+            self.keep_erased(served, model)
             self.may_rebuild()
 
     def refill(self):
@@ -118,9 +121,12 @@ class Lookups(dict):
         """The block erases that key in the model."""
         before = self.records(model) if self else []
         yield
+        self.keep_erased(before, model)
+        self.kept = [replace(it, is_user_erased=True) if (USER, it.event.user) == key else it for it in self.kept]
+
+    def keep_erased(self, served, model):
         left = {it.event for it in self.records(model)}
-        kept = self.kept + [it for it in before if it.event not in left]
-        self.kept = [replace(it, is_user_erased=True) if (USER, it.event.user) == key else it for it in kept]
+        self.kept += [it for it in served if it.event not in left]
 
     def records(self, model):
         """Band: a record that only a former lookup connects with an erased key may be gone."""

@@ -73,6 +73,8 @@ class OrderRead:
 class Orders:
     # The id and the order of each record of the topic. None is a deletion.
     records: list = field(default_factory=list)
+    # The orders of the records without an id. They count nowhere, but are stored.
+    keyless: list = field(default_factory=list)
     # The rows after the first load and after each later record. It is empty while there is no source.
     versions: list = field(default_factory=list)
     reads: list = field(default_factory=list)
@@ -83,6 +85,9 @@ class Orders:
 
     def in_topic(self):
         return {key: order for key, order in dict(self.records).items() if order}
+
+    def stored(self):
+        return [order for _, order in self.records if order] + self.keyless
 
     def current(self, time):
         return CurrentRows(time, self.versions[-1].orders)
@@ -112,6 +117,7 @@ class Orders:
             return replace(rows, orders={key: order for key, order in rows.orders.items() if left(order)})
 
         self.records = [(key, left(order)) for key, order in self.records]
+        self.keyless = list(filter(left, self.keyless))
         self.versions = list(map(without, self.versions))
         self.reads = [replace(read, rows=without(read.rows)) for read in self.reads]
 

@@ -20,6 +20,8 @@ from .actions import (
     ReplaceDay,
     Replay,
     Restart,
+    SetLookup,
+    Split,
     SyncTable,
     WriteAgain,
     WriteFile,
@@ -36,6 +38,14 @@ FOUND = {
     "import_that_drops_older_events": [OnTime(), Midnight(), Import(hours=1)],
     "event_after_its_import": [Import(), Late(), Replay()],
     "start_with_a_file_that_was_applied": [ApplyOwnFile(), Apply(), Restart()],
+    "start_with_an_edited_file_that_replays_a_split": [
+        OnTime(count=3),
+        SetLookup(),
+        OnTime(count=4),
+        Split(),
+        OnTime(count=4, user=2),
+        Restart(file="edited", verb="change"),
+    ],
     "duplicate_in_an_import": [Import(flaw="duplicate")],
     "second_import_that_is_shorter": [Import(), Import(hours=24)],
     "import_that_drops_a_replayed_event": [

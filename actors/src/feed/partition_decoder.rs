@@ -53,6 +53,8 @@ impl PartitionDecoder {
     /// Adopts newer activations. None of them may start before the current offset.
     pub fn update_history(&mut self, history: Arc<ActivationHistory>) {
         let next = self.next();
+        // The last record may have ended at an earlier activation, whose switch is still to come.
+        self.pass_ends(next);
         if history.index_at(self.partition, next) != self.history.index_at(self.partition, next) {
             self.switch(Arc::clone(history.plan_at(self.partition, next)));
             // The new definitions may contain the schema.
@@ -198,5 +200,36 @@ impl PartitionDecoder {
     fn nearest_end(&self) -> Offset {
         let switch = self.next_switch.map_or(Offset::MAX, |(at, _)| at);
         self.boundaries.last().copied().unwrap_or(Offset::MAX).min(switch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::definition;
+    use featuregrid_protocol::position::OffsetVector;
+
+    use super::*;
+
+    const DEFINITIONS: &str = "
+project: shop
+entities: { user: { join_keys: [user_id] } }
+sources: { payments: { kafka: { topic: payments }, format: json, fields: { user_id: user_id }, event_timestamp: ts } }
+feature_views: { spend: { entity: user, source: payments, features: { n: { count: true, window: lifetime } } } }
+";
+
+    #[test]
+    fn new_activation_does_not_replace_a_switch_that_is_due() {
+        let partition = PartitionId::default();
+        let plan = |index| Arc::new(definition::compile(DEFINITIONS, "", None, ControlIndex(index)).unwrap());
+        let mut history = ActivationHistory::new(plan(0));
+        let mut decoder = PartitionDecoder::new(Arc::new(history.clone()), partition, PartitionPosition::start(0));
+        for offset in 0..3 {
+            let next = offset + 1;
+            history.activate(ControlIndex(next), OffsetVector([(partition, next)].into()), plan(next));
+            decoder.update_history(Arc::new(history.clone()));
+            decoder.record(&RawRecord { offset, ..RawRecord::default() });
+        }
+        decoder.cut();
+        assert_eq!(Vec::from_iter(decoder.take().iter().map(|chunk| chunk.index.0)), [0, 1, 2]);
     }
 }

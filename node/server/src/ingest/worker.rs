@@ -266,10 +266,6 @@ impl IngestWorker {
         let known = self.plans.latest().index;
         let new = || plans.iter().filter(|activation| activation.index > known);
         self.shards.iter().flatten().for_each(|shard| send_activations(shard, new()));
-        // A decoder whose last record ends at an earlier activation has yet to switch to it, and would forget that.
-        for decoder in self.feeds.values_mut().filter_map(|state| state.feed.decoder()) {
-            decoder.advance_to(decoder.next());
-        }
         self.with_feeds(|feed, _, actions| feed.activate(now(), &plans, actions));
         for (partition, state) in self.feeds.iter().filter(|(_, state)| state.paced.is_empty()) {
             if [&self.plans, &plans].map(|it| it.latest().plan.triggers_sinks(partition.source())) == [false, true] {

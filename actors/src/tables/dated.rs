@@ -48,6 +48,10 @@ impl TableLoader {
         let mut merge = VersionMerge::new(self, &scope, &files, &mut ledger, ports.now(), ports.sort()?);
         merge.visit(rows)?;
         let mut found = merge.found;
+        // Erased rows must not count for `max_missing`.
+        if found.missing > 0 && !scope.is_whole && self.head.cursor.ledger.files.values().any(|it| it.needs_recount) {
+            return self.load_dated(ports, listed, dated, LoadMode::Compare);
+        }
         let rows_before = if scope.is_whole { found.stored } else { versions(&self.head.cursor.ledger) };
         self.check_missing(found.missing, rows_before.max(found.stored), mode)?;
 

@@ -3,11 +3,13 @@
 import pytest
 
 from .actions import (
+    AddTable,
     Apply,
     ApplyOwnFile,
     CancelTableChange,
     ChangeTable,
     Damage,
+    Erase,
     Import,
     KeepHistory,
     Late,
@@ -86,6 +88,7 @@ FOUND = {
         Midnight(),
         WriteFile(part=1),
     ],
+    "missing_rows_after_an_erasure": [AddTable(), Erase(keys="12", then="nothing"), WriteFile(keys="12")],
     "tie_of_two_parts": [WriteFile(table="folder", part=1)],
     "table_file_of_the_same_size_and_time": [WriteAgain(table="single", how="same size")],
     "table_file_that_is_cut_inside_a_value": [WriteFile(table="single", flaw="cut value")],

@@ -59,7 +59,11 @@ impl LoadScope {
         scope.add_gone(loader, ledger, files);
         scope.add_recounts(ledger);
         if is_whole {
-            ledger.files.values_mut().for_each(|file| file.versions = 0);
+            for file in ledger.files.values_mut() {
+                file.versions = 0;
+                // Its returned rows are counted when it is gone.
+                file.needs_recount &= file.facts.returned_rows > 0;
+            }
             ledger.versions =
                 LoggedVersions { are_all_listed: ledger.versions.are_all_listed, ..LoggedVersions::default() };
         } else {
@@ -137,7 +141,7 @@ impl LoadScope {
         }
     }
 
-    /// The count of a file matters only when that is gone, so no other is worth a reading of the table log.
+    /// Unless rows are missing, only the count of a file that is gone is worth a reading of the table log.
     fn add_recounts(&mut self, ledger: &mut TableLedger) {
         for (id, file) in ledger.files.iter_mut().filter(|(_, file)| file.is_gone && file.needs_recount) {
             self.has_news = true;

@@ -81,7 +81,7 @@ class Evict(Action):
     def run(self, world):
         deployment, model = world.deployment, world.model
         # With half of this, what cannot be evicted may fill it, and a backfill then waits for memory.
-        deployment.settings["--memory-budget"] = "96KiB"
+        deployment.settings["--memory-budget"] = "192KiB"
         world.restart()
 
         # The index stays in memory and must fit the budget. So few entities with long keys displace the others.

@@ -21,7 +21,7 @@ OF_A_CLUSTER = {"seeds", "heartbeats", "peer_link", "kafka_events"}
 AT_THEIR_START = {"huge_pages", "schema_audit", "joining", "snapshot_cache"}
 OF_SETTINGS = {"access", "audit", "trace_probe"}
 OF_DERIVED_SOURCES = {"derived_sources", "derived_loader", "repairs"}
-OF_OTHER_TESTS = {"sign_in", "schema_lookup", "edited_file"}
+OF_OTHER_TESTS = {"sign_in", "schema_lookup", "edited_file", "erasure"}
 RESTARTED = OF_ONE_NODE | OF_A_CLUSTER | AT_THEIR_START | OF_SETTINGS | OF_DERIVED_SOURCES | OF_OTHER_TESTS
 FATAL = {"log_opening", "dead_letters", "lease", "replicas", "gossip", "sinks", "server", "reload"}
 
@@ -123,6 +123,15 @@ def test_lookups_are_made_and_repaired_after_their_tasks_have_panicked(servers, 
     assert_restarted(OF_DERIVED_SOURCES, node)
     shop.send(shop.past(50, DAY))
     assert shop.repaired() == shop.expected()
+
+
+def test_erasure_is_completed_after_its_task_has_panicked(servers, panic):
+    node = servers.node("--definitions", PUSH, "--garbage-age", "5s")
+    node.ready()
+    panic("erasure")
+    node.command("erase", "user_id=u1")
+    assert_restarted({"erasure"}, node)
+    node.command("erase", "status", *WAIT)
 
 
 def test_access_control_and_traces_go_on(servers, panic):

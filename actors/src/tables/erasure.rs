@@ -91,7 +91,7 @@ impl TableLoader {
         }
     }
 
-    /// No load goes on without one.
+    /// Makes the next load compare the topic with the table.
     pub(super) fn require_comparison(&mut self) {
         if let position @ SourcePosition::Topic { .. } = std::mem::take(&mut self.head.cursor.position) {
             self.followed = position;

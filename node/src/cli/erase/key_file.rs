@@ -1,5 +1,5 @@
-//! Reads the keys in a file. A value that may not be what its writer meant is refused, because nobody would notice that
-//! its key stays.
+//! Reads the keys in a file. It refuses empty and rounded values, because the key that they stand for would
+//! silently stay.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -370,7 +370,7 @@ fn lookups(log: &TestLog, friend: &str) -> RecordLookups {
     RecordLookups(vec![vec![LookupValue { id, mark: None, value: Value::Text(friend.into()) }]])
 }
 
-/// `ann` is the payer, the recipient, the recipient's friend, and then nobody.
+/// `ann` is in turn the payer, the recipient and the recipient's friend. The last record does not name her.
 fn transfers() -> TestLog {
     let mut log = TestLog::new("transfers", []);
     for role in 0..4 {

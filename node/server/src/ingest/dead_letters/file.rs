@@ -1,6 +1,6 @@
 //! Dead letters in a redb file, and which of them were replayed.
 //!
-//! The table `letters` has each [entry](super::entry) under its partition and its last offset. The entries of a
+//! The table `letters` has each [entry] under its partition and its last offset. The entries of a
 //! partition never overlap, and a record that is read again replaces its dead letter. `replayed` has positions.
 //! `rewrite` removes dead letters after an erasure.
 

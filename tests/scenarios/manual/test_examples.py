@@ -12,8 +12,9 @@ from servers import ROOT, run
 
 pytestmark = pytest.mark.quick
 
-# The guides whose examples run without a `GuideReader`, with the file in tests/ that reads them.
+# The guides whose examples run outside `test_*_guides.py`, with the file in tests/ that reads them.
 RUN_ELSEWHERE = {
+    "operate/kubernetes.md": "scenarios/kubernetes/test_guide.py",
     "operate/personal-data.md": "scenarios/manual/test_personal_data.py",
     "use/bad-events.md": "scenarios/teams/test_guides.py",
     "use/changing-rows.md": "scenarios/support/debezium_connector.py",
@@ -30,31 +31,15 @@ RUN_ELSEWHERE = {
     "use/testing.md": "scenarios/teams/test_cases.py",
     "use/troubleshooting.md": "scenarios/manual/test_troubleshooting.py",
 }
-# The reason for which no test runs the blocks of a guide, and the heading of each block.
-NOT_RUN = {
-    "operate/kubernetes.md": (
-        "They need a registry and a cluster. The topic `kubernetes` tests the chart with commands of its own.",
-        [
-            *["Install"] * 2,
-            "Autoscaling and rollbacks",
-            "Restart all nodes together",
-            "Upgrade featuregrid",
-            "Several files, variables and teams",
-            *["Console"] * 2,
-        ],
-    )
-}
 
 
 def test_each_guide_with_examples_has_a_scenario():
     guides = {f"{folder}/{it.name}" for folder in ("use", "operate") for it in (DOCS / folder).glob("*.md")}
     scenarios = "".join(it.read_text() for it in Path(__file__).parent.glob("test_*_guides.py"))
     followed = re.findall(r'with GuideReader\(servers, "(.*?)"', scenarios)
-    assert set(filter(blocks, guides)) == {*followed, *RUN_ELSEWHERE, *NOT_RUN}, "follow a new guide with a GuideReader"
+    assert set(filter(blocks, guides)) == {*followed, *RUN_ELSEWHERE}, "follow a new guide with a GuideReader"
     for guide, file in RUN_ELSEWHERE.items():
         assert re.search(f'{guide}|"{Path(guide).stem}"', (ROOT / "tests" / file).read_text()), (guide, file)
-    for guide, (_, headings) in NOT_RUN.items():
-        assert [heading for heading, _, _ in blocks(guide)] == headings, guide
 
 
 def test_example_that_a_scenario_leaves_out_is_named(servers):

@@ -37,7 +37,7 @@ def first_node():
 
 
 class Release:
-    def __init__(self, servers, prepare=None):
+    def __init__(self, servers, prepare=None, install=True):
         """`prepare` gets the release before it is installed, to set its `definitions` and `values`."""
         self.servers = servers
         self.kafka = servers.kafka(LISTEN_ON=os.environ["HOST"])
@@ -59,16 +59,20 @@ class Release:
             prepare(self)
         else:
             featuregrid("produce", "payments", "--brokers", self.kafka.address, "--create", 4, "--count", 5000)
-        self.install("grid")
+        if install:
+            self.install("grid")
 
     def install(self, name, *values, **options):
+        self.uninstall_at_end(name)
+        self.helm("install", *values, name=name, **options)
+
+    def uninstall_at_end(self, name: str) -> None:
         def uninstall():
             run("helm", "uninstall", name, "--wait", check=False)
             selector = f"--selector=app.kubernetes.io/instance={name}"
             kubectl("delete", "jobs,pods,configmaps", selector, "--grace-period=1", TIMEOUT)
 
         self.servers.callback(uninstall)
-        self.helm("install", *values, name=name, **options)
 
     def secret(self, name, *contents):
         self.servers.callback(kubectl, "delete", "secret", name, "--ignore-not-found")

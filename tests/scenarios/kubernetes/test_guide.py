@@ -1,4 +1,4 @@
-"""The commands of docs/operate/kubernetes.md. The image has the program under test, and IMPORT replaces the registry."""
+"""The commands of the guide. The image has the program under test, and IMPORT replaces the registry."""
 
 import json
 import os
@@ -10,6 +10,7 @@ from kubernetes_release import IMAGE, TIMEOUT, Release, build_image, kubectl, po
 from lifetime_sum import prepare, served
 from servers import PROGRAM, PUSH, ROOT, featuregrid, free_address, run, until
 
+GUIDE = "docs/operate/kubernetes.md".removeprefix("docs/")
 NODES = "statefulset/grid-featuregrid"
 REGISTRY = IMAGE.rsplit("/", 1)[0]
 IMPORT = os.environ.get("IMPORT", "true")
@@ -115,7 +116,7 @@ def return_to_earlier_values(reader, grid):
 
 def test_sum_is_served_after_each_step_of_the_guide(servers):
     grid = Release(servers, prepare, install=False)
-    with GuideReader(servers, "operate/kubernetes.md", {"REGISTRY": REGISTRY, "TAG": "next"}) as reader:
+    with GuideReader(servers, GUIDE, {"REGISTRY": REGISTRY, "TAG": "next"}) as reader:
         (reader.folder / "chart").symlink_to(ROOT / "chart")
         for step in (
             *(install, divide_definitions, upgrade, open_console),

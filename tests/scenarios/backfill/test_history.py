@@ -51,8 +51,14 @@ def test_flipped_bit_is_named(servers, place):
     history.push(48152, 1)
     victim = history.files()[0]
     content = bytearray(whole := victim.read_bytes())
-    marker = {"payload": b"48152", "footer": b'"events":1'}[place]
-    content[content.index(marker) + len(marker) - 1] ^= 1
+    # The payload is compressed, so a search may not find its text.
+    metadata = pq.read_metadata(victim)
+    chunk = metadata.row_group(0).column(metadata.schema.names.index("payload"))
+    ends = {
+        "payload": (chunk.dictionary_page_offset or chunk.data_page_offset) + chunk.total_compressed_size,
+        "footer": content.index(marker := b'"events":1') + len(marker),
+    }
+    content[ends[place] - 1] ^= 1
     victim.write_bytes(content)
 
     damage = f"{victim.name} is damaged"
@@ -60,6 +66,7 @@ def test_flipped_bit_is_named(servers, place):
     assert damage in refused(history.node, "apply", more)
     trained = history.train([row()])
     assert trained.code == 1 and damage in trained.messages and "restore it" in trained.messages
+    assert "its checksum is wrong" in trained.messages
     victim.write_bytes(whole)
     history.node.command("apply", more)
     assert (history.served("largest"), history.train([row()]).values()) == (48152, [48153])

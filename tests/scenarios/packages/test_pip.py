@@ -64,8 +64,10 @@ def test_wheel_needs_no_rust(servers, scripts, dist, uv, report):
 @pytest.mark.timeout(4000)
 def test_git_url_gives_client_and_program(servers, scripts, dist, uv):
     # A copy of the build of the tests saves the compilation of all dependencies.
-    (target := servers.path("target")).mkdir()
-    run("cp", "--archive", dist.parent / "debug", target)
+    target = servers.path("target")
+    shutil.copytree(
+        dist.parent / "debug", target / "debug", symlinks=True, ignore=shutil.ignore_patterns("incremental")
+    )
     env = {"CARGO_TARGET_DIR": str(target), "MATURIN_PEP517_ARGS": "--profile dev"}
     urls = [f"git+file://{ROOT}#subdirectory={folder}" for folder in ("protocol/python", "node")]
     run("bash", "-c", '. "$0" && build_c_quickly && "$@"', ROOT / ".ci/env", scripts / "pip", "install", *urls, env=env)

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from kubernetes_release import IMAGE, TIMEOUT, first_node, kubectl, pods
+from kubernetes_release import IMAGE, TIMEOUT, await_rollout, first_node, kubectl, pods, tls_variables
 from servers import DEADLINE, FRAUD, ROOT, featuregrid, json_lines, peer, run, until
 
 RATES = ["--events=100/s", "--reads=10/s"]
@@ -24,10 +24,6 @@ def test_image_of_a_release_build_is_below_85_megabytes():
     program = run(ROOT / "tests/released", "HEAD").stdout.split()[-1]
     archive = run(ROOT / "chart/image/build", "localhost/featuregrid:size", program).stdout.split()[-1]
     assert os.path.getsize(archive) < 85_000_000
-
-
-def await_rollout():
-    kubectl("rollout", "status", "statefulset/grid-featuregrid", TIMEOUT)
 
 
 def test_no_read_fails_while_pods_are_rolled_changed_scaled_deleted_and_drained(servers, release):
@@ -99,7 +95,7 @@ def test_image_runs_as_non_root_with_a_read_only_file_system(release):
 
 
 def test_certificates_as_cert_manager_writes_them_admit_only_clients_with_tls(release):
-    ca, certificate, key = release.certificates()
+    files = release.certificates()
     run("helm", "uninstall", "grid", "--wait")
     until("the pods are gone", lambda: not pods())
     release.values.append("secrets.tls=certificates")
@@ -108,8 +104,7 @@ def test_certificates_as_cert_manager_writes_them_admit_only_clients_with_tls(re
     read = ["get", "user_spend", "user_id=u1", "--address", first_node()]
     plain = featuregrid(*read, check=False)
     assert plain.returncode != 0 and "it requires TLS" in plain.stderr
-    files = {"CA": ca, "CERTIFICATE": certificate, "KEY": key}
-    featuregrid(*read, env={f"FEATUREGRID_TLS__{name}": str(file) for name, file in files.items()})
+    featuregrid(*read, env=tls_variables(*files))
 
 
 def test_nine_nodes_stay_nine_when_autoscaling_is_turned_on(release):

@@ -6,18 +6,17 @@ import os
 import yaml
 
 from guide_reader import GuideReader
-from kubernetes_release import IMAGE, TIMEOUT, Release, build_image, kubectl, pods
+from kubernetes_release import IMAGE, NODES, TIMEOUT, Release, await_rollout, build_image, kubectl, pods, tls_variables
 from lifetime_sum import prepare, served
 from servers import PROGRAM, PUSH, ROOT, featuregrid, free_address, run, until
 
 GUIDE = "docs/operate/kubernetes.md".removeprefix("docs/")
-NODES = "statefulset/grid-featuregrid"
 REGISTRY = IMAGE.rsplit("/", 1)[0]
 IMPORT = os.environ.get("IMPORT", "true")
 
 
 def assert_serves(grid):
-    kubectl("rollout", "status", NODES, TIMEOUT)
+    await_rollout()
     until("the sum is served", lambda: served() == (108, []))
     grid.assert_answers()
 
@@ -60,7 +59,7 @@ def divide_definitions(reader, grid):
     reader.write("sources.yaml", yaml.safe_dump(sources, sort_keys=False))
     reader.write("activity.yaml", yaml.safe_dump({"variables": ["ENV"], "feature_views": views}))
     reader.run("definitionFiles", TIMEOUT)
-    kubectl("rollout", "status", NODES, TIMEOUT)
+    await_rollout()
     assert "for production" in kubectl("exec", "grid-featuregrid-0", "--", "/bin/featuregrid", "definitions")
 
 
@@ -78,11 +77,11 @@ def open_console(reader, grid):
 
 
 def turn_tls_on(reader, grid):
-    files = zip(("CA", "CERTIFICATE", "KEY"), grid.certificates(), strict=True)
+    files = grid.certificates()
     reader.write("changes.yaml", "secrets: { tls: certificates }")
     for part in ("changes.yaml", "--replicas 0", "kubectl wait", "--replicas 3"):
         reader.run(part)
-    os.environ.update({f"FEATUREGRID_TLS__{name}": str(file) for name, file in files})
+    os.environ.update(tls_variables(*files))
 
 
 def open_console_with_tls(reader, grid):
@@ -108,10 +107,11 @@ def return_to_earlier_values(reader, grid):
     earlier = values()
     revision = json.loads(run("helm", "status", "grid", "--output=json").stdout)["version"]
     reader.replacements["--revision 4"] = f"--revision {revision}"
-    kubectl("scale", NODES, "--replicas", 3)
+    # As the autoscaler would, to a number that no value names.
+    kubectl("scale", NODES, "--replicas", 5)
     change(reader, "variables.ENV=mistake")
     reader.run("helm get values", TIMEOUT)
-    assert values() == earlier and kubectl("get", NODES, "--output=jsonpath={.spec.replicas}") == "3"
+    assert values() == earlier and kubectl("get", NODES, "--output=jsonpath={.spec.replicas}") == "5"
 
 
 def test_sum_is_served_after_each_step_of_the_guide(servers):

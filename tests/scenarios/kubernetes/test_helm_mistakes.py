@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from kubernetes_release import TIMEOUT, Release, first_node, kubectl, pods
+from kubernetes_release import TIMEOUT, Release, await_rollout, first_node, kubectl, pods
 from lifetime_sum import edited, prepare, served
 from servers import WAIT, Servers, featuregrid, free_address, http_get, run, until
 
@@ -136,5 +136,5 @@ def test_pods_describe_their_failed_start_and_an_upgrade_repairs_them(grid):
     until("all pods name the cause", lambda: all(map(describes_cause, pods())))
     # The --wait of Helm 4 fails as soon as it sees a pod in a crash loop.
     grid.helm("upgrade", flags=[])
-    kubectl("rollout", "status", "statefulset/grid-featuregrid", TIMEOUT)
+    await_rollout()
     assert served() == (108, [])

@@ -3,7 +3,7 @@
 import time
 
 from forms import sizes
-from kubernetes_release import TIMEOUT, Release, first_node, kubectl, pods
+from kubernetes_release import Release, await_rollout, first_node, kubectl, pods
 from servers import PATIENCE_SECONDS, featuregrid, json_lines, until
 from user_backlog import UserBacklog
 
@@ -25,7 +25,7 @@ def await_backlog(events):
         )
 
     until("the backlog is read", has_read, LONG_SECONDS)
-    kubectl("rollout", "status", "statefulset/grid-featuregrid", TIMEOUT)
+    await_rollout()
 
 
 def assert_no_restart():

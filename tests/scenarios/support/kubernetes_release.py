@@ -9,6 +9,7 @@ from pathlib import Path
 from servers import FRAUD, PATIENCE_SECONDS, PROGRAM, ROOT, featuregrid, run
 
 IMAGE = os.environ.get("IMAGE", "images.local/featuregrid:test")
+NODES = "statefulset/grid-featuregrid"
 TIMEOUT = f"--timeout={PATIENCE_SECONDS}s"
 
 
@@ -34,6 +35,15 @@ def pods(release="grid"):
 
 def first_node():
     return f"{pods()[0]['status']['podIP']}:7450"
+
+
+def await_rollout() -> None:
+    kubectl("rollout", "status", NODES, TIMEOUT)
+
+
+def tls_variables(ca: Path, certificate: Path, key: Path) -> dict[str, str]:
+    files = {"CA": ca, "CERTIFICATE": certificate, "KEY": key}
+    return {f"FEATUREGRID_TLS__{name}": str(file) for name, file in files.items()}
 
 
 class Release:

@@ -250,15 +250,7 @@ def test_progress_of_a_backfill_is_that_of_status(tab, cluster):
         return picked(node.status()["backfill"]["nodes"], "name", "records_done", "records_left")
 
     changed = DEFINITIONS.replace("revenue: { sum", "largest: { max: amount, window: 24h }\n      revenue: { sum")
-    file = cluster.servers.write("changed.yaml", changed)
-
-    def is_accepted():
-        """The nodes have a fixed time to report their offsets. After it, the error asks to apply again."""
-        applied = node.command("apply", file, "--detach", check=False)
-        assert applied.returncode == 0 or "not activated in time" in applied.stderr, applied.stderr
-        return applied.returncode == 0
-
-    until("the change is accepted", is_accepted)
+    node.command("apply", cluster.servers.write("changed.yaml", changed), "--detach")
     until("all nodes have begun", lambda: [done > 0 for _, done, _ in progress()] == [True] * 3)
     before = progress()
     shown = picked(tab.open("").table("backfill"), "Node", "Records done", "Left")

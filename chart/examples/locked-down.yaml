@@ -6,4 +6,4 @@ secrets: { gossip: grid-keys }
 serviceAccount: { name: features }
 networkPolicy:
   clients: [{ namespaceSelector: { matchLabels: { team: fraud } } }]
-image: { repository: registry.example/featuregrid, tag: 0.3.0, pullSecrets: [{ name: registry }] }
+image: { repository: registry.example/featuregrid, tag: 0.4.0, pullSecrets: [{ name: registry }] }

@@ -4,7 +4,7 @@
 
   <groupId>featuregrid</groupId>
   <artifactId>featuregrid-client</artifactId>
-  <version>0.3.0</version>
+  <version>0.4.0</version>
   <description>Reads features from a featuregrid cluster, and pushes events to it.</description>
   <licenses>
     <license>

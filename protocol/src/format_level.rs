@@ -18,8 +18,9 @@ impl FormatLevel {
     pub const TWO: Self = Self(2);
     pub const THREE: Self = Self(3);
     pub const FOUR: Self = Self(4);
+    pub const FIVE: Self = Self(5);
     /// The newest level of this release, at which a new cluster begins.
-    pub const NEWEST: Self = Self::FOUR;
+    pub const NEWEST: Self = Self::FIVE;
 
     /// Checks that a cluster at this level may use `what`.
     pub fn require(self, needed: Self, what: impl fmt::Display) -> Result<(), LevelTooLow> {

@@ -12,7 +12,7 @@
     <dependency>
       <groupId>featuregrid</groupId>
       <artifactId>featuregrid-client</artifactId>
-      <version>0.3.0</version>
+      <version>0.4.0</version>
     </dependency>
   </dependencies>
   <build>

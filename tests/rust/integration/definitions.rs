@@ -76,7 +76,7 @@ fn start_applies_its_file_only_after_an_edit() {
     let node = SingleNode::new(TestFolder::new());
     let process = node.start(FIRST);
     assert_eq!(node.apply(FIRST)["control_index"], 0);
-    assert_eq!(node.json(&["status"])["format_level"], 4);
+    assert_eq!(node.json(&["status"])["format_level"], 5);
     node.apply(&format!("{FIRST}{LARGE}"));
     node.push("2025-03-01T12:00:00Z");
     process.kill_9();
@@ -122,8 +122,8 @@ fn released_folder_stays_at_level_1_until_upgrade_and_then_coverage_clears() {
     }
     assert_eq!(node.json(&["status"])["format_level"], 1);
     let digest = node.json(&["state", "digest"])["sha256"].take();
-    for previous in [1, 4] {
-        assert_eq!(node.json(&["upgrade"]), json!({ "format_level": 4, "previous_format_level": previous }));
+    for previous in [1, 5] {
+        assert_eq!(node.json(&["upgrade"]), json!({ "format_level": 5, "previous_format_level": previous }));
     }
     assert_eq!(node.json(&["state", "digest"])["sha256"], digest);
 
@@ -137,7 +137,7 @@ fn released_folder_stays_at_level_1_until_upgrade_and_then_coverage_clears() {
         assert_eq!(reply["flags"]["large_lifetime"], json!(["partial_coverage"]), "{reply}");
     }
     let status = node.json(&["status"]);
-    assert_eq!(status["format_level"], 4);
+    assert_eq!(status["format_level"], 5);
     let stays = |view, feature| json!({ "view": view, "feature": feature, "whole_from": null });
     assert_eq!(status["partial_features"], json!([stays("spend", "large"), stays("visits", "large_lifetime")]));
 }

@@ -247,7 +247,7 @@ def test_at_level_two_a_node_explains_its_own_keys_and_reports_its_own_reads(ser
 
     cluster.restart(old, PROGRAM)
     first.command("upgrade", *WAIT)
-    until("all are at level 4", lambda: all(node.status()["format_level"] == 4 for node in cluster))
+    until("all are at level 5", lambda: all(node.status()["format_level"] == 5 for node in cluster))
     assert {checked(explain(first, "users:spend", f"user={user}", "--events")) for user in refusals} == {5}
     first.command("health", "reference", reference)
     await_rows(old, "users", spend=5)

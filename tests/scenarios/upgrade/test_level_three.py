@@ -59,5 +59,5 @@ def test_cluster_of_both_releases_works_and_leaves_level_two_under_load(servers,
         assert refused.returncode == 1 and old.name in refused.stderr and first.status()["format_level"] == 2
         cluster.restart(old, PROGRAM)
         first.command("upgrade", *WAIT)
-        until("all are at level 4", lambda: all(node.status()["format_level"] == 4 for node in cluster))
+        until("all are at level 5", lambda: all(node.status()["format_level"] == 5 for node in cluster))
     assert load.report["failed"] == 0

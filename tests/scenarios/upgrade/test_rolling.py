@@ -45,17 +45,17 @@ def test_nodes_go_forward_back_and_forward_and_the_level_rises_despite_a_kill(
         first.await_barrier(upgrade, barriers)
         third.kill()
         assert upgrade.wait() == 0
-        until("both nodes are at level 4", lambda: format_level(first) == format_level(second) == 4)
+        until("both nodes are at level 5", lambda: format_level(first) == format_level(second) == 5)
 
         third.program = released
         logged = len(third.log())
-        assert third.start().process.wait() == 1 and "format level 4, which this release cannot" in third.log()[logged:]
+        assert third.start().process.wait() == 1 and "format level 5, which this release cannot" in third.log()[logged:]
         # The refused process has left an active lease, which must not block changes.
         add_feature(second, 30)
         third.program = PROGRAM
         third.start()
         cluster.complete()
-    assert load.report["failed"] == 0 and format_level(third) == 4
+    assert load.report["failed"] == 0 and format_level(third) == 5
 
 
 def test_old_node_joins_an_upgraded_cluster_owns_ranges_and_leaves(servers, kafka, s3, released):

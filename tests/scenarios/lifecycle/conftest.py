@@ -27,5 +27,6 @@ def one_node(servers):
 
 
 @pytest.fixture
-def three_nodes(servers, kafka, s3):
+def three_nodes(servers, kafka):
+    s3 = servers.slow_s3()
     return Runner(lambda: ThreeNodes(servers.path("cycle"), PROGRAM, kafka, s3), IGNORED)

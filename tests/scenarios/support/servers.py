@@ -8,13 +8,18 @@ import re
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.error
 import urllib.request
 import warnings
 from pathlib import Path
+from typing import TYPE_CHECKING
 from unittest import mock
+
+if TYPE_CHECKING:
+    from slow_s3 import SlowS3
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAM = os.environ.get("FEATUREGRID_PROGRAM", str(ROOT / "target/debug/featuregrid"))
@@ -309,6 +314,26 @@ class Servers(contextlib.ExitStack):
         service.url = f"s3://{os.environ['BUCKET']}"
         service.files = service.folder / "data" / os.environ["BUCKET"]
         return service
+
+    def slow_s3(self, in_memory: bool = False, read_ms: int = 30, write_ms: int = 60) -> "SlowS3":
+        """Like `s3`, but behind a proxy that delays and logs requests. A bucket in memory takes far less CPU time."""
+        # The peers import this module without tests/servers/s3 on their path.
+        from slow_proxy.upstream import ACCESS_KEY, REGION, SECRET_KEY
+
+        from slow_s3 import SlowS3
+
+        server = None if in_memory else self.s3()
+        log = self.path("requests.jsonl")
+        command = [sys.executable, "-B", "-m", "slow_proxy", free_address().split(":")[1], "--log", log]
+        if server:
+            command += ["--server", server.address.rsplit(":", 1)[1]]
+        process = self.spawn(*command, cwd=ROOT / "tests/servers/s3", stdout=subprocess.PIPE)
+
+        proxy = SlowS3(process.stdout.readline().strip(), log, server)
+        proxy.set_latency(read_ms, write_ms)
+        os.environ.update(AWS_ENDPOINT_URL=proxy.address, AWS_REGION=REGION)
+        os.environ.update(AWS_ACCESS_KEY_ID=ACCESS_KEY, AWS_SECRET_ACCESS_KEY=SECRET_KEY)
+        return proxy
 
     def redis(self, *flags, program="redis-server"):
         return Redis(self, flags, program)

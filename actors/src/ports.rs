@@ -107,6 +107,7 @@ pub enum StoreRequest {
 }
 
 impl StoreRequest {
+    /// The deadline of a listing applies to each of its pages, because their number grows with the store.
     #[must_use]
     pub fn deadline(&self) -> Span {
         match self {
@@ -124,6 +125,8 @@ impl StoreRequest {
                     | ObjectPrefix::Segments(_)
                     | ObjectPrefix::DerivedSegments(_)
                     | ObjectPrefix::Lookups
+                    | ObjectPrefix::Bookmarks
+                    | ObjectPrefix::Path(_)
                     | ObjectPrefix::SinkDeadLetters,
                 ..
             } => PART_DEADLINE,

@@ -57,7 +57,7 @@ impl BatchGet {
         if now < self.due {
             return sent;
         }
-        if let (Some(prefix), None) = (self.prefix, self.listing) {
+        if let (Some(prefix), None) = (self.prefix.clone(), self.listing) {
             let id = requests.next_id();
             self.listing = Some(id);
             sent.push(StoreRequest::List { id, prefix });

@@ -36,7 +36,7 @@
 
 use std::fmt;
 
-use featuregrid_protocol::history::HistoryFileName;
+use featuregrid_protocol::history::{HistoryFileName, UtcDay};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportId;
 use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
@@ -113,7 +113,7 @@ pub enum ObjectKey {
 }
 
 /// A set of names that can be listed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ObjectPrefix {
     /// The whole store.
     All,
@@ -134,6 +134,12 @@ pub enum ObjectPrefix {
     Parts,
     /// The event history of every source.
     History,
+    Bookmarks,
+    /// The logs of all tables.
+    TableLogs,
+    /// The logs of all derived sources.
+    DerivedLogs,
+    SinkFiles,
     SinkPositions,
     SinkDeadLetters,
     Imports,
@@ -145,6 +151,8 @@ pub enum ObjectPrefix {
     Lookups,
     Health,
     NodeNames,
+    /// The names that begin with this text: usually a folder, but it may end inside a file name.
+    Path(String),
 }
 
 impl ObjectKey {
@@ -374,11 +382,62 @@ impl fmt::Display for ObjectKey {
 }
 
 impl ObjectPrefix {
-    /// The path relative to the cluster's root, with a trailing slash unless it is empty.
     #[must_use]
-    pub fn path(self) -> String {
+    pub fn history_of(source: &str) -> Self {
+        Self::Path(format!("history/source={source}/"))
+    }
+
+    #[must_use]
+    pub fn history_day(source: &str, day: UtcDay) -> Self {
+        Self::Path(format!("history/source={source}/day={day}/"))
+    }
+
+    /// The history files of one partition on one day.
+    #[must_use]
+    pub fn history_partition(source: &str, day: UtcDay, partition: u32) -> Self {
+        Self::Path(format!("history/source={source}/day={day}/{partition:05}-"))
+    }
+
+    #[must_use]
+    pub fn import(source: &str, id: ImportId) -> Self {
+        Self::Path(format!("import/source={source}/{id}/"))
+    }
+
+    #[must_use]
+    pub fn dead_letters_of(sink: &str) -> Self {
+        Self::Path(format!("sink-dead/{sink}/"))
+    }
+
+    /// The control entries and decisions whose index differs from `index` only in its last two digits.
+    #[must_use]
+    pub fn control_near(index: ControlIndex) -> Self {
+        Self::Path(format!("control/{:018}", index.0 / 100))
+    }
+
+    /// The folder or file directly below this prefix that contains `path`.
+    #[must_use]
+    pub fn child_containing(&self, path: &str) -> Option<Self> {
+        let parent = self.path();
+        let child = path.strip_prefix(&parent)?.split_inclusive('/').next()?;
+        Some(Self::Path(parent + child))
+    }
+
+    /// The day of a folder of history files or sink files.
+    #[must_use]
+    pub fn day(&self) -> Option<UtcDay> {
+        UtcDay::parse(self.path().strip_suffix('/')?.rsplit_once("/day=")?.1)
+    }
+
+    /// The path relative to the cluster's root. A folder ends with a slash.
+    #[must_use]
+    pub fn path(&self) -> String {
         match self {
             Self::All => String::new(),
+            Self::Path(path) => path.clone(),
+            Self::Bookmarks => "bookmark/".to_owned(),
+            Self::TableLogs => "table/".to_owned(),
+            Self::DerivedLogs => "derived/".to_owned(),
+            Self::SinkFiles => "sinks/".to_owned(),
             Self::Control => "control/".to_owned(),
             Self::StartOffsets => "begin/".to_owned(),
             Self::Schemas => "schema/".to_owned(),
@@ -439,9 +498,20 @@ mod tests {
                 let logged = Timestamp(logged);
                 let unknown = Timestamp::MIN;
                 let link = HistoryLink { next, max: unknown, logged, applied: unknown };
-                (ObjectKey::History(link.file("payments", PartitionId(7))), ObjectPrefix::History)
+                let prefix = ObjectPrefix::history_partition("payments", link.start().day, 7);
+                (ObjectKey::History(link.file("payments", PartitionId(7))), prefix)
             }),
         ]
+    }
+
+    #[test]
+    fn child_is_the_next_folder_or_file_of_a_path() {
+        let day = UtcDay::parse("2026-12-18").unwrap();
+        let child = |path| ObjectPrefix::history_of("a").child_containing(path);
+        assert_eq!(child("history/source=a/day=2026-12-18/x"), Some(ObjectPrefix::history_day("a", day)));
+        assert_eq!(child("history/source=a/day=2026-12-18/").unwrap().day(), Some(day));
+        assert_eq!(child("history/source=a/x").unwrap().day(), None);
+        assert_eq!([child("history/source=a/"), child("history/source=ab/x")], [None, None]);
     }
 
     proptest! {

@@ -23,7 +23,7 @@ impl InMemoryObjects {
         match request {
             StoreRequest::Get { key, bytes, .. } => StoreReply::Get { id, outcome: self.get(key, bytes.as_ref()) },
             StoreRequest::List { prefix, .. } => {
-                StoreReply::List { id, outcome: ListOutcome::Objects(self.list(now, *prefix)) }
+                StoreReply::List { id, outcome: ListOutcome::Objects(self.list(now, prefix)) }
             }
             StoreRequest::Put { key, body, condition, .. } => {
                 StoreReply::Put { id, outcome: self.put(now, key, Arc::clone(body), condition) }
@@ -76,7 +76,7 @@ impl InMemoryObjects {
         GetOutcome::Found(StoredObject { bytes, etag: object.etag.clone() })
     }
 
-    fn list(&self, now: MonotonicTime, prefix: ObjectPrefix) -> Vec<ListedObject> {
+    fn list(&self, now: MonotonicTime, prefix: &ObjectPrefix) -> Vec<ListedObject> {
         let prefix = prefix.path();
         let inside = self.all.iter().filter(|(key, _)| key.path().starts_with(&prefix));
         let mut listed: Vec<ListedObject> = inside

@@ -14,6 +14,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::{codec, mutations};
 use parking_lot::Mutex;
 
+use super::bulk::BulkRequests;
 use super::meter::StoreUsage;
 use super::object::{BoxFuture, ObjectStore};
 use super::snapshot_cache::{SnapshotCache, SnapshotCacheStats};
@@ -82,6 +83,10 @@ impl ObjectStore for CrashingStore {
             }
             reply
         })
+    }
+
+    fn bulk(&self) -> Option<&dyn BulkRequests> {
+        self.inner.bulk()
     }
 
     fn location(&self) -> String {

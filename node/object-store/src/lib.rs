@@ -2,9 +2,11 @@
 //!
 //! [`object`] defines the interface; [`s3`], [`local`] and [`memory`] implement it, and [`open`] selects one. [`read`],
 //! [`write`](mod@write) and [`record`] make the requests of code that is no state machine. [`meter`] counts requests,
-//! [`snapshot_cache`] caches snapshots on disk, and [`selftest`] checks conditional writes.
+//! [`snapshot_cache`] caches snapshots on disk, and [`selftest`] checks conditional writes. [`bulk`] lists and deletes
+//! large numbers of objects.
 
 pub mod snapshot_cache;
+pub mod bulk;
 pub mod crashing;
 pub mod local;
 pub mod memory;

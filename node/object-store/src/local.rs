@@ -7,6 +7,8 @@
 //! An etag is the hash of the content, which contains a nonce to distinguish otherwise equal writes. Data objects are
 //! large and rarely replaced; their etag comes from file metadata, so that a range read need not read the whole file.
 
+mod list;
+
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
@@ -16,16 +18,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::ports::{
-    DeleteOutcome, GetOutcome, ListOutcome, ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, PutCondition,
-    PutOutcome, StoreReply, StoreRequest, StoredObject,
+    DeleteOutcome, GetOutcome, ListOutcome, ObjectEtag, ObjectKey, PutCondition, PutOutcome, StoreReply, StoreRequest,
+    StoredObject,
 };
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
-use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
+use super::bulk::BulkRequests;
 use super::object::{BoxFuture, ObjectStore};
 
 /// The writers' lock file. No key has this name.
@@ -74,6 +76,13 @@ impl LocalStore {
 
 impl ObjectStore for LocalStore {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+        if let StoreRequest::List { id, prefix } = &request {
+            let id = *id;
+            let listing = self.list(prefix.clone(), request.deadline());
+            return Box::pin(async move {
+                StoreReply::List { id, outcome: listing.await.map_or(ListOutcome::Unavailable, ListOutcome::Objects) }
+            });
+        }
         let folder = Arc::clone(&self.0);
         let late = request.unanswered();
         let deadline = request.deadline();
@@ -97,6 +106,10 @@ impl ObjectStore for LocalStore {
         })
     }
 
+    fn bulk(&self) -> Option<&dyn BulkRequests> {
+        Some(self)
+    }
+
     fn location(&self) -> String {
         format!("file://{}", std::path::absolute(&self.0.root).unwrap_or_else(|_| self.0.root.clone()).display())
     }
@@ -106,7 +119,7 @@ impl StoreFolder {
     fn perform(&self, request: StoreRequest) -> StoreReply {
         match request {
             StoreRequest::Get { id, key, bytes } => StoreReply::Get { id, outcome: self.get(&key, bytes) },
-            StoreRequest::List { id, prefix } => StoreReply::List { id, outcome: self.list(prefix) },
+            StoreRequest::List { .. } => unreachable!("a listing has its own deadline"),
             StoreRequest::Put { id, key, body, condition } => {
                 StoreReply::Put { id, outcome: self.put(&key, &body, &condition) }
             }
@@ -123,33 +136,6 @@ impl StoreFolder {
                 GetOutcome::Unavailable
             }
         }
-    }
-
-    fn list(&self, prefix: ObjectPrefix) -> ListOutcome {
-        let mut listed = Vec::new();
-        let mut temporary = Vec::new();
-        match walk(&self.root, Path::new(prefix.path().trim_end_matches('/')), &mut listed, &mut temporary) {
-            Ok(()) => {
-                if prefix == ObjectPrefix::All && !temporary.is_empty() {
-                    self.remove_leftovers(&temporary, &mut listed);
-                }
-                listed.sort_by_cached_key(|listed| listed.key.path());
-                ListOutcome::Objects(listed)
-            }
-            Err(error) => {
-                tracing::error!(prefix = prefix.path(), %error, "cannot list the object store");
-                ListOutcome::Unavailable
-            }
-        }
-    }
-
-    /// A temporary file that exists between two writes is from a crash, and may have records that are erased since.
-    /// A reader may lack the right to remove it.
-    fn remove_leftovers(&self, temporary: &[PathBuf], listed: &mut Vec<ListedObject>) {
-        for path in temporary {
-            drop(self.locked(|| fs::remove_file(self.root.join(path))));
-        }
-        listed.retain(|listed| !temporary.contains(&listed.key.path().into()));
     }
 
     fn put(&self, key: &ObjectKey, body: &[u8], condition: &PutCondition) -> PutOutcome {
@@ -184,7 +170,19 @@ impl StoreFolder {
     }
 
     fn delete(&self, key: &ObjectKey) -> DeleteOutcome {
-        match self.locked(|| fs::remove_file(self.root.join(key.path()))) {
+        let path = self.root.join(key.path());
+        let remove = || {
+            fs::remove_file(&path)?;
+            // Empty folders of days, hours and imports would pile up. The call fails while the folder has other files.
+            if key.is_data()
+                && !matches!(key, ObjectKey::Part(..))
+                && let Some(folder) = path.parent()
+            {
+                drop(fs::remove_dir(folder));
+            }
+            Ok(())
+        };
+        match self.locked(remove) {
             Ok(()) => DeleteOutcome::Done,
             Err(error) if error.kind() == io::ErrorKind::NotFound => DeleteOutcome::Done,
             Err(error) => {
@@ -285,38 +283,6 @@ pub(super) fn replace(path: &Path, body: &[u8]) -> io::Result<()> {
         return Err(error);
     }
     File::open(folder)?.sync_all()
-}
-
-fn walk(root: &Path, below: &Path, listed: &mut Vec<ListedObject>, temporary: &mut Vec<PathBuf>) -> io::Result<()> {
-    let entries = match fs::read_dir(root.join(below)) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error),
-    };
-    for entry in entries {
-        let entry = entry?;
-        let path = below.join(entry.file_name());
-        // The name of a topic may end in anything.
-        if path.extension().is_some_and(|it| it == TEMPORARY) && !path.starts_with("topic") {
-            temporary.push(path.clone());
-        }
-        if entry.file_type()?.is_dir() {
-            // The root of a file system has such a folder, which only its administrator can read.
-            if path == Path::new("lost+found") {
-                continue;
-            }
-            walk(root, &path, listed, temporary)?;
-        } else if let Some(key) = path.to_str().and_then(ObjectKey::parse) {
-            let metadata = match entry.metadata() {
-                // It was deleted during the listing.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                metadata => metadata?,
-            };
-            let age = metadata.modified()?.elapsed().unwrap_or_default();
-            listed.push(ListedObject { key, bytes: metadata.len(), age: Span(age.as_micros() as i64) });
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

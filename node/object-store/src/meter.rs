@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ports::{DeleteOutcome, GetOutcome, ListOutcome, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{
+    DeleteOutcome, GetOutcome, ListOutcome, ObjectKey, ObjectPrefix, PutOutcome, StoreReply, StoreRequest,
+};
 use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 
-use super::object::{BoxFuture, ObjectStore};
+use super::bulk::{BulkRequests, ListedPage, try_delete_batch};
+use super::object::{BoxFuture, ObjectStore, request_ids};
 use super::outage::OutageDetector;
 use super::prices::PriceList;
 
@@ -229,6 +232,36 @@ impl MeteredStore {
     pub fn new(inner: Arc<dyn ObjectStore>, meter: Arc<StoreMeter>) -> Self {
         Self { inner, meter, outages: OutageDetector::default() }
     }
+
+    fn record(&self, reply: &StoreReply) {
+        self.meter.record_reply(reply);
+        self.outages.record(&*self.inner, reply);
+    }
+
+    fn record_listing<T>(&self, listed: Option<T>) -> Option<T> {
+        let outcome = if listed.is_some() { ListOutcome::Objects(Vec::new()) } else { ListOutcome::Unavailable };
+        self.record(&StoreReply::List { id: request_ids().next_id(), outcome });
+        listed
+    }
+}
+
+impl BulkRequests for MeteredStore {
+    fn list_page<'a>(&'a self, prefix: &'a ObjectPrefix, token: Option<&'a str>) -> BoxFuture<'a, Option<ListedPage>> {
+        Box::pin(async move { self.record_listing(self.inner.bulk()?.list_page(prefix, token).await) })
+    }
+
+    fn list_children<'a>(&'a self, folder: &'a ObjectPrefix) -> BoxFuture<'a, Option<Vec<String>>> {
+        Box::pin(async move { self.record_listing(self.inner.bulk()?.list_children(folder).await) })
+    }
+
+    fn delete_batch<'a>(&'a self, keys: &'a [ObjectKey]) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let is_done = try_delete_batch(&*self.inner, keys).await;
+            let outcome = if is_done { DeleteOutcome::Done } else { DeleteOutcome::Unknown };
+            self.record(&StoreReply::Delete { id: request_ids().next_id(), outcome });
+            is_done
+        })
+    }
 }
 
 impl ObjectStore for MeteredStore {
@@ -239,10 +272,13 @@ impl ObjectStore for MeteredStore {
         let answer = self.inner.perform(request);
         Box::pin(async move {
             let reply = answer.await;
-            self.meter.record_reply(&reply);
-            self.outages.record(&*self.inner, &reply);
+            self.record(&reply);
             reply
         })
+    }
+
+    fn bulk(&self) -> Option<&dyn BulkRequests> {
+        self.inner.bulk().and(Some(self))
     }
 
     fn location(&self) -> String {
@@ -256,7 +292,7 @@ impl ObjectStore for MeteredStore {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_actors::ports::{ObjectPrefix, PutCondition, RequestIdAllocator};
+    use featuregrid_actors::ports::{PutCondition, RequestIdAllocator};
 
     use super::*;
     use crate::memory::MemoryStore;

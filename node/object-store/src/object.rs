@@ -9,6 +9,7 @@ use std::pin::Pin;
 use featuregrid_actors::ports::{RequestIdAllocator, StoreReply, StoreRequest};
 use featuregrid_base::entropy;
 
+use super::bulk::BulkRequests;
 use super::meter::StoreUsage;
 use super::snapshot_cache::{SnapshotCache, SnapshotCacheStats};
 
@@ -17,6 +18,11 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub trait ObjectStore: Send + Sync + Debug {
     /// Performs one request. Must be called within a tokio runtime. Dropping the future does not cancel a write.
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply>;
+
+    /// `None` if the store has nothing faster than [`Self::perform`] for large numbers of objects.
+    fn bulk(&self) -> Option<&dyn BulkRequests> {
+        None
+    }
 
     /// The location for messages: `file:///var/lib/featuregrid/objects`, `s3://bucket/prefix`.
     fn location(&self) -> String;

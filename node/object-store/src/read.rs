@@ -72,7 +72,7 @@ pub async fn get_all(
 
 /// Lists a prefix, with retries.
 pub async fn list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Result<Vec<ListedObject>, StoreTimeoutError> {
-    answer(store, format!("the list of /{}", prefix.path()), || try_list(store, prefix)).await
+    answer(store, format!("the list of /{}", prefix.path()), || try_list(store, prefix.clone())).await
 }
 
 pub(super) async fn answer<T, A: Future<Output = Option<T>>>(

@@ -11,6 +11,7 @@ mod failure_log;
 mod connect;
 mod download;
 mod failure;
+mod list;
 mod multipart;
 mod read;
 mod retry;
@@ -30,6 +31,7 @@ pub use self::download::{BucketFile, DownloadError, UserBucket};
 pub(super) use self::failure::S3Failure;
 use self::failure_log::FailureLog;
 use self::write::EtagForm;
+use super::bulk::BulkRequests;
 use super::meter::StoreMeter;
 use super::object::{BoxFuture, ObjectStore};
 use super::settings::{S3Encryption, StoreLocation};
@@ -66,7 +68,7 @@ impl S3Store {
                 StoreReply::Get { id: *id, outcome }
             }
             StoreRequest::List { id, prefix } => {
-                StoreReply::List { id: *id, outcome: self.list(*prefix, until).await? }
+                StoreReply::List { id: *id, outcome: self.list(prefix, request.deadline()).await }
             }
             StoreRequest::Delete { id, key } => {
                 StoreReply::Delete { id: *id, outcome: retry::until(until, || self.delete(key)).await? }
@@ -79,7 +81,11 @@ impl ObjectStore for S3Store {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         let until = Instant::now() + Duration::from_micros(request.deadline().0.unsigned_abs());
         Box::pin(async move {
-            let execute = tokio::time::timeout_at(until, self.execute(&request, until)).await;
+            let execute = match request {
+                // Each page has its own deadline.
+                StoreRequest::List { .. } => Ok(self.execute(&request, until).await),
+                _ => tokio::time::timeout_at(until, self.execute(&request, until)).await,
+            };
             execute.unwrap_or_else(|_| Err(S3Failure::transient("no answer in time"))).unwrap_or_else(|failure| {
                 self.failure_log.log(&self.location(), &failure, "the object store does not answer");
                 request.unanswered()
@@ -89,6 +95,10 @@ impl ObjectStore for S3Store {
 
     fn last_failure(&self) -> Option<String> {
         self.failure_log.latest()
+    }
+
+    fn bulk(&self) -> Option<&dyn BulkRequests> {
+        Some(self)
     }
 
     fn location(&self) -> String {

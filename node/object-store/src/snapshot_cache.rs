@@ -25,6 +25,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::snapshot::read_part;
 
 use self::file::{CachedPart, PartFile};
+use super::bulk::BulkRequests;
 use super::meter::StoreUsage;
 use super::object::{BoxFuture, ObjectStore};
 use super::selftest::is_trial;
@@ -160,6 +161,10 @@ impl ObjectStore for SnapshotCache {
             }
             _ => self.inner.perform(request),
         }
+    }
+
+    fn bulk(&self) -> Option<&dyn BulkRequests> {
+        self.inner.bulk()
     }
 
     fn location(&self) -> String {

@@ -39,6 +39,7 @@ impl Intercept for RequestCounter {
 fn billed(method: &str, uri: &str) -> BillingClass {
     match method {
         "DELETE" => BillingClass::Free,
+        "POST" if uri.contains("?delete") => BillingClass::Free,
         "GET" if uri.contains("list-type=") => BillingClass::Write,
         "GET" | "HEAD" => BillingClass::Read,
         _ => BillingClass::Write,
@@ -98,6 +99,7 @@ mod tests {
             ("GET", "https://b.s3.amazonaws.com/?list-type=2&prefix=part%2F", BillingClass::Write),
             ("PUT", "https://b.s3.amazonaws.com/part/7", BillingClass::Write),
             ("POST", "https://b.s3.amazonaws.com/part/7?uploads", BillingClass::Write),
+            ("POST", "https://b.s3.amazonaws.com/?delete", BillingClass::Free),
             ("DELETE", "https://b.s3.amazonaws.com/part/7", BillingClass::Free),
         ] {
             assert_eq!(billed(method, uri), want, "{method} {uri}");

@@ -1,19 +1,13 @@
-//! S3 reads, listings and deletes.
+//! S3 reads and single deletes.
 
 use std::ops::Range;
 
 use aws_sdk_s3::operation::get_object::GetObjectOutput;
-use aws_sdk_s3::operation::list_objects_v2::ListObjectsV2Output;
-use aws_sdk_s3::primitives::DateTime;
-use featuregrid_actors::ports::{
-    DeleteOutcome, GetOutcome, ListOutcome, ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, StoredObject,
-};
+use featuregrid_actors::ports::{DeleteOutcome, GetOutcome, ObjectEtag, ObjectKey, StoredObject};
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
-use featuregrid_protocol::time::Span;
-use tokio::time::Instant;
 
 use super::interceptors::ServerTime;
-use super::{S3Failure, S3Store, retry};
+use super::{S3Failure, S3Store};
 
 /// Keys per page: the S3 maximum.
 pub(super) const PAGE: i32 = 1000;
@@ -55,43 +49,6 @@ impl S3Store {
         }
     }
 
-    /// Lists the objects below a prefix, skipping names that are not featuregrid keys.
-    pub(super) async fn list(&self, prefix: ObjectPrefix, until: Instant) -> Result<ListOutcome, S3Failure> {
-        let mut all: Vec<ListedObject> = Vec::new();
-        let mut token: Option<String> = None;
-        let below = prefix.path();
-        loop {
-            let (page, now) = retry::until(until, || self.page(&below, token.clone(), PAGE)).await?;
-            for object in page.contents() {
-                let key = object.key().and_then(|name| name.strip_prefix(&self.prefix)).and_then(ObjectKey::parse);
-                let Some(key) = key else { continue };
-                let age = age(now, object.last_modified());
-                all.push(ListedObject { key, bytes: object.size().unwrap_or_default().unsigned_abs(), age });
-            }
-            token = page.next_continuation_token().map(str::to_owned);
-            if token.is_none() || page.is_truncated() != Some(true) {
-                break;
-            }
-        }
-        // Not all servers return keys in byte order.
-        all.sort_by_cached_key(|listed| listed.key.path());
-        Ok(ListOutcome::Objects(all))
-    }
-
-    /// One page of a listing, and the server's time.
-    pub(super) async fn page(
-        &self,
-        below: &str,
-        token: Option<String>,
-        names: i32,
-    ) -> Result<(ListObjectsV2Output, Option<DateTime>), S3Failure> {
-        let time = ServerTime::new(&self.meter);
-        let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(format!("{}{below}", self.prefix));
-        let request = request.max_keys(names).set_continuation_token(token);
-        let page = request.customize().interceptor(time.clone()).send().await.map_err(S3Failure::from)?;
-        Ok((page, time.taken()))
-    }
-
     pub(super) async fn delete(&self, key: &ObjectKey) -> Result<DeleteOutcome, S3Failure> {
         let request = self.client.delete_object().bucket(&self.bucket).key(self.name(key));
         match request.send().await.map_err(S3Failure::from) {
@@ -100,13 +57,6 @@ impl S3Store {
             Err(failure) => Err(failure),
         }
     }
-}
-
-/// The age of an object by the server's clock; zero if the server reports no time.
-fn age(now: Option<DateTime>, written: Option<&DateTime>) -> Span {
-    let micros = |time: &DateTime| time.as_nanos() / 1000;
-    let age = now.as_ref().zip(written).map_or(0, |(now, written)| micros(now) - micros(written));
-    Span(age.clamp(0, i128::from(i64::MAX)) as i64)
 }
 
 /// Collects the body, checking that it is complete and within the size limit.
@@ -144,12 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_age_is_by_the_servers_clock() {
-        let early = DateTime::from_millis(1_000);
-        let late = DateTime::from_millis(61_500);
-        assert_eq!(age(Some(late), Some(&early)), Span(60_500_000));
-        assert_eq!(age(Some(early), Some(&late)), Span(0));
-        assert_eq!(age(None, Some(&early)), Span(0));
+    fn etag_is_required_and_loses_its_quotes() {
         assert_eq!(etag(Some("\"abc-2\"")), Ok(ObjectEtag("abc-2".to_owned())));
         assert!(etag(None).is_err());
     }

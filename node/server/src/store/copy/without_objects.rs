@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::{GetOutcome, ListOutcome, ObjectKey, StoreReply, StoreRequest};
+use featuregrid_object_store::bulk::BulkRequests;
 use featuregrid_object_store::object::{BoxFuture, ObjectStore};
 
 #[derive(Debug)]
@@ -30,6 +31,11 @@ impl ObjectStore for WithoutObjects {
             }
             reply
         })
+    }
+
+    /// Hides nothing: a verification uses these requests only to find folders.
+    fn bulk(&self) -> Option<&dyn BulkRequests> {
+        self.store.bulk()
     }
 
     fn location(&self) -> String {

@@ -1,0 +1,133 @@
+//! Lists the objects and the subfolders of a local store.
+
+use std::fs::{self, DirEntry};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_protocol::limits::PART_DEADLINE;
+use featuregrid_protocol::time::Span;
+
+use super::{LocalStore, StoreFolder, TEMPORARY};
+use crate::bulk::{BulkRequests, ListedPage, delete_singly};
+use crate::object::BoxFuture;
+
+impl LocalStore {
+    pub(super) async fn list(&self, prefix: ObjectPrefix, deadline: Span) -> Option<Vec<ListedObject>> {
+        self.scan(prefix, deadline, |scan| {
+            let mut listed = Vec::new();
+            scan.add_objects(&scan.prefix.path(), &mut listed)?;
+            listed.sort_by_cached_key(|listed| listed.key.path());
+            Ok(listed)
+        })
+        .await
+    }
+
+    /// Runs `read` on another thread. Returns `None` if it fails, or finds no further name within `deadline`.
+    async fn scan<T: Send + 'static>(
+        &self,
+        prefix: ObjectPrefix,
+        deadline: Span,
+        read: fn(&FolderScan) -> io::Result<T>,
+    ) -> Option<T> {
+        let scan = Arc::new(FolderScan { store: Arc::clone(&self.0), prefix, has_advanced: AtomicBool::new(false) });
+        let running = Arc::clone(&scan);
+        let mut thread = tokio::task::spawn_blocking(move || read(&running));
+        loop {
+            match tokio::time::timeout(Duration::from_micros(deadline.0.unsigned_abs()), &mut thread).await {
+                Ok(Ok(Ok(listed))) => return Some(listed),
+                Ok(Ok(Err(error))) => {
+                    tracing::error!(prefix = scan.prefix.path(), %error, "cannot list the object store");
+                    return None;
+                }
+                Ok(Err(_panic)) => return None,
+                Err(_elapsed) => {}
+            }
+            if !scan.has_advanced.swap(false, Ordering::Relaxed) {
+                return None;
+            }
+        }
+    }
+}
+
+impl BulkRequests for LocalStore {
+    fn list_page<'a>(&'a self, prefix: &'a ObjectPrefix, _: Option<&'a str>) -> BoxFuture<'a, Option<ListedPage>> {
+        Box::pin(
+            async move { Some(ListedPage { objects: self.list(prefix.clone(), PART_DEADLINE).await?, next: None }) },
+        )
+    }
+
+    fn list_children<'a>(&'a self, folder: &'a ObjectPrefix) -> BoxFuture<'a, Option<Vec<String>>> {
+        Box::pin(self.scan(folder.clone(), PART_DEADLINE, |scan| {
+            Ok(scan.entries(&scan.prefix.path())?.into_iter().map(|(path, _)| path).collect())
+        }))
+    }
+
+    fn delete_batch<'a>(&'a self, keys: &'a [ObjectKey]) -> BoxFuture<'a, bool> {
+        Box::pin(delete_singly(self, keys))
+    }
+}
+
+struct FolderScan {
+    store: Arc<StoreFolder>,
+    prefix: ObjectPrefix,
+    has_advanced: AtomicBool,
+}
+
+impl FolderScan {
+    /// The entries of one folder whose paths begin with `prefix`. The path of a subfolder ends with a slash.
+    fn entries(&self, prefix: &str) -> io::Result<Vec<(String, DirEntry)>> {
+        let folder = prefix.trim_end_matches(|character| character != '/');
+        let entries = match fs::read_dir(self.store.root.join(folder)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let mut matching = Vec::new();
+        for entry in entries {
+            self.has_advanced.store(true, Ordering::Relaxed);
+            let entry = entry?;
+            let Ok(name) = entry.file_name().into_string() else { continue };
+            let kind = entry.file_type()?;
+            let is_folder = kind.is_dir() || folder.is_empty() && kind.is_symlink() && entry.path().is_dir();
+            let path = format!("{folder}{name}{}", if is_folder { "/" } else { "" });
+            // The root of a file system has a folder `lost+found`, which only its administrator can read.
+            if path.starts_with(prefix) && path != "lost+found/" {
+                matching.push((path, entry));
+            }
+        }
+        Ok(matching)
+    }
+
+    fn add_objects(&self, prefix: &str, listed: &mut Vec<ListedObject>) -> io::Result<()> {
+        for (path, entry) in self.entries(prefix)? {
+            self.has_advanced.store(true, Ordering::Relaxed);
+            // The name of a topic may end in anything.
+            let is_temporary = path.rsplit('.').next() == Some(TEMPORARY) && !path.starts_with("topic/");
+            if path.ends_with('/') {
+                self.add_objects(&path, listed)?;
+            } else if is_temporary {
+                self.remove_leftover(&entry);
+            } else if let Some(key) = ObjectKey::parse(&path) {
+                let metadata = match entry.metadata() {
+                    // The file was deleted during the listing.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                    metadata => metadata?,
+                };
+                let age = metadata.modified()?.elapsed().unwrap_or_default();
+                listed.push(ListedObject { key, bytes: metadata.len(), age: Span(age.as_micros() as i64) });
+            }
+        }
+        Ok(())
+    }
+
+    /// A temporary file that exists between two writes is from a crash, and may contain records that were erased since.
+    /// Listings of leases and other fixed prefixes leave it, so that they never wait for the write lock.
+    fn remove_leftover(&self, file: &DirEntry) {
+        if matches!(self.prefix, ObjectPrefix::All | ObjectPrefix::Path(_)) {
+            // A reader may lack the permission.
+            drop(self.store.locked(|| fs::remove_file(file.path())));
+        }
+    }
+}

@@ -143,7 +143,7 @@ store:
   snapshot_interval: 60s
 
   # Age from which the replaced parts of snapshots are deleted. An erasure is complete only after that. Nodes look for such parts
-  # every 10 minutes, or at this interval if it is shorter.
+  # and for other old objects every 10 minutes, or at this interval if it is shorter.
   # Range: 5s to 1d. Default: 1h. Flag: --garbage-age.
   garbage_age: 1h
 
@@ -330,6 +330,14 @@ sinks:
   # Memory per sink for records that wait for a model or a destination. Further events wait in the log.
   # Range: a size. Unit: bytes, KiB, MiB or GiB. Default: 64MiB. Flag: --sink-buffer.
   buffer: 64MiB
+
+  # Retention of the Parquet files that sinks write to the object store, by the day in their path.
+  # Range: 1d to 36500d, or forever. Default: forever. Flag: --sink-keep-files.
+  keep_files: forever
+
+  # Retention of the dead letters of sinks. Expired ones can no longer be replayed.
+  # Range: 1d to 36500d, or forever. Default: forever. Flag: --sink-keep-dead-letters.
+  keep_dead_letters: forever
 
 # The addresses behind the `connection` of a sink or a model. Variables: FEATUREGRID_CONNECTIONS__NAME__KEY.
 # URLs, passwords, tokens and settings are never printed.

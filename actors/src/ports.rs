@@ -126,6 +126,7 @@ impl StoreRequest {
                     | ObjectPrefix::DerivedSegments(_)
                     | ObjectPrefix::Lookups
                     | ObjectPrefix::Bookmarks
+                    | ObjectPrefix::SinkFiles
                     | ObjectPrefix::Path(_)
                     | ObjectPrefix::SinkDeadLetters,
                 ..

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 pub use self::list::ErasureList;
-pub use self::progress::{ErasureProgress, NodeErasureProgress};
+pub use self::progress::{ErasureProgress, NodeErasureProgress, RewriteCheckpoint};
 use crate::ids::{ControlIndex, Offset, SourceId, TopicId};
 use crate::position::OffsetVector;
 use crate::time::Timestamp;

@@ -48,10 +48,12 @@ impl ErasureState {
     }
 
     /// A replica that is behind still needs the erased records of table logs and derived logs, for other entities.
+    /// An interrupted pass is finished first, because daily erasures would otherwise keep restarting it.
     #[must_use]
     pub fn due_rewrite(&self) -> Option<ControlIndex> {
         let passed = self.live.iter().map(|node| node.progress.passed).min()?;
-        Some(self.store.archived.min(passed)).filter(|due| *due > self.store.rewritten)
+        let wanted = self.store.checkpoint().map_or(self.store.archived, |checkpoint| checkpoint.erasure);
+        Some(wanted.min(passed)).filter(|due| *due > self.store.rewritten)
     }
 
     /// Before that, the embedded log is still read, and a restore would put an old part into the cache again.

@@ -135,10 +135,6 @@ pub enum ObjectPrefix {
     /// The event history of every source.
     History,
     Bookmarks,
-    /// The logs of all tables.
-    TableLogs,
-    /// The logs of all derived sources.
-    DerivedLogs,
     SinkFiles,
     SinkPositions,
     SinkDeadLetters,
@@ -435,8 +431,6 @@ impl ObjectPrefix {
             Self::All => String::new(),
             Self::Path(path) => path.clone(),
             Self::Bookmarks => "bookmark/".to_owned(),
-            Self::TableLogs => "table/".to_owned(),
-            Self::DerivedLogs => "derived/".to_owned(),
             Self::SinkFiles => "sinks/".to_owned(),
             Self::Control => "control/".to_owned(),
             Self::StartOffsets => "begin/".to_owned(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use std::sync::Arc;
 
+use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::{Plan, SourcePlan, ViewPlan};
@@ -106,6 +107,26 @@ pub struct QueryScope {
     token_ends: OffsetVector,
     has_tokens: bool,
     has_times: bool,
+    /// The latest time in a [`VisibilityCutoff::At`].
+    known_until: Timestamp,
+    last_as_of: Timestamp,
+}
+
+/// Where the records end that as-known queries can see in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VisibleEnd {
+    offset: Offset,
+    applied: Option<Timestamp>,
+    /// The log time at which the end is likely.
+    pub expected: Timestamp,
+}
+
+impl VisibleEnd {
+    /// Whether no query sees any record after this point of the history.
+    #[must_use]
+    pub fn is_reached_at(&self, link: &HistoryLink) -> bool {
+        link.next >= self.offset && Some(link.applied) > self.applied
+    }
 }
 
 impl QueryScope {
@@ -118,6 +139,8 @@ impl QueryScope {
             token_ends: OffsetVector::default(),
             has_tokens: false,
             has_times: false,
+            known_until: Timestamp::MIN,
+            last_as_of: Timestamp::MIN,
         }
     }
 
@@ -127,6 +150,8 @@ impl QueryScope {
         self.token_ends.raise(&other.token_ends);
         self.has_tokens |= other.has_tokens;
         self.has_times |= other.has_times;
+        self.known_until = self.known_until.max(other.known_until);
+        self.last_as_of = self.last_as_of.max(other.last_as_of);
     }
 
     /// Lets the events of a source count from this time on.
@@ -139,6 +164,26 @@ impl QueryScope {
     #[must_use]
     pub fn earliest_needed(&self, source: SourceId) -> Option<Timestamp> {
         Some(self.earliest.get(&source).copied().unwrap_or(Timestamp::MAX)).filter(|from| *from > Timestamp::MIN)
+    }
+
+    /// `None` if any later record may count. As happened, a replayed late event can follow at any distance, and so can a
+    /// backdated row of a table.
+    #[must_use]
+    pub fn visible_end(&self, plan: &Plan, partition: PartitionId) -> Option<VisibleEnd> {
+        let root = plan.root_partition(partition);
+        if self.known == TrainingMode::AsHappened || plan.is_table(root.source()) {
+            return None;
+        }
+        // Derived sources have the offsets of their parent, and may be computed from its records.
+        let tokens = self.token_ends.0.iter().filter(|(of, _)| plan.root_partition(**of) == root).map(|(_, end)| *end);
+        // The records from before the first start are visible from their own time on, whenever they were applied.
+        let related = (0..).map(SourceId).zip(&plan.sources).filter(|(id, _)| plan.root_source(*id) == root.source());
+        let backlogs = related.filter_map(|(_, source)| source.past.backlog_ends.get(&root.number()).copied());
+        Some(VisibleEnd {
+            offset: tokens.chain(backlogs).max().unwrap_or(0),
+            applied: self.has_times.then_some(self.known_until),
+            expected: self.last_as_of.max(self.known_until),
+        })
     }
 
     /// Whether it matters when records became visible.
@@ -226,11 +271,13 @@ impl TrainingQueries {
     pub fn push(&mut self, view: usize, key: &[u8], as_of: Timestamp, cutoff: &VisibilityCutoff) {
         self.scope
             .reach(self.plan.views[view].source, self.reaches[view].map_or(Timestamp::MIN, |reach| as_of - reach));
+        self.scope.last_as_of = self.scope.last_as_of.max(as_of);
         let entity = self.entity(view as u16, key);
         let cutoff = match (self.scope.known, cutoff) {
             (TrainingMode::AsHappened, _) => InternedCutoff::Nothing,
             (TrainingMode::AsKnown, VisibilityCutoff::At(time)) => {
                 self.scope.has_times = true;
+                self.scope.known_until = self.scope.known_until.max(*time);
                 InternedCutoff::At(*time)
             }
             (TrainingMode::AsKnown, VisibilityCutoff::Token(token)) => {
@@ -362,5 +409,19 @@ impl TrainingQueries {
                 self.tokens[token as usize].get(PartitionId::of_table(source)).saturating_add(1) >= end
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn end_is_reached_after_the_last_token_and_after_a_record_that_no_time_sees() {
+        let link =
+            |next, applied| HistoryLink { next, max: Timestamp(0), logged: Timestamp(0), applied: Timestamp(applied) };
+        let end = VisibleEnd { offset: 10, applied: Some(Timestamp(5)), expected: Timestamp(0) };
+        assert_eq!([link(9, 6), link(10, 5), link(10, 6)].map(|link| end.is_reached_at(&link)), [false, false, true]);
+        assert!(VisibleEnd { applied: None, ..end }.is_reached_at(&link(10, i64::MIN)));
     }
 }

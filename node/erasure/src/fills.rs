@@ -116,12 +116,15 @@ impl<'a> SourceFills<'a> {
     }
 
     /// Must follow all records.
-    pub(crate) fn search(&mut self, id: BlockId, mentions: &MentionSearch) -> anyhow::Result<ObjectReport> {
+    pub(crate) fn search(
+        &mut self,
+        id: BlockId,
+        bytes: &[u8],
+        mentions: &MentionSearch,
+    ) -> anyhow::Result<ObjectReport> {
         let found = self.found.remove(&id).unwrap_or_default();
-        self.store.update(&self.key(id), |bytes| {
-            let others = LookupBlock::decode(id, &bytes)?.0.into_iter().filter(|(offset, _)| !found.contains(offset));
-            let mentions = others.filter(|(_, lookups)| mentions.is_in(lookups)).count() as u64;
-            Ok(ObjectReport { found: found.len() as u64, mentions, replacement: None })
-        })
+        let others = LookupBlock::decode(id, bytes)?.0.into_iter().filter(|(offset, _)| !found.contains(offset));
+        let mentions = others.filter(|(_, lookups)| mentions.is_in(lookups)).count() as u64;
+        Ok(ObjectReport { found: found.len() as u64, mentions, replacement: None })
     }
 }

@@ -9,7 +9,7 @@ use arrow_array::{ArrayRef, BinaryArray, ListArray, RecordBatch, StringArray, St
 use arrow_buffer::OffsetBuffer;
 use arrow_schema::{DataType, Field, Schema};
 use bytes::Bytes;
-use featuregrid_files::past::{checksums, history_format};
+use featuregrid_archive::{checksums, history_format};
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::table_log::TableRecord;
 

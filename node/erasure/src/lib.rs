@@ -5,7 +5,8 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `pass` | lists the store, and chooses the objects |
+//! | `pass` | walks through the store folder by folder, and records checkpoints |
+//! | `examiner` | decides which objects must be read, and finds the records in each |
 //! | `history_file`, `import_file`, `sink_objects`, `parquet_file` | the formats that are written again |
 //! | `aggregates` | snapshots and health profiles, which are only searched |
 //! | `records` | decides on each record of an object |
@@ -14,6 +15,7 @@
 //! | `findings`, `mentions` | the result of a search; the text of keys in the data of others |
 
 mod aggregates;
+mod examiner;
 mod fills;
 mod findings;
 mod history_file;
@@ -28,7 +30,8 @@ mod store;
 mod tests;
 
 pub use self::aggregates::EntityCounts;
+pub use self::examiner::is_valid_replacement;
 pub use self::findings::ErasureFindings;
 pub use self::import_file::{ImportFileEraser, RewrittenObject};
 pub use self::mentions::MentionSearch;
-pub use self::pass::{ObjectPass, is_valid_replacement};
+pub use self::pass::{ObjectPass, PassCheckpoints};

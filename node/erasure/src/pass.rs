@@ -1,46 +1,36 @@
-//! One pass over the object store. It has one object in memory at a time, and can be repeated after any interruption.
+//! One pass over the object store. It lists a few folders at a time, reads and writes in batches, and visits objects in
+//! the order of their paths, so that it can resume after any interruption.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
-use featuregrid_actors::decode::{RawRecord, RecordHeaders};
-use featuregrid_actors::health::{HourProfiles, ReferenceProfiles};
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::ports::{ListedObject, ObjectKey};
+use featuregrid_actors::ports::{ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, StoredObject};
+use featuregrid_archive::PastError;
+use featuregrid_archive::catalog::LISTINGS_MAX;
+use featuregrid_archive::catalog::folders::{DATED, day_folders, list_folders, undated_folders};
+use featuregrid_archive::reader::{ReadAhead, is_full_batch};
 use featuregrid_base::clock;
 use featuregrid_files::event_files::SharedSchemas;
-use featuregrid_files::past::{ListedHistoryFile, PastError, checksums};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_files::stored::DamagedObject;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_protocol::codec;
-use featuregrid_protocol::erasure::{ErasureKey, rewritten};
-use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::history::HistoryFileName;
-use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::import::{ImportId, ImportIndex};
-use featuregrid_protocol::lookups::{RecordPlace, RecordSequence};
+use featuregrid_object_store::read::list;
+use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::table_log::TableSegment;
-use featuregrid_protocol::time::{Span, Timestamp};
+use futures_util::future::try_join_all;
 use tokio::runtime::Handle;
 
 use crate::aggregates::AggregateSearch;
-use crate::fills::SourceFills;
+use crate::examiner::ObjectExaminer;
 use crate::findings::ErasureFindings;
-use crate::history_file;
-use crate::import_file::{self, ImportFileEraser};
-use crate::mentions::MentionSearch;
-use crate::parquet_file::StoredParquet;
-use crate::records::{self, RecordFinder, RemainsByOffset};
-use crate::sink_objects::SinkObjects;
 use crate::store::{ObjectReport, PassStore, REMEDY};
 
-/// This long after its time, every node knows an erasure and applies it to the files that it receives for an import.
-const ERASURE_KNOWN_AFTER: Span = Span::seconds(120);
+/// A checkpoint follows after this many objects, or after a twentieth of those so far if that is more. So an
+/// interruption loses about 5 % of the work, and ten million objects take fewer than 200 writes.
+const CHECKPOINT_OBJECTS_MIN: u64 = 100;
+const CHECKPOINT_DIVISOR: u64 = 20;
 
 /// Its methods block. They fail if the store does not answer, and list an unreadable object among the problems.
 pub struct ObjectPass<'a> {
@@ -50,71 +40,193 @@ pub struct ObjectPass<'a> {
     pub is_cancelled: &'a AtomicBool,
 }
 
+/// Connects a rewrite to its stored progress.
+pub struct PassCheckpoints<'a> {
+    /// The path up to which an earlier pass for the same erasure has done all objects; empty at first.
+    pub done: &'a str,
+    /// Stores such a path. An error ends the pass.
+    pub save: &'a dyn Fn(String) -> Result<(), PastError>,
+    /// Receives the number of records that a write has removed.
+    pub on_erased: &'a dyn Fn(u64),
+}
+
 impl ObjectPass<'_> {
-    /// Applies the erasures of `plan`, and returns what it has removed. The history and all snapshots must have passed
-    /// them, and no fill may run.
-    pub fn rewrite(&self, plan: &Arc<Plan>) -> Result<ErasureFindings, PastError> {
-        self.run(plan, None)
+    /// Applies the erasures of `plan`, and returns the problems. The history and all snapshots must have passed the
+    /// erasures, and no fill may run.
+    pub fn rewrite(&self, plan: &Arc<Plan>, checkpoints: &PassCheckpoints<'_>) -> Result<Vec<String>, PastError> {
+        Ok(self.run(plan, None, checkpoints)?.problems)
     }
 
     pub fn search(&self, keys: &[ErasureKey]) -> Result<ErasureFindings, PastError> {
         let plan = Arc::new(self.history.latest().plan.searching(keys));
-        self.run(&plan, Some(&AggregateSearch::new(self.history, keys)))
+        let unrecorded = PassCheckpoints { done: "", save: &|_| Ok(()), on_erased: &|_| {} };
+        self.run(&plan, Some(&AggregateSearch::new(self.history, keys)), &unrecorded)
     }
 
-    fn run(&self, plan: &Arc<Plan>, search: Option<&AggregateSearch<'_>>) -> Result<ErasureFindings, PastError> {
+    fn run(
+        &self,
+        plan: &Arc<Plan>,
+        search: Option<&AggregateSearch<'_>>,
+        checkpoints: &PassCheckpoints<'_>,
+    ) -> Result<ErasureFindings, PastError> {
         let store = PassStore { objects: &**self.objects, runtime: self.runtime, is_cancelled: self.is_cancelled };
         let schemas = &SharedSchemas::offline(OfflineSchemas::new(Some(Arc::clone(self.objects)), None));
         let mut pass = RunningPass {
+            objects: self.objects,
             store,
-            history: self.history,
-            plan,
-            schemas,
-            search,
-            listed_at: clock::wall(),
-            fills: BTreeMap::new(),
+            examiner: ObjectExaminer::new(store, self.history, plan, schemas, search),
+            checkpoints,
+            unwritten: Vec::new(),
+            examined: 0,
+            next_checkpoint: CHECKPOINT_OBJECTS_MIN,
             findings: ErasureFindings::default(),
         };
-        let mut listed = store.list().map_err(PastError::of)?;
-        listed.sort_by_key(|object| matches!(object.key, ObjectKey::LookupBlock(..)));
-        for object in &listed {
-            pass.note_fill(&object.key).or_else(|error| pass.note_problem(&object.key, error))?;
-        }
-        for object in &listed {
-            match pass.visit(object) {
-                Ok(report) => {
-                    pass.findings.add_found(&object.key, report.found);
-                    pass.findings.add_mentions(&object.key, report.mentions);
-                }
-                Err(error) => pass.note_problem(&object.key, error)?,
-            }
-        }
+        pass.run().map_err(PastError::of)?;
         Ok(pass.findings)
     }
 }
 
 struct RunningPass<'a> {
+    objects: &'a Arc<dyn ObjectStore>,
     store: PassStore<'a>,
-    history: &'a ActivationHistory,
-    plan: &'a Arc<Plan>,
-    schemas: &'a SharedSchemas,
-    /// `None` if objects are rewritten.
-    search: Option<&'a AggregateSearch<'a>>,
-    listed_at: Timestamp,
-    fills: BTreeMap<SourceId, SourceFills<'a>>,
+    examiner: ObjectExaminer<'a>,
+    checkpoints: &'a PassCheckpoints<'a>,
+    unwritten: Vec<PendingWrite>,
+    /// The number of objects so far, and the number at which the next checkpoint is due.
+    examined: u64,
+    next_checkpoint: u64,
     findings: ErasureFindings,
 }
 
-/// The result for the records of one object.
-#[derive(Default)]
-struct FoundRecords {
-    replacements: RemainsByOffset,
-    mentions: u64,
+struct PendingWrite {
+    object: ListedObject,
+    version: ObjectEtag,
+    replacement: Arc<[u8]>,
+    report: ObjectReport,
 }
 
-impl<'a> RunningPass<'a> {
-    fn mentions(&self) -> Option<&'a MentionSearch> {
-        self.search.map(|search| &search.mentions)
+impl RunningPass<'_> {
+    fn run(&mut self) -> anyhow::Result<()> {
+        let is_block = |object: &ListedObject| matches!(object.key, ObjectKey::LookupBlock(..));
+        let mut fills = self.store.run(list(self.store.objects, ObjectPrefix::Lookups))?;
+        fills.sort_by_key(is_block);
+        for object in &fills {
+            self.examiner.note_fill(&object.key).or_else(|error| self.note_problem(&object.key, error))?;
+        }
+
+        for folders in self.remaining_folders()?.chunks(LISTINGS_MAX) {
+            self.examiner.listed_at = clock::wall();
+            let mut listed = self.store.run(list_folders(self.store.objects, folders))?;
+            listed.retain(|object| !is_block(object) && *object.key.path() > *self.checkpoints.done);
+            self.visit_all(listed)?;
+        }
+        // Only the records tell to whom the entries of a block belong, so a search visits the blocks last.
+        self.visit_all(fills)?;
+        self.write_all()
+    }
+
+    /// The folders that may contain records of the keys after the checkpoint, in the order of their paths.
+    fn remaining_folders(&self) -> anyhow::Result<Vec<ObjectPrefix>> {
+        let mut folders = self.store.run(undated_folders(self.store.objects))?;
+        for dated in &DATED {
+            folders.extend(self.store.run(day_folders(self.store.objects, dated))?);
+        }
+        folders.sort_by_cached_key(ObjectPrefix::path);
+
+        let skipped =
+            self.examiner.unconcerned_folders().into_iter().chain([ObjectPrefix::Control, ObjectPrefix::Leases]);
+        let skipped: Vec<String> = skipped.map(|folder| folder.path()).collect();
+        let done = self.checkpoints.done;
+        folders.retain(|folder| {
+            let path = folder.path();
+            let is_done = *path < *done && !done.starts_with(&path);
+            !is_done && !skipped.iter().any(|skipped| path.starts_with(skipped))
+        });
+        Ok(folders)
+    }
+
+    fn visit_all(&mut self, listed: Vec<ListedObject>) -> anyhow::Result<()> {
+        let mut needed = Vec::new();
+        for object in listed {
+            match self.examiner.must_read(&object.key) {
+                Ok(true) => needed.push(object),
+                Ok(false) if matches!(object.key, ObjectKey::Part(..)) => {
+                    self.note(&object.key, self.examiner.search_part(&object))?;
+                }
+                Ok(false) => {}
+                Err(error) => self.note_problem(&object.key, error)?,
+            }
+        }
+
+        for (object, found) in ReadAhead::new(self.objects, self.store.runtime, needed.into_iter()) {
+            self.store.require_running()?;
+            if let Some(found) = found? {
+                self.visit(&object, found)?;
+            }
+            self.examined += 1;
+            if self.examined >= self.next_checkpoint {
+                self.save_checkpoint(&object.key)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn visit(&mut self, object: &ListedObject, found: StoredObject) -> anyhow::Result<()> {
+        let mut report = self.examiner.examine(object, Bytes::from_owner(found.bytes));
+        let Some(replacement) = report.as_mut().ok().and_then(|report| report.replacement.take()) else {
+            return Ok(self.note(&object.key, report)?);
+        };
+        let write = PendingWrite {
+            object: object.clone(),
+            version: found.etag,
+            replacement: replacement.into(),
+            report: report?,
+        };
+        self.unwritten.push(write);
+
+        let bytes = self.unwritten.iter().map(|write| write.replacement.len() as u64).sum();
+        if is_full_batch(self.unwritten.len(), bytes) { self.write_all() } else { Ok(()) }
+    }
+
+    /// An object that another writer has changed since it was read is examined again.
+    fn write_all(&mut self) -> anyhow::Result<()> {
+        let store = self.store;
+        let writes = std::mem::take(&mut self.unwritten);
+        let requests = writes
+            .iter()
+            .map(|write| store.replace(&write.object.key, Arc::clone(&write.replacement), write.version.clone()));
+        let outcomes = store.run(try_join_all(requests))?;
+
+        for (PendingWrite { object, report, .. }, is_done) in writes.into_iter().zip(outcomes) {
+            let report = match is_done {
+                true => Ok(report),
+                false => store.update(&object.key, |content| self.examiner.examine(&object, content)),
+            };
+            self.note(&object.key, report)?;
+        }
+        Ok(())
+    }
+
+    /// A checkpoint never passes an object with a problem, because a resumed pass would not report it.
+    fn save_checkpoint(&mut self, last: &ObjectKey) -> anyhow::Result<()> {
+        self.write_all()?;
+        self.next_checkpoint = self.examined + CHECKPOINT_OBJECTS_MIN.max(self.examined / CHECKPOINT_DIVISOR);
+        if self.findings.problems.is_empty() {
+            (self.checkpoints.save)(last.path())?;
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, key: &ObjectKey, report: anyhow::Result<ObjectReport>) -> Result<(), PastError> {
+        match report {
+            Ok(report) if self.examiner.search.is_none() => (self.checkpoints.on_erased)(report.found),
+            Ok(report) => {
+                self.findings.add_found(key, report.found);
+                self.findings.add_mentions(key, report.mentions);
+            }
+            Err(error) => self.note_problem(key, error)?,
+        }
+        Ok(())
     }
 
     fn note_problem(&mut self, key: &ObjectKey, error: anyhow::Error) -> Result<(), PastError> {
@@ -133,244 +245,5 @@ impl<'a> RunningPass<'a> {
             self.findings.problems.push(problem);
         }
         Ok(())
-    }
-
-    /// Whether an object that begins at this offset can have a record of the keys, or must be read for mentions.
-    fn is_concerned(&self, partition: PartitionId, first: Offset) -> bool {
-        self.plan.may_erase(partition, first, Timestamp::MIN)
-            && (self.search.is_some() || records::decoder(self.plan, partition).has_erasures())
-    }
-
-    /// The derived partitions that have no records of their own for an object of their parent, each with its start.
-    fn inheriting(&self, parent: PartitionId, first: Offset) -> BTreeMap<PartitionId, Offset> {
-        let is_child = |id: &&SourceId| self.plan.derived(**id).is_some_and(|it| it.parent == parent.source());
-        let starts = self.fills.keys().filter(is_child).filter_map(|id| {
-            let partition = parent.in_source(*id);
-            let past = &self.history.latest().plan.source(*id)?.past.derived;
-            Some((partition, if parent.is_import() { Offset::MAX } else { past.start_of(partition).next }))
-        });
-        starts.filter(|(partition, start)| first < *start && self.is_concerned(*partition, first)).collect()
-    }
-
-    fn is_needed(&self, partition: PartitionId, first: Offset) -> bool {
-        self.is_concerned(partition, first) || !self.inheriting(partition, first).is_empty()
-    }
-
-    fn note_fill(&mut self, key: &ObjectKey) -> anyhow::Result<()> {
-        let (ObjectKey::FillIndex(name, _) | ObjectKey::LookupBlock(name, _)) = key else { return Ok(()) };
-        let is_concerned =
-            |id: &SourceId| self.fills.contains_key(id) || self.is_concerned(PartitionId::import(*id), 0);
-        let Some(source) = self.plan.source_id(name).filter(is_concerned) else { return Ok(()) };
-        let in_force = self.history.latest().plan.source(source).and_then(|source| source.past.derived.fill);
-        let fills = self.fills.entry(source).or_insert_with(|| SourceFills::new(self.store, name));
-        match *key {
-            ObjectKey::FillIndex(_, entry) => fills.add_index(entry, in_force == Some(entry)),
-            ObjectKey::LookupBlock(_, block) => fills.add_block(block),
-            _ => Ok(()),
-        }
-    }
-
-    fn visit(&mut self, object: &ListedObject) -> anyhow::Result<ObjectReport> {
-        let Self { store, plan, history, .. } = *self;
-        let key = &object.key;
-        let mentions = self.mentions();
-        let sink = |name| SinkObjects::new(plan, history, name, mentions);
-        match (key, self.search) {
-            (ObjectKey::History(name), _) => self.history_file(object, name),
-            (ObjectKey::Import(source, id, Some(first)), _) => self.import_file(object, source, *id, *first),
-            (ObjectKey::Segment(source, first), _) => self.segment(key, PartitionId::of_table(*source), *first),
-            (ObjectKey::DerivedSegment(partition, first), _) => self.segment(key, *partition, *first),
-            (ObjectKey::SinkFile(name, path), _)
-                if path.ends_with(".parquet")
-                    && let Some(sink) = sink(name) =>
-            {
-                store.update(key, |content| sink.file(content))
-            }
-            (ObjectKey::SinkDeadLetters(name, _), _) if let Some(sink) = sink(name) => {
-                store.update(key, |content| sink.dead_letters(&content))
-            }
-            (ObjectKey::LookupBlock(name, id), Some(search)) => {
-                let fills = plan.source_id(name).and_then(|source| self.fills.get_mut(&source));
-                fills.context("the definitions lack its source")?.search(*id, &search.mentions)
-            }
-            (ObjectKey::Part(..), Some(search)) => search.part(store, self.schemas, object),
-            (ObjectKey::Health(..), Some(search)) => store.update(key, |it| search.profiles::<HourProfiles>(&it)),
-            (ObjectKey::HealthReference, Some(search)) => {
-                store.update(key, |it| search.profiles::<ReferenceProfiles>(&it))
-            }
-            _ => Ok(ObjectReport::default()),
-        }
-    }
-
-    /// `None` for one that was added after the erasure, and so has never stored its records.
-    fn source(&self, name: &str) -> anyhow::Result<Option<SourceId>> {
-        self.history.latest().plan.source_id(name).context("the definitions lack its source")?;
-        Ok(self.plan.source_id(name))
-    }
-
-    fn plan_at(&self, partition: PartitionId, offset: Offset) -> Arc<Plan> {
-        Arc::new(self.plan.as_under(self.history.plan_at(partition, offset)))
-    }
-
-    /// `read` passes the records to a finder: first for each derived source that inherits them, and then for their own.
-    /// The entries of fills are erased before the records, without which a search could not attribute them.
-    fn find(
-        &mut self,
-        plan: &Arc<Plan>,
-        partition: PartitionId,
-        import: Option<ImportId>,
-        first: Offset,
-        read: impl Fn(&mut RecordFinder<'_, '_>) -> anyhow::Result<()>,
-    ) -> anyhow::Result<FoundRecords> {
-        let inheriting = self.inheriting(partition, first).into_iter().map(|(derived, start)| (derived, Some(start)));
-        let mut found = FoundRecords::default();
-        for (partition, inherited_until) in inheriting.chain([(partition, None)]) {
-            let mut finder = RecordFinder::new(plan, partition, self.schemas);
-            finder.search = self.mentions();
-            finder.fills = self.fills.get_mut(&partition.source());
-            finder.sequence = import.map_or(finder.sequence, RecordSequence::Import);
-            finder.inherited_until = inherited_until;
-            read(&mut finder)?;
-            finder.fills.filter(|_| finder.search.is_none()).map_or(Ok(()), SourceFills::erase_found)?;
-            found = FoundRecords { replacements: finder.found, mentions: finder.mentions };
-        }
-        Ok(found)
-    }
-
-    fn report(
-        &self,
-        FoundRecords { replacements, mentions }: FoundRecords,
-        encode: impl FnOnce(RemainsByOffset) -> anyhow::Result<Vec<u8>>,
-    ) -> anyhow::Result<ObjectReport> {
-        let found = replacements.len() as u64;
-        let replacement = (found > 0 && self.search.is_none()).then(|| encode(replacements)).transpose()?;
-        Ok(ObjectReport { found, mentions, replacement })
-    }
-
-    fn history_file(&mut self, object: &ListedObject, name: &HistoryFileName) -> anyhow::Result<ObjectReport> {
-        let partition = self.source(&name.source)?.and_then(|source| PartitionId::of(source, name.partition));
-        let Some(partition) = partition.filter(|it| self.is_needed(*it, name.from)) else {
-            return Ok(ObjectReport::default());
-        };
-        let plan = self.plan_at(partition, name.from);
-        let listed = ListedHistoryFile { name: name.clone(), bytes: object.bytes };
-        self.store.update(&object.key, |content| {
-            let file = listed.check(self.store.objects, content)?;
-            let found = self.find(&plan, partition, None, name.from, |finder| {
-                file.clone().for_each_block(&plan, finder.source(), |block| block.read(0..block.row_count(), finder))
-            })?;
-            self.report(found, |new| history_file::rewrite(file.content, &new))
-        })
-    }
-
-    fn segment(&mut self, key: &ObjectKey, partition: PartitionId, first: Offset) -> anyhow::Result<ObjectReport> {
-        if !self.is_concerned(partition, first) {
-            return Ok(ObjectReport::default());
-        }
-        self.store.update(key, |content| {
-            let mut segment = TableSegment::decode(&content)?;
-            let mut all = FoundRecords::default();
-            let mut from = first;
-            while from < segment.head.end {
-                let until = self.history.next_switch(partition, from).map_or(Offset::MAX, |(at, _)| at);
-                let found = self.find(&self.plan_at(partition, from), partition, None, from, |finder| {
-                    let mut records = segment.records_from(from).take_while(|(place, _)| place.offset < until);
-                    records.try_for_each(|(RecordPlace { offset, log_timestamp, admit }, record)| {
-                        finder.logged(&RawRecord { offset, log_timestamp, admit, ..record.into() })
-                    })
-                })?;
-                all.replacements.extend(found.replacements);
-                all.mentions += found.mentions;
-                from = until;
-            }
-            let feeds_others =
-                self.plan.has_row_key(partition.source()) || self.plan.derived(partition.source()).is_some();
-            self.report(all, |mut new| {
-                if feeds_others {
-                    new.values_mut().for_each(|record| record.add_header(RecordHeaders::REWRITTEN, ""));
-                }
-                let records =
-                    segment.records_from(0).map(|(at, old)| new.remove(&at.offset).unwrap_or_else(|| old.clone()));
-                segment.records = records.collect();
-                Ok(segment.encode(FormatLevel::FOUR)?)
-            })
-        })
-    }
-
-    fn import_file(
-        &mut self,
-        object: &ListedObject,
-        name: &str,
-        id: ImportId,
-        first: Offset,
-    ) -> anyhow::Result<ObjectReport> {
-        let Some(source) = self.source(name)?.filter(|it| self.is_needed(PartitionId::import(*it), first)) else {
-            return Ok(ObjectReport::default());
-        };
-        let then = plan_of_import(self.history, source, id);
-        let index_key = ObjectKey::Import(name.to_owned(), id, None);
-        let Some(index) = self.store.get(&index_key, None)? else { return self.without_index(object, then.is_some()) };
-        let index: ImportIndex = codec::decode(&index).map_err(|error| self.store.damaged(&index_key, error))?;
-        let listed = index.files.iter().find(|file| file.first_row == first).context("its index lacks it")?;
-        let plan = &Arc::new(self.plan.as_under(then.unwrap_or(self.plan)));
-        let eraser = ImportFileEraser { plan, source, tables: &index.tables, schemas: self.schemas };
-        self.store.update(&object.key, |content| {
-            ensure!(rewritten::has_checksum(&content, listed.checksum), "its checksum is wrong");
-            let own = eraser.open(first, &content)?;
-            let mut found =
-                self.find(plan, PartitionId::import(source), Some(id), first, |finder| match finder.source() {
-                    derived if derived != source => ImportFileEraser { source: derived, ..eraser }
-                        .open(first, &content)?
-                        .read(0..own.row_count(), finder),
-                    _ => own.read(0..own.row_count(), finder),
-                })?;
-            // A row of a table also has the cells that no field reads.
-            if let Some(search) = self.mentions() {
-                let others =
-                    (0..own.row_count()).filter(|row| !found.replacements.contains_key(&(first + *row as Offset)));
-                found.mentions +=
-                    others.filter(|row| own.cells(*row).into_iter().any(|it| search.is_in_cell(it))).count() as u64;
-            }
-            self.report(found, |new| import_file::encode(&content, &own, &new))
-        })
-    }
-
-    /// Only the index has the names of the columns. An upload that has not ended can be repeated, so its files go.
-    fn without_index(&self, object: &ListedObject, was_in_force: bool) -> anyhow::Result<ObjectReport> {
-        if was_in_force || self.search.is_some() {
-            return self.store.update(&object.key, |_| bail!("the index of its import is gone, or is not written yet"));
-        }
-        let written = self.listed_at - object.age;
-        if self.plan.erasures.all().last().is_some_and(|last| written < last.request.time + ERASURE_KNOWN_AFTER) {
-            self.store.delete(&object.key)?;
-        }
-        Ok(ObjectReport::default())
-    }
-}
-
-/// The first definitions that have read an import.
-fn plan_of_import(history: &ActivationHistory, source: SourceId, id: ImportId) -> Option<&Plan> {
-    let mut plans =
-        history.iter().flat_map(|it| [&*it.plan].into_iter().chain(it.plan.backfill().map(|it| &it.target)));
-    plans.find(|plan| {
-        let import = plan.source(source).and_then(|source| source.past.import.as_ref());
-        import.is_some_and(|import| import.intervals().any(|interval| interval.id == id))
-    })
-}
-
-/// Whether a write-once object that has changed can be the work of a pass, and not of damage.
-#[must_use]
-pub fn is_valid_replacement(key: &ObjectKey, content: &Arc<[u8]>) -> bool {
-    let content = Bytes::from_owner(Arc::clone(content));
-    match key {
-        ObjectKey::History(name) => checksums::check_file(&content).is_ok_and(|it| it.from.start() == name.start()),
-        ObjectKey::Import(..) | ObjectKey::LookupBlock(..) => rewritten::unseal(&content).is_some(),
-        ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first) => {
-            TableSegment::decode(&content).is_ok_and(|it| it.head.first == *first)
-        }
-        ObjectKey::SinkFile(..) => {
-            StoredParquet::open(content).and_then(|file| file.batches()?.try_for_each(|it| it.map(drop))).is_ok()
-        }
-        _ => false,
     }
 }

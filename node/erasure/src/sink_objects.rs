@@ -22,7 +22,7 @@ use crate::store::ObjectReport;
 pub(crate) struct SinkObjects<'a> {
     plan: &'a Plan,
     history: &'a ActivationHistory,
-    name: &'a str,
+    name: String,
     search: Option<&'a MentionSearch>,
     /// Those with an erased value, under all definitions that the sink has had.
     keys: Vec<SinkKey<'a>>,
@@ -33,7 +33,7 @@ impl<'a> SinkObjects<'a> {
     pub(crate) fn new(
         plan: &'a Plan,
         history: &'a ActivationHistory,
-        name: &'a str,
+        name: &str,
         search: Option<&'a MentionSearch>,
     ) -> Option<Self> {
         let all = history.iter().filter_map(|then| Some(then.plan.sink_keys(then.plan.sink(name)?))).flatten();
@@ -43,12 +43,12 @@ impl<'a> SinkObjects<'a> {
                 keys.push(key);
             }
         }
-        (search.is_some() || !keys.is_empty()).then_some(Self { plan, history, name, search, keys })
+        (search.is_some() || !keys.is_empty()).then_some(Self { plan, history, name: name.to_owned(), search, keys })
     }
 
     pub(crate) fn dead_letters(&self, content: &[u8]) -> anyhow::Result<ObjectReport> {
         let mut stored: SinkDeadLetters = codec::decode(content)?;
-        let erased = stored.0.extract_if(.., |dead| is_erased_dead_letter(self.plan, self.history, self.name, dead));
+        let erased = stored.0.extract_if(.., |dead| is_erased_dead_letter(self.plan, self.history, &self.name, dead));
         let mut report = ObjectReport { found: erased.count() as u64, ..ObjectReport::default() };
         match self.search {
             Some(search) => report.mentions = stored.0.iter().filter(|dead| mentions(dead, search)).count() as u64,

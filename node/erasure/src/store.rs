@@ -1,16 +1,18 @@
-//! The object store as a pass uses it. Everything here blocks.
+//! The object store as a pass uses it. Its requests block, except for `replace`.
 
 use std::fmt::Display;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use bytes::Bytes;
 use featuregrid_actors::ports::write::WriteVerdict;
-use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix, PutCondition};
+use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition};
+use featuregrid_archive::PastError;
 use featuregrid_base::crash::{self, CrashPoint};
-use featuregrid_files::past::PastError;
+use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_files::stored::DamagedObject;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::{read, write};
@@ -42,17 +44,21 @@ pub(crate) struct ObjectReport {
 }
 
 impl PassStore<'_> {
-    fn run<T, E: Into<anyhow::Error>>(self, request: impl Future<Output = Result<T, E>>) -> anyhow::Result<T> {
+    pub(crate) fn require_running(self) -> anyhow::Result<()> {
         ensure!(!self.is_cancelled.load(Ordering::Relaxed), PastError::Cancelled);
+        Ok(())
+    }
+
+    pub(crate) fn run<T, E: Into<anyhow::Error>>(
+        self,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> anyhow::Result<T> {
+        self.require_running()?;
         self.runtime.block_on(request).map_err(Into::into)
     }
 
     pub(crate) fn damaged(self, key: &ObjectKey, why: impl Display) -> DamagedObject {
         DamagedObject::new(self.objects, key, format!("cannot be read: {why}"), REMEDY)
-    }
-
-    pub(crate) fn list(self) -> anyhow::Result<Vec<ListedObject>> {
-        self.run(read::list(self.objects, ObjectPrefix::All))
     }
 
     pub(crate) fn get(self, key: &ObjectKey, bytes: Option<Range<u64>>) -> anyhow::Result<Option<Bytes>> {
@@ -61,6 +67,21 @@ impl PassStore<'_> {
 
     pub(crate) fn delete(self, key: &ObjectKey) -> anyhow::Result<()> {
         self.run(write::delete(self.objects, key))
+    }
+
+    /// Returns false, and writes nothing, if the object no longer has this version.
+    pub(crate) async fn replace(
+        self,
+        key: &ObjectKey,
+        body: Arc<[u8]>,
+        version: ObjectEtag,
+    ) -> Result<bool, StoreTimeoutError> {
+        let verdict = write::put(self.objects, key, body, PutCondition::Matches(version), WRITE_TIMEOUT).await?;
+        let is_done = matches!(verdict, WriteVerdict::Done { .. });
+        if is_done {
+            crash::at(CrashPoint::DuringErasureRewrite);
+        }
+        Ok(is_done)
     }
 
     /// Stores the replacement that `examine` returns. An object that is deleted meanwhile stays deleted.
@@ -75,9 +96,7 @@ impl PassStore<'_> {
             };
             let mut report = examine(Bytes::from_owner(object.bytes))?;
             let Some(body) = report.replacement.take() else { return Ok(report) };
-            let request = write::put(self.objects, key, body.into(), PutCondition::Matches(object.etag), WRITE_TIMEOUT);
-            if let WriteVerdict::Done { .. } = self.run(request)? {
-                crash::at(CrashPoint::DuringErasureRewrite);
+            if self.run(self.replace(key, body.into(), object.etag))? {
                 return Ok(report);
             }
         }

@@ -6,8 +6,8 @@ use std::path::Path;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use featuregrid_actors::decode::RecordHeaders;
+use featuregrid_archive::checksums::check_file;
 use featuregrid_files::input::cell::TableCell;
-use featuregrid_files::past::checksums::check_file;
 use featuregrid_protocol::table_log::TableRecord;
 
 use crate::history_file;

@@ -101,7 +101,7 @@ impl<'p> EventFile<'p> {
     }
 
     /// Reads a Parquet file that is in memory, such as one of the event history.
-    pub(crate) fn read_parquet(self, content: Bytes, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+    pub fn read_parquet(self, content: Bytes, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
         let rows =
             ParquetTable::open(content, ParquetTypes::Plain).with_context(|| self.path().display().to_string())?;
         tabular::read_parquet(self, rows, feed)

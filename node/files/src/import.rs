@@ -17,5 +17,4 @@ pub use self::prepare::{PreparedImport, find_event_source, find_source};
 pub use self::record_sort::DiskSort;
 pub(crate) use self::rows::NO_SPACE;
 pub use self::rows::{ImportCounts, ImportOptions};
-pub(crate) use self::stored::damaged_imports;
-pub use self::stored::{ImportCleaner, ImportCut, StoredImport, put_file, stored_rows};
+pub use self::stored::{ImportCut, StoredImport, damaged_imports, put_file, require_stored, stored_rows};

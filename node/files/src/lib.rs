@@ -4,7 +4,6 @@
 //!
 //! | folder | content |
 //! |---|---|
-//! | [`past`] | fetches and checks the files of imports and of the event history |
 //! | [`push`] | the batches in which files of events are appended |
 //! | [`import`] | checks, sorts and stores imported events |
 //! | [`event_files`] | the records in files of events |
@@ -18,7 +17,6 @@ pub mod definition_file;
 pub mod event_files;
 pub mod import;
 pub mod input;
-pub mod past;
 pub mod push;
 pub mod schemas;
 pub mod stored;

@@ -12,9 +12,9 @@ use arrow_array::{
 };
 use arrow_schema::{Field, Schema};
 use featuregrid_actors::decode;
+use featuregrid_archive::HistoryReader;
 use featuregrid_base::convert::json::to_json;
 use featuregrid_base::output_file;
-use featuregrid_files::past::HistoryReader;
 use featuregrid_oracle::ReferenceRecord;
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::PartitionId;

@@ -84,3 +84,20 @@ pub async fn update<T: StoredRecord + Clone>(
         }
     }
 }
+
+/// Like [`update`], for a record whose content can be measured again. A damaged one is replaced, and nothing is written
+/// if `change` has no effect.
+pub async fn amend<T: StoredRecord + Clone + Default + PartialEq>(
+    store: &dyn ObjectStore,
+    key: &ObjectKey,
+    timeout: Duration,
+    change: impl Fn(&mut T),
+) -> Result<(), RecordError> {
+    let changed = |stored: Result<Option<T>, CodecError>| {
+        let stored = stored.unwrap_or_default();
+        let mut changed = stored.clone().unwrap_or_default();
+        change(&mut changed);
+        Ok((stored.as_ref() != Some(&changed)).then_some(changed))
+    };
+    update(store, key, timeout, changed).await.map(drop)
+}

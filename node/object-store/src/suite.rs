@@ -15,6 +15,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use tokio::task::JoinSet;
 
+use super::bulk::{children, delete_all, list_page};
 use super::object::ObjectStore;
 use super::selftest::{SelftestSettings, run, trial};
 
@@ -32,11 +33,29 @@ pub(super) async fn check_conformance(subject: &StoreUnderTest<'_>) {
     conditions(&**store).await;
     ranges(&**store).await;
     listings(subject).await;
+    folders(&**store).await;
     large(&**store).await;
     winners(store).await;
     writes::check(&**store).await;
     let left = list(&**store, ObjectPrefix::Parts).await;
     assert_eq!(left, [], "the suite cleans up");
+}
+
+async fn folders(store: &dyn ObjectStore) {
+    let keys = ["a/1", "a/2", "b/1", "c"].map(|path| ObjectKey::SinkFile("s".to_owned(), path.to_owned()));
+    for key in &keys {
+        create(store, key, &b"x"[..]).await;
+    }
+    let mut sizes = Vec::new();
+    for child in children(store, &ObjectPrefix::Path("sinks/s/".to_owned())).await.unwrap() {
+        sizes.push(format!("{} {}", child.path(), list_page(store, &child, None).await.unwrap().objects.len()));
+    }
+    assert_eq!(sizes, ["sinks/s/a/ 2", "sinks/s/b/ 1", "sinks/s/c 1"]);
+
+    delete_all(store, &keys[1..]).await.unwrap();
+    assert_eq!(list(store, ObjectPrefix::SinkFiles).await.len(), 1);
+    delete_all(store, &keys).await.unwrap();
+    assert_eq!(list(store, ObjectPrefix::SinkFiles).await, []);
 }
 
 async fn put(

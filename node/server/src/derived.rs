@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::tables::LoadError;
+use featuregrid_archive::segments::TableLog;
 use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind, ThreadHandle};
 use featuregrid_files::schemas::RegistryClient;
@@ -29,16 +30,14 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::table_log::SegmentHead;
 use featuregrid_protocol::time::Span;
-use featuregrid_tables::log::TableLog;
 
 use crate::backfill::NodeBackfills;
 use crate::routing::LoaderStatus;
 use crate::services::NodeServices;
-use crate::tables::{NodeTables, old_segments};
+use crate::tables::NodeTables;
 
 /// Bounds the time in which a partition has no loader after a move or a change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The part of a node in the derived sources.
 pub(crate) struct DerivedSources {
@@ -56,7 +55,7 @@ impl DerivedSources {
     pub(crate) fn start(self: &Arc<Self>) -> [TaskHandle; 2] {
         [
             tasks::spawn(TaskKind::DerivedSources, Arc::clone(self), |this| async move {
-                tokio::join!(this.run_loaders(), this.run_fills(), this.delete_old_segments());
+                tokio::join!(this.run_loaders(), this.run_fills());
             }),
             tasks::spawn(TaskKind::Repairs, Arc::clone(self), repair::run),
         ]
@@ -84,18 +83,6 @@ impl DerivedSources {
                 }
             }
             clock::next_tick(CHECK_INTERVAL).await;
-        }
-    }
-
-    async fn delete_old_segments(&self) {
-        loop {
-            tokio::time::sleep(CLEANUP_INTERVAL).await;
-            let plan = self.services.plans.latest();
-            for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, it)| it.derived.is_some()) {
-                for log in self.logs(id).iter().filter(|log| self.may_load(&source.name, log.partition)) {
-                    old_segments::delete(&self.services, log, &source.name).await;
-                }
-            }
         }
     }
 

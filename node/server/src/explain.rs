@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::explain::EntityReplay;
+use featuregrid_archive::PastError;
 use featuregrid_base::error::ErrorKind;
-use featuregrid_files::past::PastError;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::LogCursor;

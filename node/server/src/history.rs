@@ -1,12 +1,12 @@
 //! The event history: accepted events as Parquet files in the object store, because windows and training sets need
 //! events for longer than a topic retains them.
 //!
-//! [`HistoryWriter`] reads the log a second time, behind ingest, and writes the files; [`featuregrid_files::past`] or
+//! [`HistoryWriter`] reads the log a second time, behind ingest, and writes the files; [`featuregrid_archive`] or
 //! any Parquet tool reads them. Files are written atomically, and each event is in exactly one.
 //!
 //! Parts: [`HistoryFileBuilder`] builds one file, and `EventEncoder` encodes its columns.
-//! [`HistoryChain`] keeps the files of a partition contiguous. `starts` and `coverage` record where they begin and how
-//! far they are complete, each in a `shared_record`. `backlog` records what the topics had before the first start.
+//! [`HistoryChain`] keeps the files of a partition contiguous. `coverage` records how far they are complete.
+//! `backlog` records what the topics had before the first start.
 //! `handover` decides what is written early because a node has started.
 
 mod backlog;
@@ -15,13 +15,12 @@ mod coverage;
 mod file_builder;
 mod handover;
 mod writer;
-mod shared_record;
-mod starts;
 mod encoder;
 mod raw_columns;
 #[cfg(test)]
 mod tests;
 
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::LogError;
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -71,9 +70,12 @@ pub enum EventHistoryError {
     /// An object is truncated or is not a history file.
     #[error("{0} in {1} is damaged: {2}; restore it from a copy of the object store")]
     Damaged(String, String, String),
-    /// The bookmark or a shared record cannot be encoded.
+    /// The bookmark cannot be encoded.
     #[error(transparent)]
     Bookmark(CodecError),
+    /// The start of a partition cannot be recorded.
+    #[error(transparent)]
+    Start(#[from] ClassifiedError),
     #[error("events do not become Parquet: {0}")]
     Parquet(#[from] ParquetError),
 }

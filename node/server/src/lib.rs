@@ -11,6 +11,7 @@
 //! | [`serve`] | gRPC, Feast's HTTP API, the console, metrics and probes |
 //! | [`node`] | starts and stops the parts of a node; its status |
 //! | `erasure` | removes erased records from the store and from the data folder, and searches for them |
+//! | `janitor` | schedules the sweeps that delete old objects from the store |
 //! | [`store`] | checks and copies the object store as a whole |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |
 //! | `derived` | the loaders, fills and repairs of derived sources |
@@ -44,6 +45,7 @@ mod explain;
 pub mod health;
 pub mod history;
 pub mod ingest;
+mod janitor;
 mod joins;
 pub mod listening;
 pub mod machine;

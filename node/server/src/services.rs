@@ -10,6 +10,8 @@ use featuregrid_actors::backfill;
 use featuregrid_actors::memory::SHORT_PERCENT;
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_actors::shard::ShardAssignment;
+use featuregrid_archive::catalog::SourceHistory;
+use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_base::log::{EventLog, OpenLog};
 use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::{clock, memory};
@@ -17,6 +19,7 @@ use featuregrid_kafka::KafkaCluster;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_tables::sources::TableSources;
 use tokio::runtime::Handle;
@@ -98,6 +101,11 @@ impl NodeServices {
         }
         let owned = self.ownership.owned().all();
         (owned.len() == self.router.ranges() as usize).then(|| durable(&owned, &self.progress))
+    }
+
+    /// Opens the catalog of a source's history files, including those that it inherits under `plan`.
+    pub(crate) async fn history_of(&self, plan: &Plan, source: &str) -> Result<SourceHistory, StoreTimeoutError> {
+        SourceHistory::open_with_parent(&self.objects, source, plan, Some(plan)).await
     }
 
     /// Whether this node proposes what the cluster needs only one time, such as the end of a backfill.

@@ -23,6 +23,7 @@ use featuregrid_base::obstacles::ObstacleReporter;
 use featuregrid_base::{clock, entropy};
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_protocol::ids::Nonce;
+use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -40,12 +41,22 @@ pub struct SinkSettings {
     pub is_enabled: bool,
     /// `sinks.buffer`
     pub buffer_bytes: usize,
+    /// `sinks.keep_files`
+    pub file_retention: Option<Span>,
+    /// `sinks.keep_dead_letters`
+    pub dead_letter_retention: Option<Span>,
     pub connections: BTreeMap<String, ConnectionSettings>,
 }
 
 impl Default for SinkSettings {
     fn default() -> Self {
-        Self { is_enabled: true, buffer_bytes: 64 << 20, connections: BTreeMap::new() }
+        Self {
+            is_enabled: true,
+            buffer_bytes: 64 << 20,
+            file_retention: None,
+            dead_letter_retention: None,
+            connections: BTreeMap::new(),
+        }
     }
 }
 
@@ -133,6 +144,6 @@ fn excerpt(text: &str) -> String {
     text.chars().take(300).map(|character| if character.is_control() { ' ' } else { character }).collect()
 }
 
-fn duration(span: featuregrid_protocol::time::Span) -> std::time::Duration {
+fn duration(span: Span) -> std::time::Duration {
     std::time::Duration::from_micros(span.0.unsigned_abs())
 }

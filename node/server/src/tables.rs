@@ -1,14 +1,13 @@
 //! Runs the loaders of tables (PROTOCOLS T). `featuregrid_actors::tables` has the decisions.
 //!
-//! The owner of the range of a table's name runs its `loader`, which works through `ports` and `logged_rows`, and also
-//! deletes `old_segments`. `commands` answers `featuregrid tables` for the whole cluster.
+//! The owner of the range of a table's name runs its `loader`, which works through `ports` and `logged_rows`.
+//! `commands` answers `featuregrid tables` for the whole cluster.
 //! An erasure `holds` loaders.
 
 mod commands;
 mod holds;
 mod loader;
 mod logged_rows;
-pub(crate) mod old_segments;
 mod ports;
 
 use std::collections::BTreeMap;

@@ -16,6 +16,7 @@ pub(crate) mod access;
 mod clients;
 mod derived;
 mod erasure;
+mod janitor;
 pub mod feature_status;
 pub mod freshness;
 mod health;

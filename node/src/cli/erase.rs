@@ -79,9 +79,9 @@ enum EraseCommand {
     Verify {
         #[command(flatten)]
         keys: KeyArguments,
-        /// How long the search may take.
-        #[arg(long, value_parser = duration, default_value = "1h")]
-        timeout: Duration,
+        /// How long the search may take. It reads the whole history, so there is no limit by default.
+        #[arg(long, value_parser = duration)]
+        timeout: Option<Duration>,
     },
 }
 

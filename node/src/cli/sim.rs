@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use featuregrid_archive::HistoryReader;
 use featuregrid_base::say;
-use featuregrid_files::past::HistoryReader;
 use featuregrid_lab::served::{write, write_history};
 use featuregrid_simulations::served::{self, ServingCoverage};
 use serde_json::json;

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use featuregrid_actors::training::TrainingMode;
+use featuregrid_archive::HistoryReader;
 use featuregrid_base::{remark, say};
 use featuregrid_files::definition_file::{DefinitionInput, files_below};
-use featuregrid_files::past::HistoryReader;
 use featuregrid_object_store::settings::strip_s3_scheme;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;

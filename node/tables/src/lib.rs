@@ -5,8 +5,6 @@
 //! |---|---|
 //! | [`sources`] | reads the topic or the files of a table |
 //! | [`rows`] | turns the rows of a file into records |
-//! | [`log`] | reads the table log in the object store |
 
-pub mod log;
 pub mod rows;
 pub mod sources;

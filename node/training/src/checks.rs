@@ -16,7 +16,7 @@ use crate::spine::Spine;
 use crate::table_loads::{TableFindings, TableLoads};
 use crate::versions::{rows_of_other_definitions, rows_served_partial};
 
-/// A check may list the whole history.
+/// A check may list the last days of the history.
 const CHECKS: RetryPolicy = RetryPolicy { first: Duration::from_millis(250), max: Duration::from_secs(10) };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
-use featuregrid_files::past::HistoryReader;
+use featuregrid_archive::HistoryReader;
 use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
@@ -119,8 +119,7 @@ impl<'a> CompletenessCheck<'a> {
     }
 
     fn inspect_last_files(&mut self, source: &str) -> anyhow::Result<()> {
-        let files = self.reader.files(source)?;
-        for last in files.chunk_by(|a, b| a.name.partition == b.name.partition).filter_map(<[_]>::last) {
+        for last in &self.reader.last_files(source)? {
             let coverage = self.coverage.sources.entry(source.to_owned()).or_default();
             if last.name.from >= coverage.end(last.name.partition) {
                 coverage.raise(last.name.partition, self.reader.footer(last)?.to.next);

@@ -3,13 +3,15 @@
 //! A file holds the records of one source (`--events FILE`, or SOURCE=FILE if there are several), or names the source
 //! in each record.
 //!
-//! `groups` lists the files, and `history` checks those of the event history. One thread splits them into blocks
+//! `groups` lists the files. Of the event history, `needed_files` selects them and `history` checks them.
+//! One thread splits them into blocks
 //! ([`featuregrid_files::event_files`]), and several decode these (`draft`). `sink` adds the results in order, and collects the
 //! reasons for which some records do not count. `records` reads files for a topic, and `table_files` those of a table.
 
 mod draft;
 mod groups;
 mod history;
+mod needed_files;
 mod records;
 mod sink;
 mod table_files;
@@ -19,8 +21,8 @@ use std::sync::Arc;
 
 use anyhow::{anyhow, bail};
 use featuregrid_actors::training::{DraftBatch, RecordDrafter};
+use featuregrid_archive::HistoryReader;
 use featuregrid_files::event_files::{EventFeed, InputPiece, SharedSchemas};
-use featuregrid_files::past::HistoryReader;
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;

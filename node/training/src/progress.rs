@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use featuregrid_files::past::PastError;
+use featuregrid_archive::PastError;
 
 #[derive(Debug, Default)]
 pub struct TrainingProgress {

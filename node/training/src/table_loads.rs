@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use anyhow::ensure;
 use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
-use featuregrid_files::past::HistoryReader;
+use featuregrid_archive::HistoryReader;
+use featuregrid_archive::segments::TableLog;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::table_log::LoaderCursor;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_tables::log::TableLog;
 use serde::{Deserialize, Serialize};
 
 use crate::spine::Spine;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use featuregrid_actors::training::{ImportStages, import_of};
-use featuregrid_files::past::HistoryReader;
+use featuregrid_archive::HistoryReader;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, SourceId};
 use featuregrid_protocol::import::ImportedPast;

@@ -16,8 +16,43 @@ pub struct ErasureProgress {
     pub archived: ControlIndex,
     /// No other object has the erased records.
     pub rewritten: ControlIndex,
-    /// What keeps `archived` or `rewritten` from advancing.
+    /// What keeps `archived` or `rewritten` from advancing. One line may be a [`RewriteCheckpoint`].
     pub problems: Vec<String>,
+}
+
+/// How far an unfinished pass over the objects has got.
+///
+/// The checkpoint is stored as a line of [`ErasureProgress::problems`], because the record cannot gain a field at format
+/// level 4. Release 0.3.0 shows the line and starts the pass again. Its wording is therefore a stored format.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RewriteCheckpoint {
+    pub erasure: ControlIndex,
+    /// The path of the last object that is done. A pass visits objects in the order of their paths.
+    pub path: String,
+}
+
+impl RewriteCheckpoint {
+    const BEFORE_INDEX: &str = "the rewrite for erasure ";
+    const BEFORE_PATH: &str = " has reached ";
+
+    fn parse(line: &str) -> Option<Self> {
+        let (erasure, path) = line.strip_prefix(Self::BEFORE_INDEX)?.split_once(Self::BEFORE_PATH)?;
+        Some(Self { erasure: ControlIndex(erasure.parse().ok()?), path: path.to_owned() })
+    }
+
+    #[must_use]
+    pub fn to_line(&self) -> String {
+        format!("{}{}{}{}", Self::BEFORE_INDEX, self.erasure.0, Self::BEFORE_PATH, self.path)
+    }
+}
+
+impl ErasureProgress {
+    /// `None` unless a pass has begun and not ended.
+    #[must_use]
+    pub fn checkpoint(&self) -> Option<RewriteCheckpoint> {
+        let stored = self.problems.iter().find_map(|line| RewriteCheckpoint::parse(line));
+        stored.filter(|checkpoint| checkpoint.erasure > self.rewritten)
+    }
 }
 
 /// The steps of one node, which writes it.
@@ -31,4 +66,19 @@ pub struct NodeErasureProgress {
     pub cleaned: ControlIndex,
     /// Why the last attempt to clean it has failed.
     pub problem: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checkpoint_has_a_fixed_wording_and_ends_with_its_pass() {
+        let checkpoint = RewriteCheckpoint { erasure: ControlIndex(7), path: "table/00002/5".to_owned() };
+        assert_eq!(checkpoint.to_line(), "the rewrite for erasure 7 has reached table/00002/5");
+        let problems = vec!["waiting".to_owned(), checkpoint.to_line()];
+        let progress = ErasureProgress { problems, ..ErasureProgress::default() };
+        assert_eq!(progress.checkpoint(), Some(checkpoint));
+        assert_eq!(ErasureProgress { rewritten: ControlIndex(7), ..progress }.checkpoint(), None);
+    }
 }

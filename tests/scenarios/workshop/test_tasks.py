@@ -15,7 +15,7 @@ from mock_registry import MockRegistry
 from servers import PUSH, ROOT, WAIT, free_address, run, until
 
 OF_ONE_NODE = {"shard", "reader", "topics", "transactions", "log_ends", "snapshots", "history", "backfills", "tables"}
-OF_ONE_NODE |= {"table_loader", "table_log", "health", "memory", "clock", "traffic", "usage"}
+OF_ONE_NODE |= {"table_loader", "table_log", "health", "memory", "clock", "traffic", "usage", "janitor"}
 OF_A_CLUSTER = {"seeds", "heartbeats", "peer_link", "kafka_events"}
 # These end by themselves, or block without a pause. So they can only panic when they begin.
 AT_THEIR_START = {"huge_pages", "schema_audit", "joining", "snapshot_cache"}

@@ -109,6 +109,8 @@ task_kinds! {
     Usage = "usage", Low, Restart;
     /// Removes erased records from the object store and the data folder.
     Erasure = "erasure", Low, Restart;
+    /// Deletes stored objects that have expired or that nothing needs.
+    Janitor = "janitor", Low, Restart;
 
     /// Accepts the connections of one port, which it owns.
     Server = "server", Normal, EndNode;

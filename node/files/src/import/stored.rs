@@ -1,15 +1,15 @@
-//! Imports in the object store: writes and reads their files, and deletes those that no plan names.
+//! Imports in the object store: writes and reads their files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
-use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix, StoredObject};
 use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{get, list, try_list};
-use featuregrid_object_store::write::{create, try_delete};
+use featuregrid_object_store::read::{get, list};
+use featuregrid_object_store::write::create;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::erasure::rewritten::has_checksum;
 use featuregrid_protocol::ids::{Offset, SourceId};
@@ -24,8 +24,6 @@ use crate::stored::DamagedObject;
 /// The indexes that are requested at a time. Years of daily appends have thousands.
 const INDEX_REQUESTS_MAX: usize = 32;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long an unused import remains, for a command that is still writing it and training sets that still read it.
-const UNUSED_MAX: Duration = Duration::from_secs(86_400);
 
 /// The files of all intervals of a source's import, as one sequence.
 #[derive(Debug)]
@@ -139,6 +137,16 @@ impl StoredImport {
         read_checked(store, self.key(file), file.checksum).await
     }
 
+    /// Like [`Self::read`], for a caller that has fetched the object.
+    pub fn check(
+        &self,
+        store: &dyn ObjectStore,
+        file: &ImportFile,
+        found: Option<StoredObject>,
+    ) -> anyhow::Result<Vec<u8>> {
+        check(store, self.key(file), file.checksum, found)
+    }
+
     pub fn block<'p>(
         &self,
         plan: &'p Plan,
@@ -166,7 +174,17 @@ async fn read_index(
 }
 
 async fn read_checked(store: &dyn ObjectStore, key: ObjectKey, checksum: u64) -> anyhow::Result<Vec<u8>> {
-    let problem = match get(store, &key, None).await? {
+    let found = get(store, &key, None).await?;
+    check(store, key, checksum, found)
+}
+
+fn check(
+    store: &dyn ObjectStore,
+    key: ObjectKey,
+    checksum: u64,
+    found: Option<StoredObject>,
+) -> anyhow::Result<Vec<u8>> {
+    let problem = match found {
         Some(object) if has_checksum(&object.bytes, checksum) => return Ok(object.bytes.to_vec()),
         Some(_) => "is damaged",
         None => "is gone",
@@ -176,9 +194,9 @@ async fn read_checked(store: &dyn ObjectStore, key: ObjectKey, checksum: u64) ->
 }
 
 /// The stored objects of imports that differ from their checksums, apart from those that are `checked`. Training sets
-/// from tokens read replaced imports while they exist. One that is gone is no damage, because [`ImportCleaner`] deletes
+/// from tokens read replaced imports while they exist. One that is gone is no damage, because the janitor deletes
 /// them.
-pub(crate) async fn damaged_imports(
+pub async fn damaged_imports(
     store: &dyn ObjectStore,
     checked: &BTreeSet<ObjectKey>,
 ) -> Result<Vec<DamagedObject>, StoreTimeoutError> {
@@ -221,65 +239,18 @@ pub async fn stored_rows(
     source: &str,
     id: ImportId,
 ) -> Result<BTreeSet<Offset>, StoreTimeoutError> {
-    let rows = list(store, ObjectPrefix::Imports).await?.into_iter().filter_map(|listed| match listed.key {
-        ObjectKey::Import(of, import, row) if of == source && import == id => row,
+    let rows = list(store, ObjectPrefix::import(source, id)).await?.into_iter().filter_map(|listed| match listed.key {
+        ObjectKey::Import(_, _, row) => row,
         _ => None,
     });
     Ok(rows.collect())
 }
 
-/// Remembers since when each import has been unused.
-#[derive(Debug, Default)]
-pub struct ImportCleaner(BTreeMap<ImportId, Instant>);
-
-impl ImportCleaner {
-    pub async fn delete_unused(&mut self, store: &dyn ObjectStore, plan: &Plan, now: Instant) {
-        let Some(listed) = try_list(store, ObjectPrefix::Imports).await else { return };
-        let sources = plan.sources.iter().chain(plan.backfill().into_iter().flat_map(|it| &it.target.sources));
-        let intervals = sources.filter_map(|source| source.past.import.as_ref()).flat_map(ImportedPast::intervals);
-        let used: BTreeSet<ImportId> = intervals.filter(|it| it.rows() > 0).map(|it| it.id).collect();
-        let earlier = std::mem::take(&mut self.0);
-        for key in listed.into_iter().map(|listed| listed.key) {
-            if let ObjectKey::Import(_, id, _) = key
-                && !used.contains(&id)
-                && now - *self.0.entry(id).or_insert(earlier.get(&id).copied().unwrap_or(now)) >= UNUSED_MAX
-            {
-                try_delete(store, &key).await;
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use featuregrid_object_store::local::LocalStore;
-    use featuregrid_protocol::definition;
-    use featuregrid_protocol::ids::ControlIndex;
-    use featuregrid_protocol::import::{ImportChange, SourceImport};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn import_is_deleted_a_day_after_its_last_use() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = LocalStore::open(folder.path()).unwrap();
-        let mut plan = definition::compile(featuregrid_fixtures::DEFINITIONS, "", None, ControlIndex(0)).unwrap();
-        let time = Timestamp(0);
-        for id in [1, 2].map(ImportId) {
-            put_file(&store, ObjectKey::Import("a".to_owned(), id, Some(0)), vec![1]).await.unwrap();
-        }
-        let mut cleaner = ImportCleaner::default();
-        let began = Instant::now();
-        for (hours, used, stored) in
-            [(0, 1, [1, 1]), (23, 2, [1, 1]), (46, 2, [1, 1]), (47, 2, [0, 1]), (99, 2, [0, 1])]
-        {
-            let id = ImportId(used);
-            let import = SourceImport { id, until: time, rows: 1, newest: time, newest_missing: time };
-            plan.sources[0].past.import = Some(ImportChange::replacing_all(SourceId(0), import).apply(None));
-            cleaner.delete_unused(&store, &plan, began + Duration::from_secs(3600 * hours)).await;
-            for (id, files) in (1..).map(ImportId).zip(stored) {
-                assert_eq!(stored_rows(&store, "a", id).await.unwrap().len(), files, "{id} after {hours} hours");
-            }
-        }
-    }
+/// Checks that an import has its index and all its files, without reading the files.
+pub async fn require_stored(store: &dyn ObjectStore, source: &str, id: ImportId) -> anyhow::Result<()> {
+    let stored = stored_rows(store, source, id).await?;
+    let files = read_index(store, source, id, None).await?.files;
+    let Some(lost) = files.iter().find(|file| !stored.contains(&file.first_row)) else { return Ok(()) };
+    let key = ObjectKey::Import(source.to_owned(), id, Some(lost.first_row));
+    Err(DamagedObject::new(store, key, "is gone".to_owned(), "repeat the import").into())
 }

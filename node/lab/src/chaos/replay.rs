@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use featuregrid_actors::training::{EventOrder, TrainingMode};
+use featuregrid_archive::HistoryReader;
 use featuregrid_base::convert::encode;
 use featuregrid_files::input::TableNotation;
-use featuregrid_files::past::HistoryReader;
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_protocol::ids::SourceId;

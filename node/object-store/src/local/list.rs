@@ -1,16 +1,16 @@
 //! Lists the objects and the subfolders of a local store.
 
-use std::fs::{self, DirEntry};
+use std::fs::{self, DirEntry, File};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_protocol::limits::PART_DEADLINE;
 use featuregrid_protocol::time::Span;
 
-use super::{LocalStore, StoreFolder, TEMPORARY};
+use super::{LOCK, LocalStore, StoreFolder, TEMPORARY};
 use crate::bulk::{BulkRequests, ListedPage, delete_singly};
 use crate::object::BoxFuture;
 
@@ -18,7 +18,7 @@ impl LocalStore {
     pub(super) async fn list(&self, prefix: ObjectPrefix, deadline: Span) -> Option<Vec<ListedObject>> {
         self.scan(prefix, deadline, |scan| {
             let mut listed = Vec::new();
-            scan.add_objects(&scan.prefix.path(), &mut listed)?;
+            scan.add_objects(&scan.prefix.path(), scan.file_system_time(), &mut listed)?;
             listed.sort_by_cached_key(|listed| listed.key.path());
             Ok(listed)
         })
@@ -77,6 +77,13 @@ struct FolderScan {
 }
 
 impl FolderScan {
+    /// Ages decide what is deleted, so they must not depend on a clock that differs from the one that dates the files.
+    /// Truncating the empty lock file gives it that time.
+    fn file_system_time(&self) -> SystemTime {
+        let touched = File::create(self.store.root.join(LOCK)).and_then(|lock| lock.metadata()?.modified());
+        touched.unwrap_or_else(|_| SystemTime::now())
+    }
+
     /// The entries of one folder whose paths begin with `prefix`. The path of a subfolder ends with a slash.
     fn entries(&self, prefix: &str) -> io::Result<Vec<(String, DirEntry)>> {
         let folder = prefix.trim_end_matches(|character| character != '/');
@@ -100,13 +107,13 @@ impl FolderScan {
         Ok(matching)
     }
 
-    fn add_objects(&self, prefix: &str, listed: &mut Vec<ListedObject>) -> io::Result<()> {
+    fn add_objects(&self, prefix: &str, now: SystemTime, listed: &mut Vec<ListedObject>) -> io::Result<()> {
         for (path, entry) in self.entries(prefix)? {
             self.has_advanced.store(true, Ordering::Relaxed);
             // The name of a topic may end in anything.
             let is_temporary = path.rsplit('.').next() == Some(TEMPORARY) && !path.starts_with("topic/");
             if path.ends_with('/') {
-                self.add_objects(&path, listed)?;
+                self.add_objects(&path, now, listed)?;
             } else if is_temporary {
                 self.remove_leftover(&entry);
             } else if let Some(key) = ObjectKey::parse(&path) {
@@ -115,7 +122,7 @@ impl FolderScan {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     metadata => metadata?,
                 };
-                let age = metadata.modified()?.elapsed().unwrap_or_default();
+                let age = now.duration_since(metadata.modified()?).unwrap_or_default();
                 listed.push(ListedObject { key, bytes: metadata.len(), age: Span(age.as_micros() as i64) });
             }
         }

@@ -12,12 +12,11 @@ use anyhow::Context;
 use featuregrid_actors::backfill::{BackfillDecoder, BackfillStretch, StretchOrigin};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::schemas::NeededSchema;
-use featuregrid_base::memory;
+use featuregrid_archive::catalog::SourceHistory;
+use featuregrid_archive::reader::ScanLength;
+use featuregrid_archive::{FilledLookups, PastError, StoredFills};
 use featuregrid_files::event_files::SharedSchemas;
 use featuregrid_files::import::StoredImport;
-use featuregrid_files::past::{
-    FilledLookups, HistoryListing, ListedHistoryFile, PartitionHistory, PastError, StoredFills,
-};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::BackfillPlan;
 use featuregrid_protocol::position::{LogCursor, OffsetVector, RangePositions};
@@ -28,9 +27,6 @@ use super::sender::{FrameSender, ReaderState};
 use crate::past::{PastReader, PastRecord};
 use crate::services::NodeServices;
 
-/// The files of the event history that are fetched at a time, and the size after which no further one is.
-const FETCH_FILES_MAX: usize = 16;
-const FETCH_BYTES_MAX: usize = 16 << 20;
 /// Each check is a billed request.
 const FILL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -41,7 +37,7 @@ struct BackfillReader<'a> {
     sender: FrameSender<'a>,
     schemas: SharedSchemas,
     past: PastReader<'a>,
-    files: Option<HistoryListing>,
+    catalogs: BTreeMap<SourceId, SourceHistory>,
     imports: BTreeMap<SourceId, StoredImport>,
     /// Of the derived sources whose fills have ended.
     fills: BTreeMap<SourceId, FilledLookups>,
@@ -75,7 +71,7 @@ pub(super) fn run(
         sender: FrameSender::new(services, state),
         schemas: schemas(services, Arc::clone(state)),
         past: PastReader::new(&backfill.target, services, &state.stop),
-        files: None,
+        catalogs: BTreeMap::new(),
         imports: BTreeMap::new(),
         fills: BTreeMap::new(),
         next_fill_check: Instant::now(),
@@ -132,7 +128,7 @@ impl BackfillReader<'_> {
                     let blocks = StoredFills { store: Arc::clone(objects), runtime: runtime.clone(), source };
                     unknown.insert(FilledLookups::new(index, Arc::new(blocks)));
                     // The fill has had the event history written up to the backfill's entry.
-                    self.files = None;
+                    self.catalogs.clear();
                 }
                 Ok(None) | Err(PastError::StoreUnavailable(_)) => {}
                 Err(error) => return Err(error),
@@ -164,29 +160,20 @@ impl BackfillReader<'_> {
     }
 
     fn read_history(&mut self, mut stretch: BackfillStretch) -> Result<(), PastError> {
-        let NodeServices { runtime, objects, progress, .. } = self.services;
+        let NodeServices { runtime, progress, .. } = self.services;
         let partition = stretch.partition;
-        let listing = match &mut self.files {
-            Some(known) => &*known,
-            unknown => &*unknown
-                .insert(runtime.block_on(HistoryListing::read(&**objects, None))?.with_parents(&self.backfill.target)),
+        let catalog = match self.catalogs.entry(partition.source()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => {
+                let target = &self.backfill.target;
+                let source = &target.sources[usize::from(partition.source().0)].name;
+                unknown.insert(runtime.block_on(self.services.history_of(target, source))?)
+            }
         };
-        let source = &self.backfill.target.sources[usize::from(partition.source().0)].name;
-        let no_files = PartitionHistory::empty(source, partition.number());
-        let files = listing.of_partition(source, partition).unwrap_or(&no_files);
-        let first = stretch.first_offset();
-        let mut before = None;
-        for file in self.past.fetch_all(due_files(&files.files, stretch)) {
-            let file = file?;
+        let files = catalog.partition(partition.number());
+        for piece in self.past.scan(&files, stretch.first_offset()..stretch.until, ScanLength::OneBatch)? {
+            let file = piece?.require_file()?;
             let footer = file.footer;
-            if footer.from.next > stretch.first_offset() {
-                break;
-            }
-            before = Some(footer.to);
-            // A partition that was quiet at midnight has an empty file.
-            if footer.to.next <= stretch.first_offset() {
-                continue;
-            }
             let mut decoder = stretch.decoder(self.history, self.backfill, progress.start_offset(partition));
             let take = &mut |record: &PastRecord<'_>| {
                 take(
@@ -203,12 +190,7 @@ impl BackfillReader<'_> {
             let Some(rest) = stretch.after(&decoder) else { return Ok(()) };
             stretch = rest;
         }
-        // The next round begins at a gap, and finds it then.
-        if stretch.first_offset() > first {
-            Ok(())
-        } else {
-            Err(files.lost_at(&**objects, before.as_ref(), first).into())
-        }
+        Ok(())
     }
 
     fn read_import(&mut self, stretch: BackfillStretch) -> Result<(), PastError> {
@@ -235,18 +217,6 @@ impl BackfillReader<'_> {
         let _ = self.past.read_import(id, import, file, first, take)?;
         self.sender.send(&mut decoder).map_err(PastError::of)
     }
-}
-
-/// The files to fetch next, from the one that should have the first offset of the stretch.
-fn due_files(files: &[ListedHistoryFile], stretch: BackfillStretch) -> &[ListedHistoryFile] {
-    let files = &files[files.partition_point(|file| file.name.from <= stretch.first_offset()).saturating_sub(1)..];
-    let mut bytes = 0;
-    let due = files.iter().take(FETCH_FILES_MAX).take_while(|file| {
-        let is_due = bytes < memory::share(128, FETCH_BYTES_MAX) as u64 && file.name.from < stretch.until;
-        bytes += file.bytes;
-        is_due
-    });
-    &files[..due.count()]
 }
 
 /// Decodes a record, and sends a frame if one is due.

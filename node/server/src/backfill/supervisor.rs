@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 use featuregrid_actors::backfill::{BackfillEnvironment, BackfillTracker, may_switch};
 use featuregrid_actors::ownership::control::ActivationHistory;
@@ -10,8 +9,6 @@ use featuregrid_base::background::{self, CancelOnDrop};
 use featuregrid_base::clock;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::error::ErrorKind;
-use featuregrid_files::import::ImportCleaner;
-use featuregrid_files::past::FillCleaner;
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
@@ -22,28 +19,16 @@ use super::{NodeBackfills, RETRY_INTERVAL, reader};
 use crate::changes::ChangePlanner;
 use crate::services::NodeServices;
 
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
-
 pub(super) async fn run(backfills: Arc<NodeBackfills>) {
     let services = &backfills.services;
     let plans = &services.plans;
-    let mut cleaner = ImportCleaner::default();
-    let mut fill_cleaner = FillCleaner::default();
-    let mut next_cleanup = Instant::now() + CLEANUP_INTERVAL;
     loop {
         let history = plans.history();
         let plan = &history.latest().plan;
         let work = async {
-            if let Some(backfill) = plan.backfill() {
-                return supervise(&backfills, &history, backfill).await;
-            }
-            loop {
-                tokio::time::sleep_until(next_cleanup.into()).await;
-                next_cleanup = Instant::now() + CLEANUP_INTERVAL;
-                if services.is_coordinator() {
-                    cleaner.delete_unused(&*services.objects, plan, Instant::now()).await;
-                    fill_cleaner.delete_unused(&*services.objects, plan, Instant::now()).await;
-                }
+            match plan.backfill() {
+                Some(backfill) => supervise(&backfills, &history, backfill).await,
+                None => std::future::pending().await,
             }
         };
         tokio::select! {
@@ -90,7 +75,7 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
                 let members: Vec<_> = backfills.progress_of_all().await.into_iter().map(|(_, it)| it).collect();
                 if may_switch(backfill.index, &members, services.router.ranges() as usize) {
                     crash::at(CrashPoint::BeforeSwitch);
-                    match ChangePlanner::new(services).check_addition(&history.latest().plan, backfill).await {
+                    match ChangePlanner::new(services).check_import(&history.latest().plan, backfill).await {
                         Ok(()) => backfills.propose_end(backfill, BackfillEnd::Switched).await,
                         Err(error) if error.kind() != ErrorKind::Unavailable => {
                             backfills.fail(backfill, error.to_string().into()).await

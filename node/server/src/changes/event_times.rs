@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_archive::PastError;
+use featuregrid_archive::reader::ScanLength;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_files::event_files::SharedSchemas;
-use featuregrid_files::past::PastError;
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -79,8 +80,9 @@ struct PartitionScan<'a, V> {
 impl<V: TopicEventVisitor> PartitionScan<'_, V> {
     fn read(&mut self, reader: &mut PastReader<'_>, found: &FoundPartition, end: Offset) -> Result<(), PastError> {
         let partition = self.decoder.partition();
-        for file in &found.files {
-            if reader.read_history(partition.source(), reader.fetch(file)?, &mut |it| self.take(it))?.is_break() {
+        let archived = found.past.read.start.next..found.past.read.history_end;
+        for piece in reader.scan(&found.history, archived, ScanLength::Whole)? {
+            if reader.read_history(partition.source(), piece?.require_file()?, &mut |it| self.take(it))?.is_break() {
                 return Ok(());
             }
         }

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use featuregrid_actors::backfill::{ImportProposal, ImportSeam, fills};
+use featuregrid_archive::PastError;
 use featuregrid_base::clock;
 use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_files::import::{ImportCut, StoredImport};
-use featuregrid_files::past::PastError;
 use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::{ImportChange, ImportIndex, ImportScope, ImportedPast};

@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::backfill::{PartitionPast, RetainedLog};
+use featuregrid_archive::PastError;
+use featuregrid_archive::catalog::{PartitionHistory, SourceHistory};
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::outage::OutagePolicy;
-use featuregrid_files::past::{HistoryListing, ListedHistoryFile, NewestFiles, PartitionHistory, PastError};
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
+use parking_lot::Mutex;
 
 use crate::ingest::log_start::first_timestamps;
 use crate::services::NodeServices;
@@ -27,15 +29,16 @@ pub(super) struct PastEvents<'c> {
     services: &'c NodeServices,
     /// How far the node's replicas have read.
     pub(super) reached: ActivationPoint,
-    history: HistoryListing,
+    served: Plan,
+    /// By name, the sources that have been searched.
+    histories: Mutex<BTreeMap<String, Arc<SourceHistory>>>,
     /// The views that have rejected a row.
     pub(super) rejecting: BTreeSet<ViewId>,
 }
 
 pub(super) struct FoundPartition {
     pub(super) past: PartitionPast,
-    /// Those that it is read from.
-    pub(super) files: Vec<ListedHistoryFile>,
+    pub(super) history: PartitionHistory,
 }
 
 fn no_replica() -> ClassifiedError {
@@ -56,8 +59,16 @@ impl<'c> PastEvents<'c> {
         let counters =
             positions.values().flat_map(|range| range.values()).flat_map(|position| &position.counters.views);
         let rejecting = counters.filter(|(_, counters)| counters.rejected > 0).map(|(view, _)| *view).collect();
-        let history = HistoryListing::read(&*services.objects, Some(served)).await?.with_parents(served);
-        Ok(Self { services, reached, rejecting, history })
+        Ok(Self { services, reached, rejecting, served: served.clone(), histories: Mutex::default() })
+    }
+
+    async fn history_of(&self, source: &str) -> Result<Arc<SourceHistory>, ClassifiedError> {
+        if let Some(opened) = self.histories.lock().get(source) {
+            return Ok(Arc::clone(opened));
+        }
+        let opened = Arc::new(self.services.history_of(&self.served, source).await?);
+        self.histories.lock().insert(source.to_owned(), Arc::clone(&opened));
+        Ok(opened)
     }
 
     fn max(&self, partition: PartitionId) -> Timestamp {
@@ -84,7 +95,8 @@ impl<'c> PastEvents<'c> {
 
     /// The time of the newest event that the source lacks, with its import, if a partition is read as it was found.
     pub(super) fn lacking(&self, source: &SourcePlan, partition: PartitionId, found: &PartitionPast) -> Timestamp {
-        let replays = self.history.of_partition(&source.name, partition).and_then(PartitionHistory::trimmed_replays);
+        let history = self.histories.lock().get(&source.name).map(|history| history.partition(partition.number()));
+        let replays = history.and_then(|history| history.extent.trimmed_replays());
         source.newest_missing_in(partition, found.read.start.next, found.newest_missing, replays)
     }
 
@@ -96,7 +108,8 @@ impl<'c> PastEvents<'c> {
         from: Timestamp,
         allow_gap: bool,
     ) -> Result<BTreeMap<PartitionId, FoundPartition>, ClassifiedError> {
-        let mut damaged = self.history.damaged.first().cloned();
+        let history = self.history_of(&source.name).await?;
+        let mut damaged = history.damaged.first().cloned();
         let mut found = BTreeMap::new();
         for (partition, log) in self.retained_logs(id, source).await? {
             if let Some(why) = self.services.progress.halted(partition) {
@@ -106,20 +119,16 @@ impl<'c> PastEvents<'c> {
             }
             // By then, the ids of all skipped events have expired.
             let skip_before = from.min(self.max(partition)) - source.id_retention();
-            let newest = match self.history.of_partition(&source.name, partition) {
-                Some(history) => history.newest_files(&*self.services.objects, skip_before).await?,
-                None => NewestFiles::default(),
-            };
+            let history = history.partition(partition.number());
+            let newest = history.newest_files(skip_before).await?;
             damaged = damaged.or(newest.damaged);
             let past = if source.derived.is_some() {
-                let bookmark = self.history.of_partition(&source.name, partition).and_then(PartitionHistory::bookmark);
+                let bookmark = history.extent.bookmark();
                 PartitionPast::in_history(&newest.footers, bookmark, log, skip_before, clock::wall() + source.max_skew)
             } else {
                 PartitionPast::find(&newest.footers, log, skip_before)
             };
-            let mut files = newest.files;
-            files.retain(|file| (past.read.start.next..past.read.history_end).contains(&file.name.from));
-            found.insert(partition, FoundPartition { past, files });
+            found.insert(partition, FoundPartition { past, history });
         }
         damaged.filter(|_| !allow_gap).map_or(Ok(found), |damaged| Err(PastError::Damaged(damaged).into()))
     }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use featuregrid_actors::backfill::{fills, needed_from, views_before};
 use featuregrid_actors::tables::TableStaging;
+use featuregrid_archive::PastError;
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_files::event_files::ImportReader;
 use featuregrid_files::import::StoredImport;
-use featuregrid_files::past::PastError;
 use featuregrid_files::schemas::stored_for_topic;
 use featuregrid_kafka::require_topic;
 use featuregrid_protocol::backfill::{BackfillRequest, FillRequest, PartitionBackfill, SourceBackfill};

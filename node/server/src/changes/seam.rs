@@ -3,7 +3,9 @@
 use std::ops::{ControlFlow, Range};
 
 use featuregrid_actors::backfill::{ImportProposal, ImportSeam, SeamPass};
+use featuregrid_archive::PastError;
 use featuregrid_base::error::ClassifiedError;
+use featuregrid_files::import::require_stored;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::ImportedPast;
 use featuregrid_protocol::plan::{BackfillPlan, Plan, SourcePlan};
@@ -53,9 +55,20 @@ impl ChangePlanner {
         Ok(self.scan_event_times(served, id, from, true, count).await?.events)
     }
 
+    /// The last checks before the switch of a backfill with an import. An upload skips the files of an earlier attempt,
+    /// which the janitor may have deleted before the backfill began.
+    pub(crate) async fn check_import(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
+        if let Some(import) = backfill.request.import.as_ref().filter(|import| import.rows > 0) {
+            let source = &backfill.target.sources[usize::from(import.source.0)];
+            let stored = require_stored(&*self.services.objects, &source.name, import.id).await;
+            stored.map_err(PastError::of)?;
+        }
+        self.check_addition(served, backfill).await
+    }
+
     /// Refuses the switch of an addition if the topic got an event of its interval between its check and its entry
     /// (trace G16).
-    pub(crate) async fn check_addition(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
+    async fn check_addition(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
         let Some(import) = backfill.request.import.as_ref().filter(|_| backfill.is_addition()) else { return Ok(()) };
         let from = served.sources[usize::from(import.source.0)].past.import.as_ref().map(|earlier| earlier.until());
         let from = from.unwrap_or(Timestamp::MIN);

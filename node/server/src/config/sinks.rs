@@ -6,6 +6,7 @@ use featuregrid_base::memory::parse_size;
 use featuregrid_base::reload::ReloadedValue;
 use featuregrid_kafka::settings::KafkaSettings;
 use featuregrid_protocol::plan::sink::HttpDestination;
+use featuregrid_protocol::time::Span;
 use hyper::header::{HeaderName, HeaderValue};
 
 use super::{ConfigError, EffectiveSettings};
@@ -14,10 +15,13 @@ use crate::sinks::connection::{ConnectionHeaders, ConnectionSettings, SCHEMES};
 
 pub(super) fn sink_settings(effective: &EffectiveSettings) -> Result<SinkSettings, ConfigError> {
     let connections = effective.connections().map(|name| Ok((name.to_owned(), connection(effective, name)?)));
+    let retention = |name| Span::parse(effective.get(name)?).ok();
     Ok(SinkSettings {
         is_enabled: true,
         buffer_bytes: parse_size(effective.get("sinks.buffer").unwrap_or_default())
             .map_err(|why| ConfigError(vec![why]))?,
+        file_retention: retention("sinks.keep_files"),
+        dead_letter_retention: retention("sinks.keep_dead_letters"),
         connections: connections.collect::<Result<_, _>>()?,
     })
 }

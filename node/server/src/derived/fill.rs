@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
 use featuregrid_actors::tables::TableStaging;
+use featuregrid_archive::{HistoryReader, PastError, StoredFills};
 use featuregrid_base::background::{self, CancelOnDrop};
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_base::{clock, memory};
-use featuregrid_files::past::{HistoryReader, PastError, StoredFills};
 use featuregrid_object_store::record::get_stored;
 use featuregrid_protocol::history::HistoryCoverage;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};

@@ -9,9 +9,11 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::{LogEndSample, RawRecord};
 use featuregrid_actors::lookups::DerivedLoader;
+use featuregrid_archive::PastError;
+use featuregrid_archive::catalog::SourceHistory;
+use featuregrid_archive::reader::{HistoryPiece, ScanLength};
 use featuregrid_base::clock;
 use featuregrid_base::log::{LogError, LogEvent};
-use featuregrid_files::past::{HistoryListing, PastError};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::{LogCursor, OffsetVector};
 
@@ -33,6 +35,8 @@ pub(super) struct ParentReader<'a> {
     is_assigned: bool,
     /// The partitions that need deleted records, each with the first offset that the log has.
     truncated: BTreeMap<PartitionId, Offset>,
+    /// The history of the parent while partitions are truncated. It is opened again after a failure.
+    history: Option<SourceHistory>,
     /// The partitions that are not read until the node has applied more than this offset.
     held: BTreeMap<PartitionId, Offset>,
     /// Since when the parent has had the records that are read next. Those of a backlog thus share one `wait`.
@@ -49,6 +53,7 @@ impl<'a> ParentReader<'a> {
             consumer,
             is_assigned: false,
             truncated: BTreeMap::new(),
+            history: None,
             held: BTreeMap::new(),
             backlog: None,
         }
@@ -102,6 +107,9 @@ impl<'a> ParentReader<'a> {
                 _ => self.reassign(),
             }
         }
+        if outcome.is_err() || self.truncated.is_empty() {
+            self.history = None;
+        }
         let in_log: Vec<_> = partitions
             .iter()
             .copied()
@@ -133,7 +141,8 @@ impl<'a> ParentReader<'a> {
             self.is_assigned = polled.is_ok() && taken.is_ok();
             match polled {
                 Err(LogError::Retention { partition, earliest, .. }) => {
-                    _ = self.truncated.insert(partition.in_source(self.source), earliest)
+                    self.truncated.insert(partition.in_source(self.source), earliest);
+                    self.history = None;
                 }
                 polled => polled.map_err(|error| error.to_string())?,
             }
@@ -142,29 +151,42 @@ impl<'a> ParentReader<'a> {
     }
 
     fn read_history(
-        &self,
+        &mut self,
         loader: &mut DerivedLoader,
         partition: PartitionId,
         earliest: Offset,
     ) -> Result<(), PastError> {
         let plan = Arc::clone(loader.plan());
         let parent = plan.root_partition(partition);
-        let listing = self.services.runtime.block_on(HistoryListing::read(&*self.services.objects, None))?;
-        let history = listing.of_partition(&plan.sources[usize::from(parent.source().0)].name, parent);
+        let Some(first) = loader.next_offset(partition).filter(|_| loader.bytes() < self.buffer_bytes) else {
+            return Ok(());
+        };
+        let history = match &mut self.history {
+            Some(opened) => opened,
+            unopened => {
+                let name = &plan.sources[usize::from(parent.source().0)].name;
+                unopened.insert(self.services.runtime.block_on(self.services.history_of(&plan, name))?)
+            }
+        };
+        let history = history.partition(parent.number());
+        let lacks = |offset, detail: String| {
+            let advice = "restore its files, or remove the derived source and add it again";
+            PastError::Unreadable(format!(
+                "{}: the topic has deleted offset {offset}, and the event history lacks it{detail}; {advice}",
+                plan.partition_name(parent)
+            ))
+        };
+
         let is_cancelled = AtomicBool::new(false);
         let reader = PastReader::new(&plan, self.services, &is_cancelled);
-        while let Some(next) =
-            loader.next_offset(partition).filter(|next| *next < earliest && loader.bytes() < self.buffer_bytes)
-        {
-            let listed = history.and_then(|history| history.files.iter().rfind(|file| file.name.from <= next));
-            let file = listed.map(|listed| reader.fetch(listed)).transpose()?;
-            let file = file.filter(|file| next < file.footer.to.next && !file.footer.is_missing).ok_or_else(|| {
-                let advice = "restore its files, or remove the derived source and add it again";
-                PastError::Unreadable(format!(
-                    "{}: the topic has deleted offset {next}, and the event history lacks it; {advice}",
-                    plan.partition_name(parent)
-                ))
-            })?;
+        for piece in reader.scan(&history, first..earliest, ScanLength::OneBatch)? {
+            let file = match piece? {
+                HistoryPiece::File(file) if !file.footer.is_missing => *file,
+                HistoryPiece::File(file) => return Err(lacks(file.footer.from.next.max(first), String::new())),
+                HistoryPiece::Gap(offset, lost) => {
+                    return Err(lacks(offset, format!(" ({} {})", lost.object, lost.problem)));
+                }
+            };
             let end = LogCursor { next: file.footer.to.next, max: file.footer.to.max };
             let flow = reader.read_history(parent.source(), file, &mut |record: &PastRecord<'_>| {
                 record
@@ -173,9 +195,10 @@ impl<'a> ParentReader<'a> {
                     .map_err(anyhow::Error::msg)?;
                 Ok(if loader.bytes() < self.buffer_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             })?;
-            if flow.is_continue() {
-                loader.skip_to(partition, end);
+            if flow.is_break() {
+                break;
             }
+            loader.skip_to(partition, end);
         }
         Ok(())
     }

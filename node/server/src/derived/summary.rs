@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use featuregrid_actors::lookups::DueRepair;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::tables::LoadError;
-use featuregrid_files::past::StoredFills;
+use featuregrid_archive::StoredFills;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::lookups::LoaderCounts;
 use featuregrid_protocol::table_log::SegmentHead;

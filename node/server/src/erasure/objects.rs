@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_archive::PastError;
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_erasure::{ErasureFindings, ObjectPass};
-use featuregrid_files::past::PastError;
+use featuregrid_erasure::{ErasureFindings, ObjectPass, PassCheckpoints};
 use featuregrid_object_store::read::list;
 use featuregrid_object_store::record::get_stored;
-use featuregrid_protocol::erasure::{Erasure, ErasureKey};
+use featuregrid_protocol::erasure::{Erasure, ErasureKey, ErasureProgress, RewriteCheckpoint};
 use featuregrid_protocol::history::HistoryCoverage;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -18,15 +18,19 @@ use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::sinks::SinkPositions;
 
+use super::records;
 use crate::history::{EventHistoryError, HistoryChain};
 use crate::past::read_in_background;
 use crate::services::NodeServices;
 
-pub(super) struct RewriteOutcome {
-    /// A record counts for each object that had it.
-    pub(super) records: u64,
-    /// Unless it is empty, the pass must be repeated.
-    pub(super) problems: Vec<String>,
+pub(super) enum RewriteOutcome {
+    Complete,
+    /// Some objects could not be read. The next pass starts from the beginning.
+    Incomplete(Vec<String>),
+    /// The next pass resumes at the checkpoint.
+    Interrupted(String),
+    /// The next pass resumes at the last checkpoint from before the fill.
+    AwaitsFill,
 }
 
 /// What may still write records from before the erasure.
@@ -104,41 +108,62 @@ async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) ->
 }
 
 /// Serves this erasure and all earlier ones. Dropping the future ends the pass.
-pub(super) async fn rewrite(services: &NodeServices, erasure: ControlIndex) -> RewriteOutcome {
+pub(super) async fn rewrite(services: &Arc<NodeServices>, erasure: ControlIndex) -> RewriteOutcome {
     let history = services.plans.wait_for(erasure).await;
     let began = history.latest().index;
-    let rewrite = move |pass: &ObjectPass<'_>| {
-        pass.rewrite(pass.history.plan(erasure).ok_or_else(|| ClassifiedError::internal("the erasure has no plan"))?)
-    };
-    let ErasureFindings { found, mut problems, .. } = match has_fill(&history, began) {
-        true => ErasureFindings::default(),
-        false => run(services, history, rewrite).await,
-    };
-    if has_fill(&services.plans.history(), began) {
-        problems.push("waiting for a backfill of a derived source to end".to_owned());
+    if has_fill(&history, began) {
+        return RewriteOutcome::AwaitsFill;
     }
-    RewriteOutcome { records: found.values().sum(), problems }
+    let node = Arc::clone(services);
+    match run(services, history, move |pass| resume(&node, pass, erasure)).await {
+        _ if has_fill(&services.plans.history(), began) => RewriteOutcome::AwaitsFill,
+        Ok(problems) if problems.is_empty() => RewriteOutcome::Complete,
+        Ok(problems) => RewriteOutcome::Incomplete(problems),
+        Err(error) => RewriteOutcome::Interrupted(error.to_string()),
+    }
 }
 
-/// A fill copies entries into new blocks, which a pass has not listed.
+/// Runs a pass from its stored checkpoint, and returns its problems. Blocks.
+fn resume(services: &NodeServices, pass: &ObjectPass<'_>, erasure: ControlIndex) -> Result<Vec<String>, PastError> {
+    let plan = pass.history.plan(erasure).ok_or_else(|| ClassifiedError::internal("the erasure has no plan"))?;
+    let stored = pass.runtime.block_on(records::read::<ErasureProgress>(services, ObjectKey::ErasureProgress));
+    let checkpoint = stored.map_err(ClassifiedError::from)?.and_then(|stored| stored.checkpoint());
+    let done = checkpoint.filter(|checkpoint| checkpoint.erasure == erasure).map(|checkpoint| checkpoint.path);
+
+    let save = |path| {
+        if has_fill(&services.plans.history(), pass.history.latest().index) {
+            return Err(PastError::Cancelled);
+        }
+        let line = RewriteCheckpoint { erasure, path }.to_line();
+        let replace = |stored: &mut ErasureProgress| stored.problems = vec![line.clone()];
+        // If the write fails, the previous checkpoint is still valid.
+        pass.runtime.block_on(records::change(services, ObjectKey::ErasureProgress, replace));
+        Ok(())
+    };
+    let on_erased = |records| _ = services.metrics.erasure.records.inc_by(records);
+    pass.rewrite(plan, &PassCheckpoints { done: &done.unwrap_or_default(), save: &save, on_erased: &on_erased })
+}
+
+/// A fill copies entries into new blocks, which a running pass has not listed. The entries of the records before an
+/// earlier checkpoint were already empty then, so that checkpoint stays valid.
 fn has_fill(history: &ActivationHistory, since: ControlIndex) -> bool {
     history.iter().filter(|it| it.index >= since).filter_map(|it| it.plan.backfill()).any(|it| !it.fills.is_empty())
 }
 
 pub(super) async fn search(services: &NodeServices, keys: &[ErasureKey]) -> ErasureFindings {
     let keys = keys.to_vec();
-    run(services, services.plans.history(), move |pass| pass.search(&keys)).await
+    let found = run(services, services.plans.history(), move |pass| pass.search(&keys)).await;
+    found.unwrap_or_else(|error| ErasureFindings { problems: vec![error.to_string()], ..ErasureFindings::default() })
 }
 
-async fn run(
+async fn run<T: Send + 'static>(
     services: &NodeServices,
     history: Arc<ActivationHistory>,
-    work: impl FnOnce(&ObjectPass<'_>) -> Result<ErasureFindings, PastError> + Send + 'static,
-) -> ErasureFindings {
+    work: impl FnOnce(&ObjectPass<'_>) -> Result<T, PastError> + Send + 'static,
+) -> Result<T, PastError> {
     let objects = Arc::clone(&services.objects);
     let pass = read_in_background(move |is_cancelled| {
         work(&ObjectPass { objects: &objects, runtime: &background::handle(), history: &history, is_cancelled })
     });
     pass.await
-        .unwrap_or_else(|error| ErasureFindings { problems: vec![error.to_string()], ..ErasureFindings::default() })
 }

@@ -17,6 +17,7 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
 use tokio::sync::watch;
 
+use super::objects::RewriteOutcome;
 use super::{objects, records};
 use crate::services::NodeServices;
 
@@ -46,7 +47,7 @@ pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch:
     }
 }
 
-pub(super) async fn rewrite_objects(services: &NodeServices, mut states: watch::Receiver<ErasureState>) {
+pub(super) async fn rewrite_objects(services: &Arc<NodeServices>, mut states: watch::Receiver<ErasureState>) {
     let mut steps = ObjectSteps::default();
     while let Some(state) = next_as_coordinator(services, &mut states).await {
         steps.archived = steps.archived.max(state.store.archived);
@@ -101,24 +102,46 @@ impl ObjectSteps {
         }
     }
 
-    async fn rewrite(&mut self, services: &NodeServices, index: ControlIndex) {
+    async fn rewrite(&mut self, services: &Arc<NodeServices>, index: ControlIndex) {
         let began = clock::monotonic();
         let outcome = objects::rewrite(services, index).await;
-        self.passes.note(index, began, clock::monotonic());
-        services.metrics.erasure.records.inc_by(outcome.records);
-        self.failures = outcome.problems;
-        if let Some(error) = self.failures.first() {
-            tracing::warn!(%index, error, "cannot erase records from some objects; see `featuregrid erase status`");
-        } else {
-            tracing::info!(%index, records = outcome.records, "the erased records have left the objects");
-            self.rewritten = index;
+        let now = clock::monotonic();
+        match outcome {
+            RewriteOutcome::Complete => {
+                tracing::info!(%index, "the erased records have left the objects");
+                self.rewritten = index;
+                self.failures.clear();
+            }
+            RewriteOutcome::Incomplete(problems) => {
+                tracing::warn!(%index, error = problems[0], "cannot erase records from some objects; see `featuregrid erase status`");
+                self.passes.note(index, began, now);
+                self.failures = problems;
+                // The remedy may restore objects from before the checkpoint, and later erasures must not wait for it.
+                let drop_checkpoint = |stored: &mut ErasureProgress| {
+                    stored.problems.clear();
+                    self.write_to(stored);
+                };
+                records::change(services, ObjectKey::ErasureProgress, drop_checkpoint).await;
+            }
+            RewriteOutcome::Interrupted(error) => {
+                tracing::warn!(%index, error, "the erasure of records from objects was interrupted; it resumes later");
+                // Resuming repeats little, so the pause does not grow.
+                self.passes = ErasureRetries::default();
+                self.passes.note(index, now, now);
+                self.failures = vec![error];
+            }
+            RewriteOutcome::AwaitsFill => {
+                self.failures = vec!["waiting for a backfill of a derived source to end".to_owned()];
+            }
         }
     }
 
     fn write_to(&self, stored: &mut ErasureProgress) {
         stored.archived = stored.archived.max(self.archived);
         stored.rewritten = stored.rewritten.max(self.rewritten);
-        stored.problems = self.obstacle.iter().chain(self.failures.iter().take(PROBLEMS_MAX)).cloned().collect();
+        let checkpoint = stored.checkpoint().map(|checkpoint| checkpoint.to_line());
+        let failures = self.failures.iter().take(PROBLEMS_MAX);
+        stored.problems = checkpoint.iter().chain(&self.obstacle).chain(failures).cloned().collect();
         if self.failures.len() > PROBLEMS_MAX {
             stored.problems.push(format!("{} more problems", self.failures.len() - PROBLEMS_MAX));
         }

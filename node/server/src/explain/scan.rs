@@ -1,6 +1,5 @@
 //! Reads the stretches of a scan. Everything here blocks.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -8,9 +7,9 @@ use std::sync::atomic::AtomicBool;
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::explain::EntityReplay;
 use featuregrid_actors::schemas::NeededSchema;
+use featuregrid_archive::{FilledLookups, PastError, StoredFills};
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_files::event_files::SharedSchemas;
-use featuregrid_files::past::{FilledLookups, PastError, StoredFills};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::plan::SourcePlan;
@@ -19,7 +18,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::stretches::{ScanStretch, StretchContent, limit_reason};
 use super::{ScanBounds, ScanReport};
-use crate::past::{PastReader, PastRecord};
+use crate::past::{FetchedFiles, PastReader, PastRecord};
 use crate::services::NodeServices;
 
 /// What is damaged or gone becomes the gap of the report.
@@ -37,21 +36,20 @@ pub(super) fn read(
         Ok(filled) => filled,
         Err(error) => return report.add_gap(error),
     };
-    let mut ended = BTreeSet::new();
-    for stretch in stretches {
-        if ended.contains(&stretch.partition) {
-            continue;
-        }
-        let decoder = replay.decoder_of_events(&bounds.plan, stretch.partition, stretch.cursors.start);
-        let mut reader =
-            StretchReader { services, bounds, stretch: &stretch, schemas: &schemas, filled, replay, report, decoder };
-        let result = reader.read(&mut past);
-        let StretchReader { mut decoder, .. } = reader;
-        replay.take(&mut decoder);
-        match result {
-            Ok(ControlFlow::Continue(())) => {}
-            Ok(ControlFlow::Break(())) => _ = ended.insert(stretch.partition),
-            Err(error) => report.add_gap(error)?,
+    for of_partition in stretches.chunk_by(|one, other| one.partition == other.partition) {
+        let mut files = past.fetch(of_partition.iter().filter_map(ScanStretch::history_file).collect());
+        for stretch in of_partition {
+            let decoder = replay.decoder_of_events(&bounds.plan, stretch.partition, stretch.cursors.start);
+            let mut reader =
+                StretchReader { services, bounds, stretch, schemas: &schemas, filled, replay, report, decoder };
+            let result = reader.read(&mut past, &mut files);
+            let StretchReader { mut decoder, .. } = reader;
+            replay.take(&mut decoder);
+            match result {
+                Ok(ControlFlow::Continue(())) => {}
+                Ok(ControlFlow::Break(())) => break,
+                Err(error) => report.add_gap(error)?,
+            }
         }
     }
     Ok(())
@@ -87,14 +85,14 @@ struct StretchReader<'a> {
 
 impl StretchReader<'_> {
     /// Breaks if the rest of the partition is not needed.
-    fn read(&mut self, past: &mut PastReader<'_>) -> Result<ControlFlow<()>, PastError> {
+    fn read(&mut self, past: &mut PastReader<'_>, files: &mut FetchedFiles<'_>) -> Result<ControlFlow<()>, PastError> {
         let source = self.bounds.source;
         match &self.stretch.content {
             StretchContent::Import(import, file) => {
                 past.read_import(source, import, file, file.first_row, &mut |record| self.take(record))
             }
-            StretchContent::History(file) => {
-                let file = past.fetch(file)?;
+            StretchContent::History(_) => {
+                let file = files.next().unwrap_or_else(|| unreachable!("each such stretch has a file"))?;
                 self.start_decoder(self.stretch.cursors.start, false);
                 past.read_history(source, file, &mut |record| self.take(record))
             }

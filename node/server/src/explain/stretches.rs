@@ -3,14 +3,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use featuregrid_archive::catalog::PartitionHistory;
+use featuregrid_archive::reader::open_import_from;
+use featuregrid_archive::{ListedHistoryFile, PastError};
 use featuregrid_files::import::StoredImport;
-use featuregrid_files::past::{HistoryListing, ListedHistoryFile, PartitionHistory, PastError, open_import};
 use featuregrid_protocol::history::HistoryFileMetadata;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::import::ImportFile;
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
-use futures_util::StreamExt as _;
 
 use super::{ScanBounds, ScanReport};
 use crate::services::NodeServices;
@@ -36,6 +37,10 @@ impl ScanStretch {
         Self { partition, content: StretchContent::Log { first: cursors.start.next }, cursors }
     }
 
+    pub(super) fn history_file(&self) -> Option<ListedHistoryFile> {
+        if let StretchContent::History(file) = &self.content { Some(file.clone()) } else { None }
+    }
+
     fn records(&self) -> u64 {
         self.cursors.end.next.saturating_sub(self.cursors.start.next)
     }
@@ -51,14 +56,12 @@ pub(super) async fn select(
     bounds: &ScanBounds,
     report: &mut ScanReport,
 ) -> Result<Vec<ScanStretch>, PastError> {
-    let source = &bounds.source().name;
-    let listing = HistoryListing::read(&*services.objects, None).await?.with_parents(&bounds.plan);
+    let history = services.history_of(&bounds.plan, &bounds.source().name).await?;
     let imported = of_import(services, bounds).await.or_else(|error| report.add_gap(error).map(|()| Vec::new()));
     let mut partitions = vec![imported?];
     for (partition, end) in &bounds.ends {
-        let no_files = PartitionHistory::empty(source, partition.number());
-        let history = listing.of_partition(source, *partition).unwrap_or(&no_files);
-        partitions.push(of_partition(services, bounds, *partition, *end, history).await?);
+        partitions
+            .push(of_partition(services, bounds, *partition, *end, &history.partition(partition.number())).await?);
     }
     Ok(within_limit(partitions, bounds, report))
 }
@@ -98,7 +101,9 @@ async fn of_import(services: &NodeServices, bounds: &ScanBounds) -> Result<Vec<S
     if source.past.import.as_ref().is_none_or(|import| import.newest() < from) {
         return Ok(Vec::new());
     }
-    let Some(stored) = open_import(&*services.objects, source).await?.map(Arc::new) else { return Ok(Vec::new()) };
+    let Some(stored) = open_import_from(&*services.objects, source, from).await?.map(Arc::new) else {
+        return Ok(Vec::new());
+    };
     let mut start = LogCursor::start(0);
     let files = stored.index.files.iter().map(|file| {
         let end = LogCursor { next: file.first_row + file.rows, max: file.newest };
@@ -120,11 +125,11 @@ async fn of_partition(
     history: &PartitionHistory,
 ) -> Result<Vec<ScanStretch>, PastError> {
     let start = services.progress.start_offset(bounds.plan.root_partition(partition));
-    let mut older = history.footers_before(&*services.objects, end.next);
+    let mut older = history.footers_before(end.next);
     let mut walk = BackwardWalk::new(bounds, partition, end);
     while walk.needs_more() {
-        match older.next().await {
-            Some((file, Ok(footer))) if walk.records <= bounds.records_max => walk.add_file(file, &footer),
+        match older.next().await? {
+            Some((file, Ok(footer))) if walk.records <= bounds.records_max => walk.add_file(&file, &footer),
             Some((_, Err(PastError::Damaged(_)))) => {}
             Some((_, Err(error))) => return Err(error),
             _ => return Ok(walk.finish_with_log(start)),

@@ -103,14 +103,12 @@ impl HealthMonitor {
         true
     }
 
-    /// Also deletes what has expired.
     async fn load(&self) -> Option<StoredProfiles> {
         let now = clock::wall();
         let mut listing = try_list(&*self.objects, ObjectPrefix::Health).await?;
-        let has_expired = |it: &mut ListedObject| matches!(it.key, ObjectKey::Health(hour, _) if HealthHour(hour).has_expired(now, self.settings.retention));
-        for expired in listing.extract_if(.., has_expired).collect::<Vec<_>>() {
-            self.delete(expired.key).await.ok()?;
-        }
+        // The janitor deletes expired profiles some minutes later.
+        let has_expired = |hour| HealthHour(hour).has_expired(now, self.settings.retention);
+        listing.retain(|listed| !matches!(listed.key, ObjectKey::Health(hour, _) if has_expired(hour)));
         let mut stored = StoredProfiles { listing, ..StoredProfiles::default() };
         for hour in HealthHour::of(now).current().into_iter().chain(HealthHour::of(now).previous_day()) {
             let StoredHour { profiles, is_partial } = self.load_hour(&stored.listing, hour).await?;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition, PutOutcome};
-use featuregrid_files::past::checksums::check_footer;
+use featuregrid_archive::checksums::check_footer;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_get;
 use featuregrid_object_store::write::try_put;
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryFileName, HistoryLink};
-use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::RecordFingerprint;
 
 use super::EventHistoryError;
@@ -33,8 +33,6 @@ pub struct HistoryChain {
     is_end_known: bool,
     /// The version of the bookmark, if known.
     bookmark: Option<ObjectEtag>,
-    /// A lower bound of the bookmark's offset.
-    marked: Offset,
 }
 
 impl HistoryChain {
@@ -52,7 +50,7 @@ impl HistoryChain {
         };
         let source = source.to_owned();
         let bookmark = Some(etag);
-        Ok(Some(Self { store, source, partition, end, last, is_end_known: false, bookmark, marked: end.next }))
+        Ok(Some(Self { store, source, partition, end, last, is_end_known: false, bookmark }))
     }
 
     /// Opens the chain of a partition, creating it at `begin` if it does not exist.
@@ -143,14 +141,8 @@ impl HistoryChain {
         };
         let key = ObjectKey::Bookmark(self.partition);
         if let PutOutcome::Done(etag) = try_put(&*self.store, &key, body, PutCondition::Matches(etag)).await {
-            (self.bookmark, self.marked) = (Some(etag), self.end.next);
+            self.bookmark = Some(etag);
         }
-    }
-
-    /// Whether the file that begins at `from` is no longer needed to find the end of the chain.
-    #[must_use]
-    pub fn is_behind_bookmark(&self, from: Offset) -> bool {
-        from < self.marked
     }
 
     /// The name of the file that begins at [`Self::end`].

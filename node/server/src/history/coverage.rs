@@ -1,16 +1,20 @@
 //! Computes and stores how far the event history is complete.
 
+use std::time::Duration;
+
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::clock;
 use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::record::{RecordError, amend};
 use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 
-use super::EventHistoryError;
-use super::shared_record::update;
 use crate::state::progress::IngestProgress;
+
+/// Enough for a few conflicts with other nodes. The writer waits meanwhile, so the rest is left to its next interval.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The coverage of a history whose files end at `written`.
 ///
@@ -32,8 +36,9 @@ pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVec
 }
 
 /// Merges `coverage` into the stored record, so that a node that lags never moves it backwards.
-pub(super) async fn publish(store: &dyn ObjectStore, coverage: &HistoryCoverage) -> Result<(), EventHistoryError> {
-    update(store, ObjectKey::HistoryCoverage, |stored: &mut HistoryCoverage| stored.merge(coverage)).await
+pub(super) async fn publish(store: &dyn ObjectStore, coverage: &HistoryCoverage) -> Result<(), RecordError> {
+    amend(store, &ObjectKey::HistoryCoverage, WRITE_TIMEOUT, |stored: &mut HistoryCoverage| stored.merge(coverage))
+        .await
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ use arrow_array::builder::{
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord};
+use featuregrid_archive::{checksums, history_format};
 use featuregrid_base::memory;
-use featuregrid_files::past::{checksums, history_format};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;

@@ -8,7 +8,7 @@ use arrow_array::ArrayRef;
 use arrow_array::builder::{BinaryBuilder, ListBuilder, StringBuilder, StructBuilder};
 use arrow_schema::{DataType, Field as Column};
 use featuregrid_actors::decode::RawRecord;
-use featuregrid_files::past::history_format::header_members;
+use featuregrid_archive::history_format::header_members;
 use featuregrid_protocol::plan::SourcePlan;
 
 pub(super) struct RawColumns {

@@ -11,7 +11,7 @@ use arrow_array::types::{Int64Type, TimestampMicrosecondType};
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::ports::objects::InMemoryObjects;
 use featuregrid_actors::ports::{GetOutcome, MonotonicTime, ObjectKey, PutOutcome, StoreReply, StoreRequest};
-use featuregrid_files::past::checksums::check_file;
+use featuregrid_archive::checksums::check_file;
 use featuregrid_fixtures::TestRng;
 use featuregrid_object_store::object::{BoxFuture, ObjectStore};
 use featuregrid_protocol::definition;

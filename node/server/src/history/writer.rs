@@ -10,16 +10,15 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::VisibilityTracker;
-use featuregrid_actors::ports::ObjectKey;
+use featuregrid_archive::catalog::starts;
 use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, LogEvent, PartitionBounds};
 use featuregrid_base::memory;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind, ThreadCancellation, ThreadHandle};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::write::try_delete;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::history::{HistoryFileName, HistoryLink, UtcDay};
+use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, RecordFingerprint};
@@ -31,7 +30,7 @@ use tokio::sync::Notify;
 use super::chain::HistoryChain;
 use super::file_builder::HistoryFileBuilder;
 use super::handover::HistoryHandover;
-use super::{EncodedHistoryFile, EventHistoryError, coverage, starts};
+use super::{EncodedHistoryFile, EventHistoryError, coverage};
 use crate::cluster::ownership::OwnershipHandle;
 use crate::cluster::peers::ClusterMembers;
 use crate::state::plans::PlanRegistry;
@@ -51,8 +50,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const FOLLOWS_PER_INTERVAL: u32 = 10;
 /// The minimum time between two warnings.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
-/// How often expired files are deleted. A listing costs one request per 1,000 files.
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistorySettings {
@@ -173,7 +170,6 @@ impl HistoryWriter {
                 chains: BTreeMap::new(),
                 started: BTreeSet::new(),
                 last_warning: None,
-                last_cleanup: None,
             };
             writer.run();
         })?;
@@ -250,7 +246,6 @@ struct WriterThread<'a> {
     /// The partitions whose start is known to be recorded.
     started: BTreeSet<PartitionId>,
     last_warning: Option<Instant>,
-    last_cleanup: Option<Instant>,
 }
 
 enum ScanItem<'r, 'a> {
@@ -280,7 +275,6 @@ impl WriterThread<'_> {
                 earlier_goals[1] = goal;
                 self.publish_coverage();
                 self.counters.round_ended.notify_waiters();
-                self.delete_expired();
                 last_round = Instant::now();
             } else if last_follow.elapsed() >= every / FOLLOWS_PER_INTERVAL {
                 self.follow_others(&goal);
@@ -603,50 +597,5 @@ impl WriterThread<'_> {
                 "the topic will soon delete records that are not in the event history yet; check the object store, or increase the retention"
             );
         }
-    }
-
-    /// Deletes files that are older than the retention, unless a backfill may need them.
-    fn delete_expired(&mut self) {
-        let Some(keep) = self.settings.retention else { return };
-        let is_due = self.last_cleanup.is_none_or(|since| since.elapsed() >= CLEANUP_INTERVAL);
-        let is_needed = self.context.plans.latest().backfill().is_some();
-        if !is_due || is_needed || self.is_stopped() || !self.context.ownership.is_leased() {
-            return;
-        }
-        self.last_cleanup = Some(Instant::now());
-        if let Err(error) = self.runtime.block_on(self.delete_before(UtcDay::of(clock::wall() - keep))) {
-            tracing::warn!(%error, "cannot delete old files of the event history");
-        }
-    }
-
-    async fn delete_before(&self, first_day: UtcDay) -> Result<(), EventHistoryError> {
-        let store = &*self.context.store;
-        let plan = self.context.plans.latest();
-        let mut expired = Vec::new();
-        let mut oldest_kept: BTreeMap<PartitionId, HistoryFileName> = BTreeMap::new();
-        for name in starts::list_files(store).await?.into_iter().rev() {
-            // The only record of a row may be of any age (trace T15).
-            let source = plan.source_id(&name.source).filter(|source| !plan.is_table(*source));
-            let Some(partition) = source.and_then(|source| PartitionId::of(source, name.partition)) else { continue };
-            let Some(chain) = self.chains.get(&partition) else { continue };
-            // Files that the next writer needs to find the end of the chain are retained, however old.
-            if name.day < first_day && chain.is_behind_bookmark(name.from) {
-                oldest_kept.entry(partition).or_insert_with(|| chain.next_file());
-                expired.push((partition, name));
-            } else {
-                oldest_kept.insert(partition, name);
-            }
-        }
-        let trimmed: BTreeSet<PartitionId> = expired.iter().map(|(partition, _)| *partition).collect();
-        oldest_kept.retain(|partition, _| trimmed.contains(partition));
-        if self.records_starts() && !expired.is_empty() {
-            let with_import = expired.iter().filter(|(of, _)| plan.imported_until(of.source()) > Timestamp::MIN);
-            let with_import = with_import.map(|(_, name)| name).collect();
-            starts::raise(store, &oldest_kept.into_values().collect::<Vec<_>>(), with_import).await?;
-        }
-        for (_, name) in expired.into_iter().rev() {
-            try_delete(store, &ObjectKey::History(name)).await;
-        }
-        Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use featuregrid_archive::segments::TableLog;
 use featuregrid_base::log::{
     EventLog, LastRecords, LocalLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds,
     TopicIdentity,
@@ -14,7 +15,6 @@ use featuregrid_protocol::limits::SOURCES_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
-use featuregrid_tables::log::TableLog;
 use parking_lot::Mutex;
 
 use super::segments::SegmentReader;

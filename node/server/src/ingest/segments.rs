@@ -1,16 +1,17 @@
 //! Delivers the records of a table log. Segments are fetched on another thread, so that a poll never blocks.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use featuregrid_actors::decode::RawRecord;
+use featuregrid_archive::segments::TableLog;
 use featuregrid_base::background;
 use featuregrid_base::log::{LogError, LogEvent, POLL_RECORDS_MAX, PartitionBounds};
 use featuregrid_base::retry::{RetryBackoff, RetryPolicy};
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::table_log::TableSegment;
-use featuregrid_tables::log::TableLog;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -18,9 +19,9 @@ pub(super) struct SegmentReader {
     log: Arc<TableLog>,
     name: String,
     pub(super) next: Offset,
-    /// The one that has `next`.
-    segment: Option<TableSegment>,
-    fetching: Option<oneshot::Receiver<Result<Option<TableSegment>, LogError>>>,
+    /// The segment that contains `next`, and those that were prefetched after it.
+    segments: VecDeque<TableSegment>,
+    fetching: Option<oneshot::Receiver<Result<Vec<TableSegment>, LogError>>>,
     /// Set from a failure until the next segment arrives.
     pub(super) retry_at: Option<Instant>,
     backoff: RetryBackoff,
@@ -33,7 +34,7 @@ impl SegmentReader {
             log,
             name: name.to_owned(),
             next,
-            segment: None,
+            segments: VecDeque::new(),
             fetching: None,
             backoff: RetryPolicy::OUTAGE.backoff(),
             retry_at: None,
@@ -49,18 +50,20 @@ impl SegmentReader {
         if let Some(Ok(fetched)) = received {
             self.fetching = None;
             self.retry_at = fetched.is_err().then(|| Instant::now() + self.backoff.next_delay());
-            let lost = || self.log.lost_segment(&self.name, self.next, self.log.segment_after(self.next));
-            self.segment = Some(fetched?.ok_or_else(lost)?);
+            self.segments = fetched?.into();
+            if self.segments.is_empty() {
+                return Err(self.log.lost_segment(&self.name, self.next, self.log.segment_after(self.next)));
+            }
             self.backoff.reset();
         }
-        if let Some(segment) = &self.segment {
+        if let Some(segment) = self.segments.front() {
             let mut left = segment.records_from(self.next);
             for (place, record) in left.by_ref().take(POLL_RECORDS_MAX) {
                 sink(LogEvent::Record(partition, RawRecord::at(place, record)));
             }
             self.next = left.next().map_or(segment.head.end, |(place, _)| place.offset);
             drop(left);
-            self.segment.take_if(|segment| segment.head.end == self.next);
+            self.segments.pop_front_if(|segment| segment.head.end == self.next);
             return Ok(true);
         }
         // Another node, or a snapshot, may know a later end.
@@ -83,7 +86,7 @@ impl SegmentReader {
         let thread = std::thread::current();
         #[expect(clippy::disallowed_methods, reason = "one request, whose panic becomes that of the reader")]
         background::handle().spawn(async move {
-            let _ = sender.send(log.segment_with(offset).await);
+            let _ = sender.send(log.segments_from(offset).await);
             thread.unpark();
         });
         self.fetching = Some(receiver);

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use featuregrid_archive::segments::{FirstLoads, TableLog};
 use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
-use featuregrid_tables::log::{FirstLoads, TableLog};
 use parking_lot::Mutex;
 
 /// Each poll is a billed request, and the time between two adds to the age of a new row.

@@ -7,6 +7,7 @@ use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::replicas::ReplicaCommand;
 use featuregrid_actors::shard::ShardAssignment;
 use featuregrid_admission::{AdmissionLimits, ReadAdmission};
+use featuregrid_archive::janitor::RetentionSettings;
 use featuregrid_base::tasks::TaskHandle;
 use featuregrid_base::{clock, memory};
 use featuregrid_object_store::local::LocalStore;
@@ -56,6 +57,7 @@ use crate::ingest::log_start::{newest_deleted, partitions_of};
 use crate::ingest::reader::ReaderChannels;
 use crate::ingest::sink_gate::SinkGate;
 use crate::ingest::table_logs::TableLogs;
+use crate::janitor::JanitorTask;
 use crate::machine::{affordable, cores};
 use crate::routing::{ReadRouter, RemoteReads};
 use crate::schemas::SchemaCatalog;
@@ -151,6 +153,16 @@ impl Node {
         let NodeServices { router, objects, plans, cluster_members, .. } = &*services;
         plan.truncated_sources(clock::wall()).for_each(|source| tracing::warn!("{}", truncation_warning(&source.name)));
         let has_effects = settings.sinks.is_enabled;
+        let janitor = JanitorTask {
+            services: Arc::clone(&services),
+            settings: RetentionSettings {
+                history: settings.history.and_then(|history| history.retention),
+                sink_files: settings.sinks.file_retention,
+                sink_dead_letters: settings.sinks.dead_letter_retention,
+                health: settings.health.retention,
+            },
+            interval: GarbageSettings::with_age(settings.garbage_age).every,
+        };
         let health = Arc::new(HealthMonitor::new(settings.health, started.me, Arc::clone(plans), Arc::clone(objects)));
         let usage = UsageTracker::new(Arc::clone(&services));
         let backfills = NodeBackfills::new(Arc::clone(&services), settings.backfill_rate);
@@ -197,7 +209,7 @@ impl Node {
             let ownership = parts.ownership.clone();
             first_tasks.extend([health.start(move || ownership.is_leased()), tables.start(), usage.start()]);
             first_tasks.extend(derived.start());
-            first_tasks.push(erasures.start());
+            first_tasks.extend([erasures.start(), janitor.start()]);
         }
         let clock = ClockCheck::default();
         tasks.extend([

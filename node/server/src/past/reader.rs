@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use featuregrid_archive::catalog::PartitionHistory;
+use featuregrid_archive::reader::{HistoryScan, ReadAhead, ScanLength};
+use featuregrid_archive::{CheckedHistoryFile, ListedHistoryFile, PastError};
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{LogError, LogEvent};
 use featuregrid_files::import::StoredImport;
-use featuregrid_files::past::{CheckedHistoryFile, ListedHistoryFile, PastError, fetch_import_file};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportFile;
 use featuregrid_protocol::plan::Plan;
-use futures_util::future::join_all;
 use tokio::runtime::Handle;
 
 use super::PastRecord;
@@ -27,10 +28,12 @@ const POLL_WAIT: Duration = Duration::from_millis(50);
 /// How long the log may deliver nothing. A broker that restarts is back earlier.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
+pub(crate) type FetchedFiles<'a> = Box<dyn Iterator<Item = Result<CheckedHistoryFile, PastError>> + 'a>;
+
 /// Its methods block. Each that passes on records returns whether their receiver has ended the reading.
 pub(crate) struct PastReader<'a> {
     plan: &'a Plan,
-    store: &'a dyn ObjectStore,
+    store: &'a Arc<dyn ObjectStore>,
     runtime: &'a Handle,
     consumer: RetryingConsumer,
     is_cancelled: &'a AtomicBool,
@@ -51,17 +54,26 @@ impl<'a> PastReader<'a> {
     /// `plan` decides how the columns of files are read.
     pub(crate) fn new(plan: &'a Plan, services: &'a NodeServices, is_cancelled: &'a AtomicBool) -> Self {
         let consumer = RetryingConsumer::new(Arc::clone(&services.log));
-        Self { plan, store: &*services.objects, runtime: &services.runtime, consumer, is_cancelled }
+        Self { plan, store: &services.objects, runtime: &services.runtime, consumer, is_cancelled }
     }
 
-    pub(crate) fn fetch(&self, file: &ListedHistoryFile) -> Result<CheckedHistoryFile, PastError> {
+    pub(crate) fn scan<'h>(
+        &self,
+        history: &'h PartitionHistory,
+        offsets: Range<Offset>,
+        length: ScanLength,
+    ) -> Result<HistoryScan<'h>, PastError> {
         check(self.is_cancelled)?;
-        self.runtime.block_on(file.fetch(self.store))
+        HistoryScan::new(history, self.runtime, offsets, length)
     }
 
-    /// Like [`Self::fetch`], for several files at the same time.
-    pub(crate) fn fetch_all(&self, files: &[ListedHistoryFile]) -> Vec<Result<CheckedHistoryFile, PastError>> {
-        self.runtime.block_on(join_all(files.iter().map(|file| file.fetch(self.store))))
+    /// Prefetches and checks these files, and returns one result for each.
+    pub(crate) fn fetch(&self, files: Vec<ListedHistoryFile>) -> FetchedFiles<'a> {
+        let Self { store, runtime, is_cancelled, .. } = *self;
+        Box::new(ReadAhead::new(store, runtime, files.into_iter()).map(move |(listed, found)| {
+            check(is_cancelled)?;
+            listed.check_found(&**store, found?)
+        }))
     }
 
     pub(crate) fn read_history(
@@ -89,7 +101,8 @@ impl<'a> PastReader<'a> {
         take: &mut TakeRecord<'_>,
     ) -> Result<ControlFlow<()>, PastError> {
         check(self.is_cancelled)?;
-        let block = self.runtime.block_on(fetch_import_file(self.store, self.plan, source, import, file))?;
+        let content = self.runtime.block_on(import.read(&**self.store, file)).map_err(PastError::of)?;
+        let block = import.block(self.plan, source, file, &content).map_err(PastError::of)?;
         let mut rows = StoredRows { plan: self.plan, take, flow: ControlFlow::Continue(()) };
         block.read((first - file.first_row) as usize..block.row_count(), &mut rows).map_err(PastError::of)?;
         Ok(rows.flow)

@@ -112,11 +112,8 @@ impl NodeSinks {
     }
 
     async fn objects_of(&self, sink: &str) -> Result<Vec<ObjectKey>, ClassifiedError> {
-        let keys = read::list(&*self.context.services.objects, ObjectPrefix::SinkDeadLetters)
-            .await?
-            .into_iter()
-            .map(|it| it.key);
-        Ok(keys.filter(|key| matches!(key, ObjectKey::SinkDeadLetters(name, _) if name == sink)).collect())
+        let listed = read::list(&*self.context.services.objects, ObjectPrefix::dead_letters_of(sink)).await?;
+        Ok(listed.into_iter().map(|listed| listed.key).collect())
     }
 
     async fn load(&self, key: &ObjectKey) -> Result<Vec<SinkDeadLetter>, ClassifiedError> {

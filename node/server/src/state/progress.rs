@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use featuregrid_actors::decode::{LogEndHistory, LogEndSample};
 use featuregrid_actors::ports::MonotonicTime;
+use featuregrid_archive::segments::FirstLoads;
 use featuregrid_base::clock;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::Span;
-use featuregrid_tables::log::FirstLoads;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 

@@ -4,24 +4,31 @@
 //! least as new as those that refer to it. A round therefore takes them in this order:
 //!
 //! ```text
-//! list -> each manifest with its parts -> other replaced objects -> list -> same control log? -> write-once objects
+//! list -> each manifest with its parts -> other replaced objects -> ends of the history -> list -> same control log?
+//!      -> write-once objects -> history files up to those ends, and sink files
 //! ```
 //! A round that a change overtakes is repeated, and skips what is there. `target` has the rules for the copy, `transfer`
-//! moves objects, and `without_objects` shows the copy as it will be after the cleanup. `erasures` has the rules for
-//! the objects that these rewrite.
+//! moves objects, and `finished` shows the copy as it will be after the cleanup. `erasures` has the rules for
+//! the objects that these rewrite, `dated` copies day by day, and `verified` knows what an earlier run has checked.
 
+mod dated;
 mod erasures;
 mod target;
 mod transfer;
-mod without_objects;
+mod verified;
+mod finished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_archive::VerifiedFiles;
+use featuregrid_archive::catalog::folders::list_undated;
+use featuregrid_files::stored::control_log::read_control_log;
 use featuregrid_files::stored::manifests::read_manifests;
+use featuregrid_object_store::bulk::delete_all;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::read::{get_all, list};
@@ -30,13 +37,16 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::node_record::NodeRecord;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeId;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
+use self::dated::DatedFiles;
+use self::erasures::RewriteWindow;
+use self::finished::FinishedCopy;
 use self::target::CopyTarget;
 pub use self::transfer::CopyProgress;
 use self::transfer::{OBJECTS_MAX, ObjectTransfer};
-use self::without_objects::WithoutObjects;
 use super::{require_restorable, verify_store};
 use crate::cluster::snapshots::inventory::{self, InventoryError};
 
@@ -61,6 +71,15 @@ pub struct CopyReport {
     pub damage: Vec<String>,
 }
 
+/// The result of a round that no change has overtaken.
+struct CopiedRound {
+    /// The undated objects that belong to the copy.
+    objects: BTreeSet<ObjectKey>,
+    dated: DatedFiles,
+    /// The source's `ends/history`, which is written only after the verification.
+    coverage: Option<Arc<[u8]>>,
+}
+
 /// Makes a copy, continues an interrupted one, or refreshes an earlier one. Nothing is deleted unless the copy is whole
 /// without it.
 ///
@@ -81,25 +100,39 @@ pub async fn copy_store(
     // Opening a folder creates it.
     ensure!(!matches!(&from.location, StoreLocation::Folder(path) if !path.is_dir()), no_cluster());
     let source = open(from).await?;
-    let cluster = require_restorable(&source).await?.with_context(no_cluster)?.log.cluster;
+    let log = require_restorable(&source).await?.with_context(no_cluster)?.log;
+    let cluster = log.cluster;
+    let mut plan = Arc::clone(&log.history.latest().plan);
+    drop(log);
+
+    let listing_began = Instant::now();
     let (mut target, present) = CopyTarget::open(open(to).await?, &*source, cluster).await?;
-    let transfer = ObjectTransfer::new(source, Arc::clone(&target.store), present, progress);
+    let mut verified = verified::read(&*target.store, &present, listing_began.elapsed()).await?;
+    let transfer = ObjectTransfer::new(source, Arc::clone(&target.store), &present, progress);
     let mut verifications = 0;
     for _ in 0..ROUNDS_MAX {
-        if let Some(objects) = copy_round(&transfer, &mut target).await? {
-            let unused = &transfer.present() - &objects;
+        if let Some(CopiedRound { objects, dated, coverage }) =
+            copy_round(&transfer, &mut target, &mut plan, &mut verified).await?
+        {
+            let mut unused = dated.unused;
+            unused.extend(&transfer.present() - &objects);
             let hidden = unused.iter().cloned().chain([ObjectKey::CopyRecord]).collect();
             let mut damage = transfer.unrefreshed();
             progress.set_verifying(true);
-            let cleaned = WithoutObjects::hide(Arc::clone(&target.store), hidden);
-            verify_store(&cleaned, &mut |line| damage.push(line)).await?;
+            let cleaned = FinishedCopy::preview(Arc::clone(&target.store), hidden, coverage.clone());
+            verify_store(&cleaned, &verified, &mut |line| damage.push(line)).await?;
             progress.set_verifying(false);
             verifications += 1;
             if damage.is_empty() || verifications == VERIFICATIONS_MAX {
-                let unused = if damage.is_empty() { unused } else { BTreeSet::new() };
-                transfer.delete(&unused).await?;
+                if !damage.is_empty() {
+                    unused.clear();
+                } else if let Some(coverage) = coverage {
+                    transfer.write(&ObjectKey::HistoryCoverage, coverage).await?;
+                }
+                delete_all(&*target.store, &unused).await?;
                 target.mark_complete().await?;
-                return Ok(CopyReport { objects: objects.len() as u64, deleted: unused.len() as u64, damage });
+                let objects = objects.len() as u64 + dated.count;
+                return Ok(CopyReport { objects, deleted: unused.len() as u64, damage });
             }
         }
         tokio::time::sleep(ROUND_DELAY).await;
@@ -110,14 +143,24 @@ pub async fn copy_store(
     )
 }
 
-/// Returns the objects that belong to the copy, or `None` if the cluster has changed too much meanwhile.
+/// Returns `None` if the cluster has changed too much meanwhile. Brings `plan` up to date, and removes from `verified`
+/// what the source has lost.
 async fn copy_round(
     transfer: &ObjectTransfer<'_>,
     target: &mut CopyTarget,
-) -> anyhow::Result<Option<BTreeSet<ObjectKey>>> {
+    plan: &mut Arc<Plan>,
+    verified: &mut VerifiedFiles,
+) -> anyhow::Result<Option<CopiedRound>> {
     let source = &*transfer.source;
-    let before = list(source, ObjectPrefix::All).await?;
-    let erasure_progress = erasures::new_progress(transfer, &before).await?;
+    let listing_began = Instant::now();
+    let before = list_undated(source).await?;
+    if before.iter().any(|listed| matches!(listed.key, ObjectKey::Decision(index) if index > plan.index))
+        && let Some(cluster) = read_control_log(source).await?
+    {
+        *plan = Arc::clone(&cluster.log.history.latest().plan);
+    }
+    let rewrites = RewriteWindow::read(transfer, plan, &before, listing_began).await?;
+
     let ranges = inventory::current_ranges(&before).into_iter().map(|(range, _)| copy_parts(transfer, range));
     let manifests: Vec<Manifest> = stream::iter(ranges).buffer_unordered(OBJECTS_MAX).try_collect().await?;
     let mut objects = BTreeSet::new();
@@ -130,6 +173,7 @@ async fn copy_round(
     let others = before.iter().map(|listed| listed.key.clone()).filter(is_small_and_replaced);
     let others = others.filter(|key| !replaced.contains_key(key)).collect();
     replaced.extend(get_all(source, others).await?);
+    let mut dated = DatedFiles::open(transfer, plan).await?;
 
     let after = list_with_referents(source).await?;
     let control = list(source, ObjectPrefix::Control).await?;
@@ -138,8 +182,6 @@ async fn copy_round(
     }
     let leases = after.iter().map(|listed| listed.key.clone()).filter(|key| matches!(key, ObjectKey::Lease(_)));
     let leases = get_all(source, leases.collect()).await?;
-    // The start of a history is raised before its old files are deleted.
-    replaced.extend(get_all(source, vec![ObjectKey::HistoryStarts]).await?);
     target.mark_incomplete(leases.keys()).await?;
     replaced.extend(leases.into_iter().map(|(key, lease)| (key, released(lease))));
 
@@ -150,44 +192,40 @@ async fn copy_round(
     let mut left: Vec<ListedObject> = after.into_iter().filter(is_left).collect();
     // Segments are deleted an hour after they were passed, and all others much later.
     left.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..)));
-    let may_be_rewritten = erasure_progress.is_some();
-    let copies = left.iter().map(|listed| async move {
-        match may_be_rewritten {
-            true => transfer.refresh(&listed.key, listed.bytes).await,
-            false => transfer.copy(&listed.key, listed.bytes).await,
-        }
-    });
+    let copies = left.iter().map(|listed| transfer.update(listed, transfer.copied_bytes(&listed.key), &rewrites));
     let found: Vec<bool> = stream::iter(copies).buffered(OBJECTS_MAX).try_collect().await?;
-    for (listed, was_found) in left.into_iter().zip(found) {
-        match listed.key {
-            key if was_found => _ = objects.insert(key),
-            // Its predecessors may be copied already, and the copy would have a gap after them.
-            ObjectKey::History(_) => return Ok(None),
-            _ => {}
-        }
-    }
+    objects.extend(left.into_iter().zip(found).filter(|(_, was_found)| *was_found).map(|(listed, _)| listed.key));
     if erasures::have_overtaken(source, &manifests, &objects).await? {
         return Ok(None);
     }
-    replaced.extend(
-        erasure_progress.filter(|_| transfer.unrefreshed().is_empty()).map(|body| (ObjectKey::ErasureProgress, body)),
-    );
+    if !dated.copy(transfer, &rewrites, &verified.history).await? {
+        return Ok(None);
+    }
+
+    // The start of a history is raised before its old files are deleted.
+    replaced.extend(get_all(source, vec![ObjectKey::HistoryStarts]).await?);
+    let starts = replaced.get(&ObjectKey::HistoryStarts).and_then(|body| codec::decode(body).ok());
+    dated.distrust_losses(plan, &starts.unwrap_or_default(), &mut verified.history);
+    verified.objects.retain(|key| objects.contains(key));
+
+    let erasure_progress = rewrites.new_progress.filter(|_| transfer.unrefreshed().is_empty());
+    replaced.extend(erasure_progress.map(|body| (ObjectKey::ErasureProgress, body)));
     objects.extend(before.into_iter().map(|listed| listed.key).filter(|key| *key == ObjectKey::ErasureProgress));
+    objects.extend(replaced.keys().cloned());
+    let coverage = replaced.remove(&ObjectKey::HistoryCoverage);
     let writes = replaced.iter().map(|(key, body)| transfer.write(key, Arc::clone(body)));
     stream::iter(writes).buffer_unordered(OBJECTS_MAX).try_collect::<()>().await?;
-    objects.extend(replaced.into_keys());
-    Ok(Some(objects))
+    Ok(Some(CopiedRound { objects, dated, coverage }))
 }
 
-/// A listing passes derived segments before the history files that were made of them, and the blocks of a fill before
-/// its index. So these come from a second one, as do the table logs that the segments have looked up.
+/// A listing passes the blocks of a fill before its index, so the blocks come from a second one. Table logs already
+/// follow the derived segments that have looked them up.
 async fn list_with_referents(source: &dyn ObjectStore) -> anyhow::Result<Vec<ListedObject>> {
-    use ObjectKey::{DerivedSegment, FillIndex, LookupBlock, Segment};
-    let mut listed = list(source, ObjectPrefix::All).await?;
-    if listed.iter().any(|it| matches!(it.key, DerivedSegment(..) | FillIndex(..))) {
-        let is_referent = |it: &ListedObject| matches!(it.key, DerivedSegment(..) | LookupBlock(..) | Segment(..));
-        listed.retain(|it| !is_referent(it));
-        listed.extend(list(source, ObjectPrefix::All).await?.into_iter().filter(is_referent));
+    let mut listed = list_undated(source).await?;
+    if listed.iter().any(|listed| matches!(listed.key, ObjectKey::FillIndex(..))) {
+        let is_block = |listed: &ListedObject| matches!(listed.key, ObjectKey::LookupBlock(..));
+        listed.retain(|listed| !is_block(listed));
+        listed.extend(list(source, ObjectPrefix::Lookups).await?.into_iter().filter(is_block));
     }
     Ok(listed)
 }
@@ -205,7 +243,10 @@ async fn copy_parts(transfer: &ObjectTransfer<'_>, range: RangeId) -> anyhow::Re
         let manifest = stored.readable.remove(&range).with_context(gone)?;
         let mut has_all = true;
         for part in &manifest.parts {
-            has_all &= transfer.copy(&ObjectKey::of_part(&manifest, part), part.bytes).await?;
+            let key = ObjectKey::of_part(&manifest, part);
+            if transfer.copied_bytes(&key).is_none() {
+                has_all &= transfer.copy(&key, part.bytes).await?;
+            }
         }
         attempts += 1;
         if has_all || attempts == MANIFESTS_MAX {

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_archive::reader::ReadAhead;
+use featuregrid_archive::segments::TableLog;
 use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_files::stored::control_log::StoredCluster;
 use featuregrid_object_store::object::ObjectStore;
@@ -12,8 +14,8 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::history::HistoryBookmark;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::table_log::TableSegment;
-use featuregrid_tables::log::TableLog;
 use futures_util::future::try_join_all;
+use tokio::runtime::Handle;
 
 /// How far the snapshots and the history have read the log of a table, or of one partition of a derived source.
 #[derive(Debug)]
@@ -87,7 +89,8 @@ pub(super) async fn verify_segments(
     // `None` after a damaged segment, whose end is not known.
     let mut next = Some(needed.from);
     let mut segments = 0;
-    for listed in list(&**store, log.prefix()).await? {
+    let mut stored = ReadAhead::new(store, &Handle::current(), list(&**store, log.prefix()).await?.into_iter());
+    while let Some((listed, found)) = stored.fetch_next().await {
         let (ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first)) = listed.key else { continue };
         // A listing may lack a segment that was written during it.
         if let Some(gap) = next.filter(|next| *next < first)
@@ -95,7 +98,7 @@ pub(super) async fn verify_segments(
         {
             on_damage(log.lost_segment(&needed.log_name, gap, first).to_string());
         }
-        let Some(object) = get(&**store, &listed.key, None).await? else { continue };
+        let Some(object) = found? else { continue };
         segments += 1;
         let decoded = TableSegment::decode(&object.bytes);
         next = decoded.as_ref().ok().map(|segment| segment.head.end.max(needed.from));

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::schemas::StoredSchema;
+use featuregrid_archive::catalog::folders::list_undated;
+use featuregrid_archive::{VerifiedFiles, verify_past};
 use featuregrid_base::error::StoreTimeoutError;
-use featuregrid_files::past::verify_past;
 use featuregrid_files::stored::control_log::ControlLogError;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{get, get_all, list};
+use featuregrid_object_store::read::{get, get_all};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::control::PartitionStart;
 use featuregrid_protocol::history::FirstBacklog;
@@ -40,6 +41,7 @@ pub struct StoreVerification {
 /// The store does not answer, or has no cluster.
 pub async fn verify_store(
     store: &Arc<dyn ObjectStore>,
+    skipped: &VerifiedFiles,
     on_damage: &mut dyn FnMut(String),
 ) -> anyhow::Result<StoreVerification> {
     let mut verified = StoreVerification::default();
@@ -70,14 +72,14 @@ pub async fn verify_store(
         for needed in NeededRecords::all(store, &cluster).await? {
             verified.segments += verify_segments(store, &needed, &mut report).await?;
         }
-        verify_past(&**store, cluster.log.served()).await?.iter().for_each(|damaged| report(damaged.to_string()));
+        verify_past(store, cluster.log.served(), skipped).await?.iter().for_each(|damaged| report(damaged.to_string()));
     }
     Ok(StoreVerification { damaged, ..verified })
 }
 
 /// Checks the small objects that no other check reads, and that each schema is stored which a source has used.
 async fn verify_records(store: &dyn ObjectStore, report: &mut dyn FnMut(String)) -> Result<(), StoreTimeoutError> {
-    let keys: Vec<ObjectKey> = list(store, ObjectPrefix::All).await?.into_iter().map(|listed| listed.key).collect();
+    let keys: Vec<ObjectKey> = list_undated(store).await?.into_iter().map(|listed| listed.key).collect();
     let records = keys.iter().filter(|key| decoder(key).is_some()).cloned().collect();
     for (key, bytes) in get_all(store, records).await? {
         if let Some(Err(error)) = decoder(&key).map(|decode| decode(&bytes)) {

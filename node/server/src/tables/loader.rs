@@ -5,18 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode, TableLoader, TableStaging};
+use featuregrid_archive::segments::TableLog;
 use featuregrid_base::background;
 use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
 use featuregrid_protocol::erasure::{ErasureRequest, HeldTable};
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::time::Span;
-use featuregrid_tables::log::TableLog;
 use featuregrid_tables::sources::waiting;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
-use super::old_segments;
 use super::ports::{LoaderGrant, NodePorts};
 use crate::routing::{LoaderHold, LoaderHolder, LoaderStatus};
 use crate::services::NodeServices;
@@ -29,7 +28,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// They bound the writes to the object store and the requests to the brokers.
 const PAUSE_AFTER_SEGMENT: Duration = Duration::from_millis(250);
 const PAUSE_AFTER_CHECK: Duration = Duration::from_millis(25);
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 /// An erasure that is proposed at the deadline of its call is activated or aborted well within this time.
 const HOLD_MARGIN: Duration = Duration::from_secs(30);
 
@@ -210,7 +208,6 @@ impl SharedLoader {
     fn run(&self, ports: &NodePorts<'_>, table: &ViewPlan) {
         let mut loader = None;
         let mut requests: Vec<LoadRequest> = Vec::new();
-        let mut cleaned = Instant::now();
         while self.grant.check(ports.services).is_ok() {
             tasks::panic_if_requested(TaskKind::TableLoader);
             requests.retain(|(_, sender)| !sender.is_closed());
@@ -232,10 +229,6 @@ impl SharedLoader {
                 Ok(_) | Err(LoadError::Refused(_)) => self.check,
                 Err(_) => self.check.min(RETRY_INTERVAL),
             };
-            if cleaned.elapsed() >= CLEANUP_INTERVAL {
-                cleaned = Instant::now();
-                background::handle().block_on(old_segments::delete(ports.services, ports.log, &self.table));
-            }
             let least = pause.min(if ports.log.end() == end { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
             self.wait_for_request(LoadMode::Requested, least);
             self.wait_for_request(LoadMode::Periodic, pause - least);

@@ -6,13 +6,14 @@ use std::sync::atomic::AtomicBool;
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_actors::tables::LoadError;
+use featuregrid_archive::PastError;
+use featuregrid_archive::reader::{HistoryPiece, ScanLength};
+use featuregrid_archive::segments::TableLog;
 use featuregrid_base::background;
-use featuregrid_files::past::{HistoryListing, PastError};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::table_log::{TableRecord, TableSegment};
-use featuregrid_tables::log::TableLog;
 use featuregrid_tables::sources::waiting;
 
 use crate::past::PastReader;
@@ -35,13 +36,15 @@ impl LoggedRows<'_> {
     /// The bounds are those of segments.
     pub(super) fn read(&mut self, Range { mut start, end }: Range<Offset>) -> Result<(), LoadError> {
         while start < end {
-            start = match background::handle().block_on(self.log.segment_with(start)).map_err(waiting)? {
-                Some(segment) => self.read_segment(segment)?,
-                None => {
-                    let until = self.log.segment_after(start).min(end);
-                    self.read_history(start..until).map(|()| until).map_err(waiting)?
-                }
-            };
+            let segments = background::handle().block_on(self.log.segments_from(start)).map_err(waiting)?;
+            if segments.is_empty() {
+                let until = self.log.segment_after(start).min(end);
+                self.read_history(start..until).map_err(waiting)?;
+                start = until;
+            }
+            for segment in segments.into_iter().take_while(|segment| segment.head.first < end) {
+                start = self.read_segment(segment)?;
+            }
         }
         Ok(())
     }
@@ -66,21 +69,21 @@ impl LoggedRows<'_> {
     }
 
     fn read_history(&mut self, offsets: Range<Offset>) -> Result<(), PastError> {
-        let NodeServices { runtime, objects, .. } = self.services;
         let source = self.partition.source();
         let name = &self.plan.sources[usize::from(source.0)].name;
-        let listing = runtime.block_on(HistoryListing::read(&**objects, None))?;
-        let files = listing.of_partition(name, self.partition).map_or(&[][..], |history| &history.files);
-        let first = files.partition_point(|file| file.name.from <= offsets.start).saturating_sub(1);
+        let history = self.services.runtime.block_on(self.services.history_of(self.plan, name))?;
+        let history = history.partition(self.partition.number());
         let reader = PastReader::new(self.plan, self.services, self.is_cancelled);
-        let mut next = offsets.start;
-        for file in files[first..].iter().take_while(|file| file.name.from < offsets.end) {
-            let file = match reader.fetch(file) {
-                Err(PastError::Damaged(_)) => continue,
-                file => file?,
+        for piece in reader.scan(&history, offsets.clone(), ScanLength::Whole)? {
+            let file = match piece? {
+                HistoryPiece::File(file) => *file,
+                HistoryPiece::Gap(first, _) => {
+                    self.note_gap(first);
+                    continue;
+                }
             };
-            if file.footer.from.next <= next && !file.footer.is_missing {
-                next = next.max(file.footer.to.next);
+            if file.footer.is_missing {
+                self.note_gap(file.footer.from.next.max(offsets.start));
             }
             let _ = reader.read_history(source, file, &mut |record| {
                 if let Some(raw) = record.raw().filter(|raw| offsets.contains(&raw.offset))
@@ -92,10 +95,11 @@ impl LoggedRows<'_> {
                 Ok(ControlFlow::Continue(()))
             })?;
         }
-        if next < offsets.end {
-            self.gap.get_or_insert(format!("the file of the history with offset {next} is lost or damaged"));
-        }
         Ok(())
+    }
+
+    fn note_gap(&mut self, first: Offset) {
+        self.gap.get_or_insert(format!("the file of the history with offset {first} is lost or damaged"));
     }
 }
 

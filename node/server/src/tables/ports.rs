@@ -13,6 +13,7 @@ use featuregrid_actors::ports::write::WriteVerdict;
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::shard::{RecordQuery, StoredKey, StoredRow};
 use featuregrid_actors::tables::{FileShape, LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
+use featuregrid_archive::segments::TableLog;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::{background, clock};
 use featuregrid_files::import::DiskSort;
@@ -26,7 +27,6 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::table_log::{SegmentHead, TableRecord, TableSegment};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_tables::log::TableLog;
 use featuregrid_tables::sources::{FileSource, TopicSource, waiting};
 use parking_lot::Mutex;
 

@@ -33,6 +33,7 @@ use super::health::HealthMeters;
 use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, HistogramCounts, READ_EDGES, STAGE_EDGES};
 use super::ingested::{PartitionMeter, SourceMeters};
 use super::input_problems::InputProblems;
+use super::janitor::JanitorMeters;
 use super::names::{MEMBER_STATES, MetricDescriptor};
 use super::sinks::SinkMeters;
 use super::tables::TableMeters;
@@ -116,6 +117,7 @@ pub struct NodeMetrics {
     pub tables: TableMeters,
     pub derived: DerivedMeters,
     pub erasure: ErasureMeters,
+    pub(crate) janitor: JanitorMeters,
     pub health: HealthMeters,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
     /// From event time until visible to reads, measured after the initial catch-up.
@@ -317,6 +319,7 @@ impl NodeMetrics {
             tables: TableMeters::new(to),
             derived: DerivedMeters::new(to),
             erasure: ErasureMeters::new(to),
+            janitor: JanitorMeters::new(to),
             health: HealthMeters::new(to),
             partitions: Mutex::default(),
             event_to_feature,

@@ -557,6 +557,16 @@ pub const ERASED_RECORDS: MetricDescriptor = counter(
     &[],
     "Records that this node has erased from files of the object store",
 );
+pub const JANITOR_DELETED: MetricDescriptor = counter(
+    "featuregrid_janitor_deleted_objects_total",
+    &["kind"],
+    "Old objects that this node has deleted from the object store",
+);
+pub const JANITOR_SWEEPS: MetricDescriptor = counter(
+    "featuregrid_janitor_sweeps_total",
+    &["kind", "outcome"],
+    "Searches for old objects that have completed or failed. Only the owner of the first range runs them",
+);
 pub const FEATURE_DRIFT: MetricDescriptor = gauge(
     "featuregrid_feature_drift",
     &["view", "feature"],
@@ -687,6 +697,8 @@ pub const ALL: &[&MetricDescriptor] = &[
     &DERIVED_LAG,
     &ERASURE_PENDING,
     &ERASED_RECORDS,
+    &JANITOR_DELETED,
+    &JANITOR_SWEEPS,
     &FEATURE_DRIFT,
     &FEATURE_MISSING,
     &HEALTH_DROPPED,

@@ -16,12 +16,16 @@ use crate::cli::output::{OutputFormat, print_warnings, table};
 pub(super) async fn run(
     address: &str,
     keys: &KeyArguments,
-    timeout: Duration,
+    timeout: Option<Duration>,
     output: OutputFormat,
 ) -> anyhow::Result<ExitCode> {
     let keys = keys.read(address).await?;
     let mut client = client::admin(address, Duration::ZERO).await?;
-    let request = timed(VerifyErasureRequest { keys: keys::to_wire(&keys) }, timeout);
+    let message = VerifyErasureRequest { keys: keys::to_wire(&keys) };
+    let request = match timeout {
+        Some(timeout) => timed(message, timeout),
+        None => tonic::Request::new(message),
+    };
     let reply = with_progress("searching the store and the nodes", client.verify_erasure(request)).await?;
     match output {
         OutputFormat::Json => say!("{}", to_json(&reply)),

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use featuregrid_archive::VerifiedFiles;
 use featuregrid_base::say;
 use featuregrid_base::terminal::escaped;
 use featuregrid_object_store::open::open;
@@ -27,7 +28,8 @@ pub(in crate::cli) struct SnapshotVerifyArguments {
 /// Exit code 0 only if nothing is damaged.
 pub(super) async fn run(arguments: SnapshotVerifyArguments) -> anyhow::Result<ExitCode> {
     let store = open(&arguments.store.settings()?).await?;
-    let verified = verify_store(&store, &mut |damage| say!("damaged: {}", escaped(&damage))).await?;
+    let verified =
+        verify_store(&store, &VerifiedFiles::default(), &mut |damage| say!("damaged: {}", escaped(&damage))).await?;
     let StoreVerification { snapshots: SnapshotVerification { ranges, parts, bytes, .. }, segments, damaged } =
         verified;
     match arguments.report {

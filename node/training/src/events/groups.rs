@@ -5,16 +5,20 @@ use std::ops::Range;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::training::{EventOrder, PartitionStart, QueryScope};
+use featuregrid_archive::catalog::{LISTINGS_MAX, SourceHistory};
+use featuregrid_archive::reader::{ListedImportFile, ReadAhead, open_import_from};
+use featuregrid_archive::{HistoryReader, PastError};
 use featuregrid_files::event_files::{BlockRows, EventFeed, EventFile};
 use featuregrid_files::input;
-use featuregrid_files::past::{HistoryReader, fetch_import_file, open_import};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
+use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
-use super::history::{HistoryGroup, first_needed};
+use super::history::HistoryGroup;
+use super::needed_files::{NeededFiles, NeededRecords};
 use super::{EventInput, replaced_tables, source_of, table_files};
 use crate::completeness::NO_HISTORY_ADVICE;
 
@@ -31,7 +35,9 @@ enum GroupFiles {
     Path,
     Import {
         source: SourceId,
-        /// Indexes into its index.
+        /// The time from which the import is opened.
+        from: Timestamp,
+        /// Indexes into the files that are opened.
         files: Range<usize>,
         /// Whether the file before these is read too.
         continues: bool,
@@ -57,7 +63,6 @@ pub(crate) fn list(
             add(GroupFiles::Path);
             continue;
         };
-        let listing = reader.listing()?.with_parents(plan);
         let (store, runtime) = reader.store();
         for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
             let gets_records = |view: &&ViewPlan| {
@@ -71,31 +76,53 @@ pub(crate) fn list(
             // Tokens may name a parent that has no views.
             let unread = plan.derived_sources().iter().any(|it| plan.root_source(*it) == id).then_some(Timestamp::MAX);
             let Some(from) = needed.chain(unread).min().filter(|_| !replaced.contains(&id)) else { continue };
-            if from < Timestamp::MAX && listing.of_source(&source.name).next().is_none() {
+            let history = reader.catalog(plan, &source.name)?;
+            if from < Timestamp::MAX && history.partitions().len() == 0 {
                 bail!("{} has no event history of `{}`; {NO_HISTORY_ADVICE}", reader.place(), source.name);
             }
-            if let Some(import) = runtime.block_on(open_import(&**store, source))? {
+            let ids_from = from - source.id_retention();
+            if let Some(import) = runtime.block_on(open_import_from(&**store, source, ids_from))? {
                 let all = &import.index.files;
-                let first = import.index.split_at(from - source.id_retention()).0.len();
+                let first = import.index.split_at(ids_from).0.len();
                 for files in runs(first..all.len(), records, |at| all[at].first_row) {
-                    add(GroupFiles::Import { source: id, continues: files.start > first, files });
+                    add(GroupFiles::Import { source: id, from: ids_from, continues: files.start > first, files });
                 }
             }
-            for history in listing.of_source(&source.name) {
-                let number = history.number;
-                let partition =
-                    PartitionId::of(id, number).with_context(|| format!("there is no partition {number}"))?;
-                if from == Timestamp::MAX {
-                    add(GroupFiles::Unread(partition));
-                    continue;
-                }
-                let all = &history.files;
-                let first = first_needed(reader, source, all, from)?;
-                // Tokens name a partition also if none of its files is read.
-                let no_files = (first == all.len()).then_some(first..first);
-                for files in runs(first..all.len(), records, |at| all[at].name.from).chain(no_files) {
-                    add(GroupFiles::History(Box::new(HistoryGroup::new(partition, history, first, files, from))));
-                }
+            if from == Timestamp::MAX {
+                partition_ids(id, &history)?.into_iter().map(GroupFiles::Unread).for_each(&mut add);
+                continue;
+            }
+            let needed = |partition| NeededRecords { from, from_offset: None, end: scope.visible_end(plan, partition) };
+            runtime.block_on(history_groups(plan, id, &history, needed, records))?.into_iter().for_each(&mut add);
+        }
+    }
+    Ok(groups)
+}
+
+fn partition_ids(source: SourceId, history: &SourceHistory) -> anyhow::Result<Vec<PartitionId>> {
+    let id = |number| PartitionId::of(source, number).with_context(|| format!("there is no partition {number}"));
+    history.partitions().map(|partition| id(partition.extent.number)).collect()
+}
+
+/// The needed history files of all partitions of a source, in groups of about `records` records.
+async fn history_groups(
+    plan: &Plan,
+    id: SourceId,
+    history: &SourceHistory,
+    needed: impl Fn(PartitionId) -> NeededRecords,
+    records: u64,
+) -> anyhow::Result<Vec<GroupFiles>> {
+    let source = &plan.sources[usize::from(id.0)];
+    let partitions: Vec<_> = partition_ids(id, history)?.into_iter().zip(history.partitions()).collect();
+    let mut groups = Vec::new();
+    for batch in partitions.chunks(LISTINGS_MAX) {
+        let searches = batch.iter().map(|(partition, history)| NeededFiles::find(history, source, needed(*partition)));
+        for (&(partition, history), found) in batch.iter().zip(try_join_all(searches).await?) {
+            // Tokens name a partition also if none of its files is read.
+            let no_files = found.files.is_empty().then_some(0..0);
+            for files in runs(0..found.files.len(), records, |at| found.files[at].name.from).chain(no_files) {
+                let group = HistoryGroup::new(partition, &history.extent, &found, files, needed(partition).from);
+                groups.push(GroupFiles::History(Box::new(group)));
             }
         }
     }
@@ -115,32 +142,26 @@ pub(crate) fn list_unfilled(
     let (store, runtime) = reader.store();
     let mut groups = Vec::new();
     if let Some(times) = times
-        && let Some(import) = runtime.block_on(open_import(&**store, source))?
+        && let Some(import) = runtime.block_on(open_import_from(&**store, source, times.start))?
     {
         let [first, last] = [times.start, times.end].map(|time| import.index.split_at(time).0.len());
         // A file that ends later can still have a record with an earlier row.
         let last = if source.rows_have_own_times() { import.index.files.len() } else { last };
         groups.push(GroupFiles::Import {
             source: id,
+            from: times.start,
             files: first..import.index.files.len().min(last + 1),
             continues: false,
         });
     }
     let from = times.map_or(Timestamp::MAX, |times| times.start);
-    for history in reader.listing()?.with_parents(plan).of_source(&source.name) {
-        let partition = PartitionId::of(id, history.number).context("the number of a partition is too large")?;
-        let all = &history.files;
-        let settled = settled.get(&history.number).copied().unwrap_or(0);
-        let first = first_needed(reader, source, all, from)?
-            .min(all.partition_point(|file| file.name.from <= settled).saturating_sub(1));
-        groups.push(GroupFiles::History(Box::new(HistoryGroup::new(
-            partition,
-            history,
-            first,
-            first..all.len(),
-            from,
-        ))));
-    }
+    let needed = |partition: PartitionId| NeededRecords {
+        from,
+        from_offset: Some(settled.get(&partition.number()).copied().unwrap_or(0)),
+        end: None,
+    };
+    let history = reader.catalog(plan, &source.name)?;
+    groups.extend(runtime.block_on(history_groups(plan, id, &history, needed, u64::MAX))?);
     Ok(groups.into_iter().map(|files| FileGroup { input: 0, files }).collect())
 }
 
@@ -184,9 +205,10 @@ impl FileGroup {
                 }
                 input::list_files(path)?.into_iter().try_for_each(|file| EventFile::new(plan, id, file).read(feed))
             }
-            (EventInput::History(reader), GroupFiles::Import { source, files, continues }) => {
+            (EventInput::History(reader), GroupFiles::Import { source, from, files, continues }) => {
                 let (store, runtime) = reader.store();
-                let import = runtime.block_on(open_import(&**store, &plan.sources[usize::from(source.0)]))?;
+                let import =
+                    runtime.block_on(open_import_from(&**store, &plan.sources[usize::from(source.0)], *from))?;
                 let import = import.context("the import is gone")?;
                 let all = &import.index.files;
                 if *continues {
@@ -194,10 +216,13 @@ impl FileGroup {
                     feed.start_partition(PartitionId::import(*source), PartitionStart { cursor, first_offset: None })?;
                 }
                 let order = feed.begin_file(false)?;
-                all[files.clone()].iter().try_for_each(|file| {
-                    let block = runtime.block_on(fetch_import_file(&**store, plan, *source, &import, file))?;
-                    feed.records(BlockRows::Import(block), order)
-                })
+                let listed = all[files.clone()].iter().map(|file| ListedImportFile { import: &import, file });
+                for (ListedImportFile { file, .. }, found) in ReadAhead::new(store, runtime, listed) {
+                    let content = import.check(&**store, file, found?).map_err(PastError::of)?;
+                    let block = import.block(plan, *source, file, &content).map_err(PastError::of)?;
+                    feed.records(BlockRows::Import(block), order)?;
+                }
+                Ok(())
             }
             (EventInput::History(reader), GroupFiles::History(group)) => group.read(reader, feed),
             (EventInput::History(_), GroupFiles::Unread(partition)) => feed.register_partition(*partition),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::{DecodedField, InputReport, RecordDecoder};
 use featuregrid_actors::training::{ClockAdvance, DraftBatch, HistoryFacts, RowBuckets, TrainingHistory};
+use featuregrid_archive::FilledLookups;
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordBlock, RecordVisitor, RowOfBlock, SharedSchemas};
-use featuregrid_files::past::FilledLookups;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use featuregrid_actors::training::SpillFile as _;
+use featuregrid_archive::{BlockStore, PastError};
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_files::past::{BlockStore, PastError};
 use featuregrid_protocol::lookups::{BlockId, LookupBlock};
 use parking_lot::Mutex;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::training::TrainingMode;
+use featuregrid_archive::HistoryReader;
 use featuregrid_files::input::TableNotation;
-use featuregrid_files::past::HistoryReader;
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::history::HistoryLink;

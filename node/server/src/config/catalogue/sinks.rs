@@ -1,20 +1,51 @@
 //! The settings of the section `sinks`, and those of each entry of `connections`.
 
+use featuregrid_protocol::limits;
+use featuregrid_protocol::time::Span;
+
 use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
 
-pub(super) const SETTINGS: &[SettingSpec] = &[SettingSpec {
-    name: "sinks.buffer",
-    kind: SettingKind::Size,
-    default: Some("64MiB"),
-    meaning: "Memory per sink for records that wait for a model or a destination. Further events wait in the log.",
-    range: "a size",
-    flag: Some(SettingFlag {
-        name: "--sink-buffer",
-        value_name: "SIZE",
-        group: FlagGroup::Serve,
-        help: "Memory per sink for records that wait for a model or a destination",
-    }),
-}];
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
+        name: "sinks.buffer",
+        kind: SettingKind::Size,
+        default: Some("64MiB"),
+        meaning: "Memory per sink for records that wait for a model or a destination. Further events wait in the log.",
+        range: "a size",
+        flag: Some(SettingFlag {
+            name: "--sink-buffer",
+            value_name: "SIZE",
+            group: FlagGroup::Serve,
+            help: "Memory per sink for records that wait for a model or a destination",
+        }),
+    },
+    SettingSpec {
+        name: "sinks.keep_files",
+        kind: SettingKind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
+        default: Some("forever"),
+        meaning: "Retention of the Parquet files that sinks write to the object store, by the day in their path.",
+        range: "1d to 36500d, or forever",
+        flag: Some(SettingFlag {
+            name: "--sink-keep-files",
+            value_name: "TIME",
+            group: FlagGroup::Serve,
+            help: "Retention of the Parquet files of sinks",
+        }),
+    },
+    SettingSpec {
+        name: "sinks.keep_dead_letters",
+        kind: SettingKind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
+        default: Some("forever"),
+        meaning: "Retention of the dead letters of sinks. Expired ones can no longer be replayed.",
+        range: "1d to 36500d, or forever",
+        flag: Some(SettingFlag {
+            name: "--sink-keep-dead-letters",
+            value_name: "TIME",
+            group: FlagGroup::Serve,
+            help: "Retention of the dead letters of sinks",
+        }),
+    },
+];
 
 /// Key, kind and meaning.
 pub(in crate::config) const CONNECTION_KEYS: [(&str, SettingKind, &str); 9] = [

@@ -110,7 +110,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::Duration(Span::seconds(5), Span::seconds(86_400)),
         default: Some("1h"),
         meaning: "Age from which the replaced parts of snapshots are deleted. An erasure is complete only after \
-            that. Nodes look for such parts every 10 minutes, or at this interval if it is shorter.",
+            that. Nodes look for such parts and for other old objects every 10 minutes, or at this interval if it \
+            is shorter.",
         range: "5s to 1d",
         flag: Some(SettingFlag {
             name: "--garbage-age",

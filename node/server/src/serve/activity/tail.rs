@@ -7,13 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use featuregrid_actors::decode::RecordDecoder;
+use featuregrid_archive::PastError;
+use featuregrid_archive::reader::{HistoryPiece, ScanLength, open_import_from};
 use featuregrid_base::log::LogEvent;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_files::event_files::SharedSchemas;
-use featuregrid_files::past::{HistoryListing, PastError, open_import};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::time::Timestamp;
 
 use crate::ingest::retrying_consumer::RetryingConsumer;
 use crate::past::{PastReader, PastRecord};
@@ -65,7 +67,8 @@ impl SourceTail {
             into.take(record, decoder, &schemas)
         };
         if lacking > 0
-            && let Some(import) = services.runtime.block_on(open_import(&*services.objects, source))?
+            && let Some(import) =
+                services.runtime.block_on(open_import_from(&*services.objects, source, Timestamp::MAX))?
             && let Some(file) = import.index.files.last()
         {
             let first = file.first_row + file.rows.saturating_sub(lacking);
@@ -92,19 +95,19 @@ impl SourceTail {
         if early.is_empty() {
             return Ok(());
         }
-        let listing = services.runtime.block_on(HistoryListing::read(&*services.objects, None))?;
+        let parent = services.runtime.block_on(services.history_of(&self.plan, source.import_name()))?;
         let reader = PastReader::new(&self.plan, services, is_cancelled);
         for (partition, PartitionTail { unread, decoder }) in early {
             let inherited = unread.start..start(partition).min(unread.end);
-            let files =
-                listing.of_partition(source.import_name(), *partition).map_or(&[][..], |history| &history.files);
-            let first = files.partition_point(|file| file.name.from <= inherited.start).saturating_sub(1);
-            for file in files[first..].iter().take_while(|file| file.name.from < inherited.end) {
+            let history = parent.partition(partition.number());
+            for piece in reader.scan(&history, inherited.clone(), ScanLength::Whole)? {
+                // A sample of recent records shows those that are still stored.
+                let HistoryPiece::File(file) = piece? else { continue };
                 let take = &mut |record: &PastRecord<'_>| match inherited.contains(&record.offset) {
                     true => take(record, decoder).map(ControlFlow::Continue),
                     false => Ok(ControlFlow::Continue(())),
                 };
-                reader.read_history(self.source, reader.fetch(file)?, take).map(drop)?;
+                reader.read_history(self.source, *file, take).map(drop)?;
             }
             unread.start = inherited.end;
         }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_archive::PastError;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_erasure::{ImportFileEraser, RewrittenObject};
 use featuregrid_files::event_files::SharedSchemas;
 use featuregrid_files::import::{find_source, put_file};
-use featuregrid_files::past::PastError;
 use featuregrid_object_store::write::overwrite;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::import::{ImportId, ImportIndex};

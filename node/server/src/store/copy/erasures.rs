@@ -5,28 +5,60 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Instant;
 
 use featuregrid_actors::ports::{ListedObject, ObjectKey};
 use featuregrid_files::stored::control_log::read_control_log;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::get;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::erasure::ErasureProgress;
 use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::offsets;
+use featuregrid_protocol::time::Span;
 
 use super::transfer::ObjectTransfer;
 
-/// The progress of the source, unless the target has the same. Objects of the target may then have erased records.
-pub(super) async fn new_progress(
-    transfer: &ObjectTransfer<'_>,
-    listed: &[ListedObject],
-) -> anyhow::Result<Option<Arc<[u8]>>> {
-    let key = ObjectKey::ErasureProgress;
-    if listed.iter().all(|listed| listed.key != key) {
-        return Ok(None);
+/// Covers the precision of a store's times, and the order of writes in a source that is itself a copy.
+const AGE_MARGIN: Span = Span::seconds(300);
+
+/// Tells from a listing of the source which objects an erasure may have rewritten since the target got them.
+pub(super) struct RewriteWindow {
+    /// The progress of the source, unless the target has the same.
+    pub(super) new_progress: Option<Arc<[u8]>>,
+    /// The age of the first erasure that the target may lack, by the source's clock. A rewritten object is younger.
+    erasure_age: Option<Span>,
+    listing_began: Instant,
+}
+
+impl RewriteWindow {
+    /// `plan` must be at least as new as `listed`.
+    pub(super) async fn read(
+        transfer: &ObjectTransfer<'_>,
+        plan: &Plan,
+        listed: &[ListedObject],
+        listing_began: Instant,
+    ) -> anyhow::Result<Self> {
+        let age_of = |key: ObjectKey| listed.iter().find(|listed| listed.key == key).map(|listed| listed.age);
+        let key = ObjectKey::ErasureProgress;
+        let copied = get(&*transfer.target, &key, None).await?.map(|object| object.bytes);
+        let original = get(&*transfer.source, &key, None).await?.map(|object| object.bytes);
+        let new_progress = original.filter(|original| Some(original) != copied.as_ref());
+
+        let copied: ErasureProgress = copied.and_then(|bytes| codec::decode(&bytes).ok()).unwrap_or_default();
+        let lacking = plan.erasures.all().iter().find(|erasure| erasure.index > copied.rewritten);
+        let erasure_age =
+            lacking.filter(|_| new_progress.is_some()).and_then(|erasure| age_of(ObjectKey::Control(erasure.index)));
+        Ok(Self { new_progress, erasure_age, listing_began })
     }
-    let copied = get(&*transfer.target, &key, None).await?.map(|object| object.bytes);
-    let original = get(&*transfer.source, &key, None).await?.map(|object| object.bytes);
-    Ok(original.filter(|original| Some(original) != copied.as_ref()))
+
+    pub(super) fn includes(&self, object: &ListedObject) -> bool {
+        // A copy writes segments before the control log, so their age tells nothing in a restored store.
+        let is_segment = matches!(object.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..));
+        let elapsed = Span(self.listing_began.elapsed().as_micros() as i64);
+        self.erasure_age.is_some_and(|age| is_segment || object.age <= age + elapsed + AGE_MARGIN)
+    }
 }
 
 /// Whether the copied segments may lack records that the copied snapshots have yet to apply to other entities. Segments

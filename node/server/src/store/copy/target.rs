@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{bail, ensure};
-use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_archive::catalog::folders::{DATED, list_undated};
+use featuregrid_object_store::bulk::list_page;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{get, list};
 use featuregrid_object_store::record::get_stored;
@@ -22,17 +24,20 @@ pub(super) struct CopyTarget {
 }
 
 impl CopyTarget {
-    /// Accepts an empty store, or an earlier copy of `source` on which no node has run. Also returns its objects.
+    /// Accepts an empty store, or an earlier copy of `source` on which no node has run. Also returns its undated objects.
     pub(super) async fn open(
         store: Arc<dyn ObjectStore>,
         source: &dyn ObjectStore,
         cluster: Nonce,
-    ) -> anyhow::Result<(Self, BTreeSet<ObjectKey>)> {
+    ) -> anyhow::Result<(Self, Vec<ListedObject>)> {
         let place = store.location();
-        let mut present: BTreeSet<_> = list(&*store, ObjectPrefix::All).await?.into_iter().map(|it| it.key).collect();
-        present.remove(&ObjectKey::CopyRecord);
+        let mut present = list_undated(&*store).await?;
+        present.retain(|listed| listed.key != ObjectKey::CopyRecord);
         let Some(record) = get_stored::<CopyRecord>(&*store, &ObjectKey::CopyRecord).await? else {
-            if let Some(key) = present.first() {
+            for dated in &DATED {
+                present.extend(list_page(&*store, dated, None).await?.objects);
+            }
+            if let Some(key) = present.iter().map(|listed| &listed.key).min() {
                 bail!("{place} has {key} of a cluster, and is no copy that this command has made; {ADVICE}");
             }
             let target = Self { store, record: CopyRecord { cluster, is_complete: false, leases: BTreeSet::new() } };
@@ -42,7 +47,7 @@ impl CopyTarget {
         ensure!(record.cluster == cluster, "{place} is a copy of another cluster; {ADVICE}");
         let target = Self { store, record };
         target.require_unused().await?;
-        if let Some(last) = present.iter().rfind(|key| matches!(key, ObjectKey::Control(_))) {
+        if let Some(last) = present.iter().map(|listed| &listed.key).rfind(|key| matches!(key, ObjectKey::Control(_))) {
             let copied = get(&*target.store, last, None).await?.map(|object| object.bytes);
             let original = get(source, last, None).await?.map(|object| object.bytes);
             ensure!(

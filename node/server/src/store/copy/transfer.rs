@@ -1,24 +1,26 @@
 //! Moves single objects from one store to another, within a bound on memory, and counts them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use featuregrid_actors::ports::ObjectKey;
+use featuregrid_actors::ports::{ListedObject, ObjectKey};
+use featuregrid_base::memory;
 use featuregrid_erasure::is_valid_replacement;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::get;
-use featuregrid_object_store::write::{delete, overwrite};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use featuregrid_object_store::write::overwrite;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::erasures::RewriteWindow;
+
 /// Objects in flight: enough to hide the latency of S3 behind small files.
-pub(super) const OBJECTS_MAX: usize = 16;
+pub(super) const OBJECTS_MAX: usize = 64;
 /// Bytes in flight. A larger object is copied alone.
-const BYTES_MAX: u32 = 256 << 20;
+const BYTES_MAX: usize = 256 << 20;
 /// Long enough for two attempts to write the largest object.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -56,8 +58,8 @@ impl CopyProgress {
 pub(super) struct ObjectTransfer<'p> {
     pub(super) source: Arc<dyn ObjectStore>,
     pub(super) target: Arc<dyn ObjectStore>,
-    /// The objects of the target.
-    present: Mutex<BTreeSet<ObjectKey>>,
+    /// The undated objects of the target, with their sizes.
+    present: Mutex<BTreeMap<ObjectKey, u64>>,
     unrefreshed: Mutex<BTreeSet<ObjectKey>>,
     memory: Semaphore,
     progress: &'p CopyProgress,
@@ -67,40 +69,56 @@ impl<'p> ObjectTransfer<'p> {
     pub(super) fn new(
         source: Arc<dyn ObjectStore>,
         target: Arc<dyn ObjectStore>,
-        present: BTreeSet<ObjectKey>,
+        present: &[ListedObject],
         progress: &'p CopyProgress,
     ) -> Self {
         Self {
             source,
             target,
-            present: Mutex::new(present),
+            present: Mutex::new(present.iter().map(|listed| (listed.key.clone(), listed.bytes)).collect()),
             unrefreshed: Mutex::default(),
-            memory: Semaphore::new(BYTES_MAX as usize),
+            memory: Semaphore::new(bytes_in_flight()),
             progress,
         }
     }
 
     pub(super) fn present(&self) -> BTreeSet<ObjectKey> {
-        self.present.lock().clone()
+        self.present.lock().keys().cloned().collect()
     }
 
-    /// Returns `false` if neither store has the object. A write-once object of the target stays, so that damage in the
-    /// source never spreads to it.
+    /// The size of an undated object in the target.
+    pub(super) fn copied_bytes(&self, key: &ObjectKey) -> Option<u64> {
+        self.present.lock().get(key).copied()
+    }
+
+    /// Returns `false` if the source no longer has the object.
     pub(super) async fn copy(&self, key: &ObjectKey, bytes: u64) -> anyhow::Result<bool> {
-        if key.is_write_once() && self.present.lock().contains(key) {
-            return Ok(true);
-        }
-        let _reserved = self.memory.acquire_many(bytes.min(BYTES_MAX.into()) as u32).await?;
+        let _reserved = self.memory.acquire_many(bytes.min(bytes_in_flight() as u64) as u32).await?;
         let Some(object) = get(&*self.source, key, None).await? else { return Ok(false) };
         self.write(key, object.bytes).await.map(|()| true)
     }
 
-    /// Like [`Self::copy`], for an object that an erasure may have rewritten since the target got it.
-    pub(super) async fn refresh(&self, key: &ObjectKey, bytes: u64) -> anyhow::Result<bool> {
-        if !key.is_erasable() || !key.is_write_once() || !self.present.lock().contains(key) {
-            return self.copy(key, bytes).await;
+    /// Like [`Self::copy`], unless the listings show that the target already has the object. A write-once object is
+    /// replaced only by a valid one, so that damage in the source never spreads to it.
+    pub(super) async fn update(
+        &self,
+        listed: &ListedObject,
+        copied_bytes: Option<u64>,
+        rewrites: &RewriteWindow,
+    ) -> anyhow::Result<bool> {
+        let ListedObject { key, bytes, .. } = listed;
+        match copied_bytes.filter(|_| key.is_write_once()) {
+            None => self.copy(key, *bytes).await,
+            Some(copied) if key.is_erasable() && (copied != *bytes || rewrites.includes(listed)) => {
+                self.refresh(key, *bytes).await
+            }
+            Some(_) => Ok(true),
         }
-        let _reserved = self.memory.acquire_many((2 * bytes).min(BYTES_MAX.into()) as u32).await?;
+    }
+
+    /// Like [`Self::copy`], but writes the object only if it differs from that of the target and passes its own checks.
+    pub(super) async fn refresh(&self, key: &ObjectKey, bytes: u64) -> anyhow::Result<bool> {
+        let _reserved = self.memory.acquire_many((2 * bytes).min(bytes_in_flight() as u64) as u32).await?;
         let Some(object) = get(&*self.source, key, None).await? else { return Ok(false) };
         if get(&*self.target, key, None).await?.is_none_or(|copied| copied.bytes != object.bytes) {
             match is_valid_replacement(key, &object.bytes) {
@@ -115,7 +133,7 @@ impl<'p> ObjectTransfer<'p> {
     pub(super) fn unrefreshed(&self) -> Vec<String> {
         let describe = |key| {
             format!(
-                "{}/{key} differs from its copy, which may have erased records, and one of them is damaged; `featuregrid store verify` tells which",
+                "{}/{key} differs from its copy, which may have erased records, and one of them is damaged; `featuregrid snapshot verify` tells which",
                 self.source.location()
             )
         };
@@ -125,17 +143,17 @@ impl<'p> ObjectTransfer<'p> {
     pub(super) async fn write(&self, key: &ObjectKey, body: Arc<[u8]>) -> anyhow::Result<()> {
         let bytes = body.len() as u64;
         put(&*self.target, key, body).await?;
-        self.present.lock().insert(key.clone());
+        if !matches!(key, ObjectKey::History(_) | ObjectKey::SinkFile(..)) {
+            self.present.lock().insert(key.clone(), bytes);
+        }
         self.progress.objects.fetch_add(1, Ordering::Relaxed);
         self.progress.bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
+}
 
-    /// Deletes objects of the target.
-    pub(super) async fn delete(&self, keys: &BTreeSet<ObjectKey>) -> anyhow::Result<()> {
-        let deletes = keys.iter().map(|key| delete(&*self.target, key));
-        Ok(stream::iter(deletes).buffer_unordered(OBJECTS_MAX).try_collect().await?)
-    }
+fn bytes_in_flight() -> usize {
+    memory::share(8, BYTES_MAX)
 }
 
 pub(super) async fn put(store: &dyn ObjectStore, key: &ObjectKey, body: Arc<[u8]>) -> anyhow::Result<()> {

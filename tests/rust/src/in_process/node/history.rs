@@ -1,6 +1,6 @@
 //! Tests of the event history: it is complete across restarts, accepts the same events as the state, and records gaps
 //! caused by retention.
-use featuregrid_files::past::HistoryReader;
+use featuregrid_archive::HistoryReader;
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_protocol::history::HistoryFileMetadata;
 use featuregrid_server::history::HistorySettings;

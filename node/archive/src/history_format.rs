@@ -7,7 +7,7 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
-use super::checksums;
+use crate::checksums;
 
 /// Limits of a row group: the minimum that a Parquet reader loads, and the maximum buffered here uncompressed.
 const GROUP_ROWS: usize = 1 << 17;

@@ -4,7 +4,7 @@ use featuregrid_base::error::{ClassifiedError, StoreTimeoutError};
 use featuregrid_base::log::LogError;
 use thiserror::Error;
 
-use crate::stored::DamagedObject;
+use featuregrid_files::stored::DamagedObject;
 
 /// Reading changes nothing that is stored.
 #[derive(Debug, Error)]

@@ -1,29 +1,42 @@
-//! A view of a store in which some objects are absent.
+//! A view of a copy as it will be if it passes its verification: without the unused objects, and with `ends/history`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use featuregrid_actors::ports::{GetOutcome, ListOutcome, ObjectKey, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{
+    GetOutcome, ListOutcome, ObjectEtag, ObjectKey, StoreReply, StoreRequest, StoredObject,
+};
 use featuregrid_object_store::bulk::BulkRequests;
 use featuregrid_object_store::object::{BoxFuture, ObjectStore};
 
 #[derive(Debug)]
-pub(super) struct WithoutObjects {
+pub(super) struct FinishedCopy {
     store: Arc<dyn ObjectStore>,
     hidden: BTreeSet<ObjectKey>,
+    coverage: Option<Arc<[u8]>>,
 }
 
-impl WithoutObjects {
-    pub(super) fn hide(store: Arc<dyn ObjectStore>, hidden: BTreeSet<ObjectKey>) -> Arc<dyn ObjectStore> {
-        Arc::new(Self { store, hidden })
+impl FinishedCopy {
+    pub(super) fn preview(
+        store: Arc<dyn ObjectStore>,
+        hidden: BTreeSet<ObjectKey>,
+        coverage: Option<Arc<[u8]>>,
+    ) -> Arc<dyn ObjectStore> {
+        Arc::new(Self { store, hidden, coverage })
     }
 }
 
-impl ObjectStore for WithoutObjects {
+impl ObjectStore for FinishedCopy {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         Box::pin(async move {
             if matches!(&request, StoreRequest::Get { key, .. } if self.hidden.contains(key)) {
                 return StoreReply::Get { id: request.id(), outcome: GetOutcome::Absent };
+            }
+            if let (StoreRequest::Get { key: ObjectKey::HistoryCoverage, .. }, Some(coverage)) =
+                (&request, &self.coverage)
+            {
+                let object = StoredObject { bytes: Arc::clone(coverage), etag: ObjectEtag(String::new()) };
+                return StoreReply::Get { id: request.id(), outcome: GetOutcome::Found(object) };
             }
             let mut reply = self.store.perform(request).await;
             if let StoreReply::List { outcome: ListOutcome::Objects(listed), .. } = &mut reply {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{LogError, PartitionBounds};
 use featuregrid_object_store::object::ObjectStore;
@@ -14,12 +14,16 @@ use featuregrid_object_store::read::{try_get, try_list};
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use featuregrid_protocol::table_log::{SegmentHead, StagedLoad, TableSegment};
+use futures_util::future::{join, join_all};
 use parking_lot::{Condvar, Mutex, RwLock};
 
 /// Far below the age at which segments are deleted, so that a node never waits for a name that is gone.
 const LISTING_INTERVAL: Duration = Duration::from_secs(600);
 const FIRST_LISTING_TIMEOUT: Duration = Duration::from_secs(15);
 const RECENT_SEGMENTS: usize = 2;
+/// How many small segments a reader fetches beyond the one that it needs, and how many offsets they may cover together.
+const PREFETCHED_SEGMENTS_MAX: usize = 16;
+const PREFETCHED_OFFSETS_MAX: Offset = 4096;
 
 /// For each table whose first load has ended, the offset after it.
 pub type FirstLoads = RwLock<BTreeMap<SourceId, Offset>>;
@@ -135,29 +139,18 @@ impl TableLog {
         }
     }
 
-    /// Also returns the segments in their order, each with its age.
-    ///
-    /// # Errors
-    /// As [`Self::refresh`].
-    pub async fn list(&self) -> Result<Vec<(Offset, ListedObject)>, LogError> {
+    async fn list(&self) -> Result<(), LogError> {
         let listed = try_list(&*self.store, self.prefix()).await.ok_or_else(|| self.outage())?;
-        let named = listed.into_iter().filter_map(|it| {
-            if let ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first) = it.key {
-                Some((first, it))
-            } else {
-                None
-            }
-        });
-        let named: Vec<_> = named.collect();
-        if let Some((last, _)) = named.last() {
+        let names: Vec<Offset> = listed.iter().filter_map(|listed| Some(segment_start(&listed.key)?.1)).collect();
+        if let Some(last) = names.last() {
             self.add(self.head(*last).await?.ok_or_else(|| self.outage())?);
             let mut known = self.known.lock();
             known.names = known.names.split_off(last);
-            known.names.extend(named.iter().map(|(first, _)| *first));
+            known.names.extend(&names);
         }
         self.known.lock().listed_at = Some(Instant::now());
         self.listed.notify_all();
-        Ok(named)
+        Ok(())
     }
 
     /// Notes a segment that exists. It must be the last one of a listing, or follow a known one.
@@ -206,10 +199,37 @@ impl TableLog {
         if bytes.is_none() {
             bytes = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?.map(|object| object.bytes);
         }
-        let Some(bytes) = bytes else { return self.list().await.map(|_| None) };
+        let Some(bytes) = bytes else { return self.list().await.map(|()| None) };
         let segment = TableSegment::decode(&bytes).map_err(|error| self.damaged(&key, &error));
         self.known.lock().damage = segment.as_ref().err().map(ClassifiedError::damaged);
         Ok(Some(segment?).filter(|segment| offset < segment.head.end))
+    }
+
+    /// Like [`Self::segment_with`], followed by the next segments as far as they are small. A reader that fetched one
+    /// segment at a time would fall behind a loader that writes five a second for each partition.
+    pub async fn segments_from(&self, offset: Offset) -> Result<Vec<TableSegment>, LogError> {
+        let following = self.known.lock().prefetchable_after(offset);
+        let following = join_all(following.into_iter().map(|first| self.small_segment(first)));
+        let (needed, following) = join(self.segment_with(offset), following).await;
+
+        let mut segments = Vec::from_iter(needed?);
+        for segment in following.into_iter().flatten() {
+            if segments.last().is_some_and(|previous| previous.head.end == segment.head.first) {
+                segments.push(segment);
+            }
+        }
+        Ok(segments)
+    }
+
+    /// `None` if the segment is large or cannot be read. The reader then requests it again when it gets there.
+    async fn small_segment(&self, first: Offset) -> Option<TableSegment> {
+        let recent = self.known.lock().recent.remove(&first);
+        let bytes = match recent {
+            Some(bytes) => bytes,
+            None => try_get(&*self.store, &self.key(first), Some(0..SegmentHead::USUAL_BYTES)).await.ok()??.bytes,
+        };
+        let is_whole = (bytes.len() as u64) < SegmentHead::USUAL_BYTES;
+        if is_whole { TableSegment::decode(&bytes).ok() } else { None }
     }
 
     /// Where the log continues after the lost segment with this offset.
@@ -261,7 +281,24 @@ impl TableLog {
     }
 }
 
+/// The partition and the first offset of a segment; `None` for another kind of object.
+#[must_use]
+pub fn segment_start(key: &ObjectKey) -> Option<(PartitionId, Offset)> {
+    match *key {
+        ObjectKey::Segment(source, first) => Some((PartitionId::of_table(source), first)),
+        ObjectKey::DerivedSegment(partition, first) => Some((partition, first)),
+        _ => None,
+    }
+}
+
 impl KnownSegments {
+    fn prefetchable_after(&self, offset: Offset) -> Vec<Offset> {
+        let starts = self.names.range(offset + 1..).copied();
+        let ends = starts.clone().skip(1).chain([self.last.end]);
+        let near = starts.zip(ends).take_while(|(_, end)| *end <= offset + PREFETCHED_OFFSETS_MAX);
+        near.map(|(first, _)| first).take(PREFETCHED_SEGMENTS_MAX).collect()
+    }
+
     fn bounds(&self) -> Option<PartitionBounds> {
         self.listed_at
             .map(|_| PartitionBounds { earliest: self.names.first().copied().unwrap_or(0), end: self.last.end })

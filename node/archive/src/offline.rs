@@ -11,14 +11,15 @@ use featuregrid_object_store::settings::StoreSettings;
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::history::{FirstBacklog, HistoryCoverage, HistoryFileMetadata};
-use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::Plan;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::listing::record;
-use super::{CheckedHistoryFile, HistoryListing, ListedHistoryFile, PastError, StoredFills};
-use crate::stored::DamagedObject;
-use crate::stored::control_log::read_control_log;
+use crate::catalog::SourceHistory;
+use crate::catalog::records::record;
+use crate::{CheckedHistoryFile, ListedHistoryFile, PastError, StoredFills};
+use featuregrid_files::stored::DamagedObject;
+use featuregrid_files::stored::control_log::read_control_log;
 
 /// A reader of the event history and the imports in one store.
 #[derive(Debug)]
@@ -68,21 +69,36 @@ impl HistoryReader {
         (&self.store, &self.runtime)
     }
 
-    /// Lists the history for reading it, with all that shows a lost file.
-    pub fn listing(&self) -> anyhow::Result<HistoryListing> {
-        let listing = self.runtime.block_on(HistoryListing::read(&*self.store, self.served_plan()?))?;
-        listing.damaged.iter().try_for_each(|damaged| self.tolerate(damaged))?;
-        Ok(listing)
+    /// Opens the history of a source for reading, with all records that show a lost file.
+    pub fn catalog(&self, plan: &Plan, source: &str) -> anyhow::Result<SourceHistory> {
+        let history =
+            self.runtime.block_on(SourceHistory::open_with_parent(&self.store, source, plan, self.served_plan()?))?;
+        history.damaged.iter().try_for_each(|damaged| self.tolerate(damaged))?;
+        Ok(history)
     }
 
     pub fn tolerate(&self, damaged: &DamagedObject) -> Result<(), DamagedObject> {
         if self.allow_gap { Ok(()) } else { Err(damaged.clone()) }
     }
 
-    /// The files of a source, partition by partition in order of offset.
+    /// All files of a source, partition by partition in order of offset. This lists every day.
     pub fn files(&self, source: &str) -> Result<Vec<ListedHistoryFile>, PastError> {
-        let listing = self.runtime.block_on(HistoryListing::read(&*self.store, None))?;
-        Ok(listing.of_source(source).flat_map(|history| history.files.clone()).collect())
+        let history = self.runtime.block_on(SourceHistory::open(&self.store, source, None))?;
+        let mut files = Vec::new();
+        for partition in history.partitions() {
+            files.extend(self.runtime.block_on(partition.files(0..Offset::MAX))?);
+        }
+        Ok(files)
+    }
+
+    /// The newest file of each partition of a source.
+    pub fn last_files(&self, source: &str) -> anyhow::Result<Vec<ListedHistoryFile>> {
+        let history = self.runtime.block_on(SourceHistory::open(&self.store, source, self.served_plan()?))?;
+        let mut files = Vec::new();
+        for partition in history.partitions() {
+            files.extend(self.runtime.block_on(partition.newest_first().next())?);
+        }
+        Ok(files)
     }
 
     pub fn footer(&self, file: &ListedHistoryFile) -> Result<HistoryFileMetadata, PastError> {

@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use bytes::Bytes;
-use featuregrid_actors::ports::ObjectKey;
+use featuregrid_actors::ports::{ListedObject, ObjectKey, StoredObject};
 use featuregrid_actors::training::{EventOrder, TrainingMode};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::get;
@@ -11,11 +11,11 @@ use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use serde::{Deserialize, Serialize};
 
-use super::PastError;
-use crate::event_files::{EventFeed, EventFile, InputPiece, RecordBlock, SharedSchemas};
-use crate::input::{InputFile, TableNotation};
-use crate::past::checksums::{check_file, check_footer};
-use crate::stored::DamagedObject;
+use crate::PastError;
+use crate::checksums::{check_file, check_footer};
+use featuregrid_files::event_files::{EventFeed, EventFile, InputPiece, RecordBlock, SharedSchemas};
+use featuregrid_files::input::{InputFile, TableNotation};
+use featuregrid_files::stored::DamagedObject;
 
 /// Holds the footer of all but very wide files.
 const TAIL_BYTES: u64 = 64 << 10;
@@ -35,13 +35,28 @@ pub struct CheckedHistoryFile {
 }
 
 impl ListedHistoryFile {
-    fn key(&self) -> ObjectKey {
+    /// `None` for another kind of object.
+    pub(crate) fn of(listed: ListedObject) -> Option<Self> {
+        let ObjectKey::History(name) = listed.key else { return None };
+        Some(Self { name, bytes: listed.bytes })
+    }
+
+    #[must_use]
+    pub fn key(&self) -> ObjectKey {
         ObjectKey::History(self.name.clone())
     }
 
     pub async fn fetch(&self, store: &dyn ObjectStore) -> Result<CheckedHistoryFile, PastError> {
-        let key = self.key();
-        let object = get(store, &key, None).await?.ok_or_else(|| gone(store, &key))?;
+        self.check_found(store, get(store, &self.key(), None).await?)
+    }
+
+    /// Like [`Self::fetch`], for a caller that has requested the object.
+    pub fn check_found(
+        &self,
+        store: &dyn ObjectStore,
+        found: Option<StoredObject>,
+    ) -> Result<CheckedHistoryFile, PastError> {
+        let object = found.ok_or_else(|| gone(store, self.key()))?;
         self.check(store, Bytes::from_owner(object.bytes))
     }
 
@@ -75,7 +90,7 @@ impl ListedHistoryFile {
 }
 
 /// The error for a file of the history that does not exist.
-pub(super) fn gone(store: &dyn ObjectStore, object: impl ToString) -> DamagedObject {
+pub(crate) fn gone(store: &dyn ObjectStore, object: impl ToString) -> DamagedObject {
     let remedy = "restore it from a copy of the object store, or add --allow-gap to continue without its events";
     DamagedObject::new(store, object, "is gone".to_owned(), remedy)
 }

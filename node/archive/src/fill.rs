@@ -3,28 +3,24 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RecordDecoder;
-use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{get, try_list};
-use featuregrid_object_store::write::try_delete;
+use featuregrid_object_store::read::get;
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::lookups::{BlockId, BlockPlace, FillIndex, LookupBlock, RecordSequence};
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::SourcePlan;
 use tokio::runtime::Handle;
 
-use super::PastError;
-use crate::import::put_file;
-use crate::stored::DamagedObject;
+use crate::PastError;
+use featuregrid_files::import::put_file;
+use featuregrid_files::stored::DamagedObject;
 
 /// The records of the open blocks, one for each partition, from which all are closed.
 const OPEN_RECORDS_MAX: usize = 1 << 20;
-/// How long the objects of a replaced fill remain, for training sets that still read them.
-const UNUSED_MAX: Duration = Duration::from_secs(86_400);
 
 /// Its methods block.
 pub trait BlockStore: Send + Sync {
@@ -56,7 +52,7 @@ impl StoredFills {
         Self::find(store, source, entry).await?.ok_or_else(gone)
     }
 
-    pub(super) async fn block(store: &dyn ObjectStore, source: &str, id: BlockId) -> Result<LookupBlock, PastError> {
+    pub(crate) async fn block(store: &dyn ObjectStore, source: &str, id: BlockId) -> Result<LookupBlock, PastError> {
         let key = &ObjectKey::LookupBlock(source.to_owned(), id);
         let found = read(store, key, |bytes| LookupBlock::decode(id, bytes)).await?;
         found.ok_or_else(|| damaged(store, key, "is gone".to_owned()))
@@ -177,34 +173,5 @@ impl FilledLookups {
             self.index.blocks.insert(open.place, id);
         }
         Ok(())
-    }
-}
-
-/// Remembers since when each object of a fill has been unused.
-#[derive(Debug, Default)]
-pub struct FillCleaner(BTreeMap<ObjectKey, Instant>);
-
-impl FillCleaner {
-    /// No backfill may be running. What fails is left to the next time.
-    pub async fn delete_unused(&mut self, store: &dyn ObjectStore, plan: &Plan, now: Instant) {
-        if plan.sources.iter().all(|source| source.derived.is_none()) {
-            return;
-        }
-        let mut used = BTreeSet::new();
-        for SourcePlan { name, past, .. } in &plan.sources {
-            let Some(entry) = past.derived.fill.filter(|_| !past.is_pending) else { continue };
-            let Ok(index) = StoredFills::index(store, name, entry).await else { return };
-            used.insert(ObjectKey::FillIndex(name.clone(), entry));
-            used.extend(index.blocks.into_values().map(|id| ObjectKey::LookupBlock(name.clone(), id)));
-        }
-        let Some(listed) = try_list(store, ObjectPrefix::Lookups).await else { return };
-        let earlier = std::mem::take(&mut self.0);
-        for key in listed.into_iter().map(|listed| listed.key).filter(|key| !used.contains(key)) {
-            let since = earlier.get(&key).copied().unwrap_or(now);
-            if now - since >= UNUSED_MAX {
-                try_delete(store, &key).await;
-            }
-            self.0.insert(key, since);
-        }
     }
 }

@@ -1,0 +1,195 @@
+//! Finds the history files of a source. The catalog stores nothing: it lists a day when a caller first needs it.
+//!
+//! A [`SourceHistory`] shows the files that existed when it was opened. It finds the end of each partition before it
+//! lists anything, so days that are listed at different times still fit together.
+//!
+//! `records` reads where partitions begin and end, and `extent` detects gaps with that. `days` caches the listings,
+//! `cursor` walks through them, and `partition` offers the searches. [`folders`] divides the whole store into parts that
+//! fit into memory, and [`starts`] records where partitions begin.
+
+mod cursor;
+mod days;
+mod extent;
+pub mod folders;
+mod partition;
+pub(crate) mod records;
+pub mod starts;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use featuregrid_actors::history::HistoryExtent;
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_files::stored::DamagedObject;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::list;
+use featuregrid_protocol::history::{HistoryCoverage, HistoryFileStart, HistoryLink, HistoryStarts};
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use futures_util::future::try_join_all;
+
+pub use self::cursor::{FileCursor, FooterCursor};
+use self::days::{DayListings, FileRun};
+pub(crate) use self::days::{days_of, list_day};
+pub use self::extent::{MissingRecords, PartitionExtent};
+pub use self::partition::{NewestFiles, PartitionHistory};
+use self::records::{bookmark, chain_end, record};
+
+/// Small objects and footers that are requested at a time. Their latency dominates, and not their size.
+pub const REQUESTS_MAX: usize = 64;
+/// Folders that are listed at a time. A busy day has several pages.
+pub const LISTINGS_MAX: usize = 16;
+
+#[derive(Debug)]
+pub struct SourceHistory {
+    store: Arc<dyn ObjectStore>,
+    name: String,
+    /// By partition number. A partition without events has no files.
+    partitions: BTreeMap<u32, PartitionHistory>,
+    /// The records that were left out. Without them, a lost file may go unnoticed.
+    pub damaged: Vec<DamagedObject>,
+}
+
+/// What the bookmark of a partition leads to. Damage leaves either field unknown.
+#[derive(Clone, Copy, Default)]
+struct MarkedEnd {
+    bookmark: Option<HistoryLink>,
+    end: Option<HistoryFileStart>,
+}
+
+impl SourceHistory {
+    /// `served` is a plan of the cluster that wrote the history, which numbers the bookmarks. A copy of the history may
+    /// lack the control log.
+    pub async fn open(
+        store: &Arc<dyn ObjectStore>,
+        name: &str,
+        served: Option<&Plan>,
+    ) -> Result<Self, StoreTimeoutError> {
+        let mut history =
+            Self { store: Arc::clone(store), name: name.to_owned(), partitions: BTreeMap::new(), damaged: Vec::new() };
+        let id = served.and_then(|plan| plan.source_id(name));
+
+        // An end is raised after its files are written, and a start before its files are deleted. So the ends are read
+        // before the days are listed, and the starts afterwards.
+        let coverage: HistoryCoverage = history.or_default(record(&**store, ObjectKey::HistoryCoverage).await?);
+        let coverage = coverage.sources.get(name);
+        let marked = match id {
+            Some(id) => history.follow_bookmarks(id).await?,
+            None => BTreeMap::new(),
+        };
+        let listings = Arc::new(DayListings::open(store, name).await?);
+        // Without these records, only the file names tell which partitions exist.
+        let has_records = coverage.is_some() && id.is_some();
+        let mut numbers = if has_records { BTreeSet::new() } else { listings.all_partitions().await? };
+        let starts: HistoryStarts = history.or_default(record(&**store, ObjectKey::HistoryStarts).await?);
+
+        numbers.extend(marked.keys());
+        numbers.extend(coverage.into_iter().flat_map(|coverage| coverage.ends.keys()));
+        numbers.extend(starts.sources.get(name).into_iter().flat_map(BTreeMap::keys));
+        for number in numbers {
+            let MarkedEnd { bookmark, end } = marked.get(&number).copied().unwrap_or_default();
+            let extent = HistoryExtent {
+                start: starts.get(name, number),
+                bookmark,
+                end: coverage.map_or(0, |coverage| coverage.end(number)),
+                is_table: served.zip(id).is_some_and(|(plan, id)| plan.is_table(id)),
+                replayed: starts.replayed(name, number),
+            };
+            // A partition without events must not cause a search through all days. A lost bookmark alone must not hide
+            // files, so a second record has to agree.
+            let is_unused = has_records
+                && !marked.contains_key(&number)
+                && extent.start.is_none()
+                && (extent.end == 0 || starts.sources.contains_key(name));
+            let run = (!is_unused).then(|| FileRun::new(Arc::clone(&listings), number, &extent, end));
+            let extent = PartitionExtent::new(name, number, extent);
+            history.partitions.insert(number, PartitionHistory::new(Arc::clone(store), extent, run));
+        }
+        Ok(history)
+    }
+
+    /// Like [`Self::open`]. A derived source that `plan` declares also gets the files of its parent from before its start.
+    pub async fn open_with_parent(
+        store: &Arc<dyn ObjectStore>,
+        name: &str,
+        plan: &Plan,
+        served: Option<&Plan>,
+    ) -> Result<Self, StoreTimeoutError> {
+        let mut history = Self::open(store, name, served).await?;
+        let derived = plan.source_id(name).filter(|id| plan.derived_sources().contains(id));
+        let Some(source) = derived.and_then(|id| plan.source(id)) else { return Ok(history) };
+        let mut starts = source.past.derived.start.clone();
+        starts.retain(|_, start| start.next > 0);
+        if starts.is_empty() {
+            return Ok(history);
+        }
+
+        let parent = Self::open(store, source.import_name(), served).await?;
+        for (number, start) in starts {
+            let mut partition = history.partition(number);
+            partition.inherit(parent.partition(number), start);
+            history.partitions.insert(number, partition);
+        }
+        history.damaged.extend(parent.damaged);
+        Ok(history)
+    }
+
+    /// In order of their numbers.
+    pub fn partitions(&self) -> impl ExactSizeIterator<Item = &PartitionHistory> {
+        self.partitions.values()
+    }
+
+    /// The result is empty if the history has never covered the partition.
+    #[must_use]
+    pub fn partition(&self, number: u32) -> PartitionHistory {
+        self.partitions.get(&number).cloned().unwrap_or_else(|| {
+            let extent = PartitionExtent::new(&self.name, number, HistoryExtent::default());
+            PartitionHistory::new(Arc::clone(&self.store), extent, None)
+        })
+    }
+
+    async fn follow_bookmarks(&mut self, source: SourceId) -> Result<BTreeMap<u32, MarkedEnd>, StoreTimeoutError> {
+        let mut partitions = Vec::new();
+        for listed in list(&*self.store, ObjectPrefix::Bookmarks).await? {
+            if let ObjectKey::Bookmark(partition) = listed.key
+                && partition.source() == source
+            {
+                partitions.push(partition);
+            }
+        }
+
+        let mut ends = BTreeMap::new();
+        for batch in partitions.chunks(REQUESTS_MAX) {
+            let followed = try_join_all(batch.iter().map(|partition| self.follow_bookmark(*partition))).await?;
+            for (partition, end) in batch.iter().zip(followed) {
+                ends.insert(partition.number(), self.or_default(end));
+            }
+        }
+        Ok(ends)
+    }
+
+    async fn follow_bookmark(&self, partition: PartitionId) -> records::RecordRead<MarkedEnd> {
+        Ok(match bookmark(&*self.store, partition).await? {
+            Ok(Some(link)) => {
+                let end = chain_end(&*self.store, &self.name, partition, link).await?;
+                Ok(Some(MarkedEnd { bookmark: Some(link), end }))
+            }
+            Ok(None) => Ok(None),
+            Err(damaged) => Err(damaged),
+        })
+    }
+
+    /// Notes a damaged record, and treats it like an absent one.
+    fn or_default<T: Default>(&mut self, record: Result<Option<T>, DamagedObject>) -> T {
+        match record {
+            Ok(record) => record.unwrap_or_default(),
+            Err(damaged) => {
+                self.damaged.push(damaged);
+                T::default()
+            }
+        }
+    }
+}

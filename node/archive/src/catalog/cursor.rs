@@ -1,0 +1,137 @@
+//! Walks through the files of a partition in either direction, and lists days as it reaches them.
+
+use std::collections::VecDeque;
+
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::history::{HistoryFileMetadata, UtcDay};
+use featuregrid_protocol::ids::Offset;
+use futures_util::future::join_all;
+
+use super::days::RunDay;
+use super::{LISTINGS_MAX, REQUESTS_MAX};
+use crate::{ListedHistoryFile, PastError};
+
+#[derive(Clone, Copy)]
+pub(super) enum WalkOrder {
+    OldestFirst,
+    NewestFirst,
+}
+
+pub struct FileCursor<'a> {
+    order: WalkOrder,
+    /// The remaining files of the current day, and the remaining days, both in that order.
+    files: VecDeque<ListedHistoryFile>,
+    days: VecDeque<RunDay<'a>>,
+    passed_days: usize,
+}
+
+/// How many days a search lists at a time. A long search speeds up, and lists at most a quarter more than it needs.
+fn listing_width(passed_days: usize) -> usize {
+    (passed_days / 4).clamp(1, LISTINGS_MAX)
+}
+
+impl<'a> FileCursor<'a> {
+    /// `days` are oldest first.
+    pub(super) fn new(mut days: Vec<RunDay<'a>>, order: WalkOrder) -> Self {
+        if let WalkOrder::NewestFirst = order {
+            days.reverse();
+        }
+        Self { order, files: VecDeque::new(), days: days.into(), passed_days: 0 }
+    }
+
+    /// Walks forward from the last file that begins at or before `offset`, or else from the oldest file. The search
+    /// goes backward, so all days from there on are listed.
+    pub(super) async fn at_offset(mut days: Vec<RunDay<'a>>, offset: Offset) -> Result<Self, StoreTimeoutError> {
+        let mut first = days.len();
+        while first > 0 {
+            if !days[first - 1].is_listed() {
+                let width = listing_width(days.len() - first);
+                RunDay::list_all(days[first.saturating_sub(width)..first].to_vec()).await?;
+            }
+            first -= 1;
+            if days[first].files().next().is_some_and(|file| file.name.from <= offset) {
+                break;
+            }
+        }
+
+        let mut cursor = Self::new(days.split_off(first), WalkOrder::OldestFirst);
+        cursor.enter_next_day();
+        let begun = cursor.files.partition_point(|file| file.name.from <= offset);
+        cursor.files.drain(..begun.saturating_sub(1));
+        Ok(cursor)
+    }
+
+    pub async fn next(&mut self) -> Result<Option<ListedHistoryFile>, StoreTimeoutError> {
+        loop {
+            let file = self.next_listed();
+            if file.is_some() || self.days.is_empty() {
+                return Ok(file);
+            }
+            let due = self.days.iter().copied().take(listing_width(self.passed_days)).collect();
+            RunDay::list_all(due).await?;
+        }
+    }
+
+    /// The remaining files up to the end of the day `last`, for a forward walk.
+    pub async fn take_through(&mut self, last: UtcDay) -> Result<Vec<ListedHistoryFile>, StoreTimeoutError> {
+        while let Some(next) = self.days.front().copied().filter(|next| next.day <= last) {
+            if !next.is_listed() {
+                let due = self.days.iter().copied().take_while(|due| due.day <= last).take(LISTINGS_MAX).collect();
+                RunDay::list_all(due).await?;
+            }
+            self.enter_next_day();
+        }
+        Ok(std::mem::take(&mut self.files).into())
+    }
+
+    /// The next file, if finding it takes no request.
+    pub(super) fn next_listed(&mut self) -> Option<ListedHistoryFile> {
+        while self.files.is_empty() && self.days.front()?.is_listed() {
+            self.enter_next_day();
+        }
+        self.files.pop_front()
+    }
+
+    fn enter_next_day(&mut self) {
+        let Some(day) = self.days.pop_front() else { return };
+        self.passed_days += 1;
+        match self.order {
+            WalkOrder::OldestFirst => self.files.extend(day.files()),
+            WalkOrder::NewestFirst => self.files.extend(day.files().rev()),
+        }
+        while self.days.front().is_some_and(|next| day.rules_out(*next)) {
+            self.days.pop_front();
+        }
+    }
+}
+
+/// A file with its footer, or with the reason why that cannot be read.
+type FileFooter = (ListedHistoryFile, Result<HistoryFileMetadata, PastError>);
+
+/// Walks backward through the files that begin before an offset, and prefetches the footers of days that are listed.
+pub struct FooterCursor<'a> {
+    store: &'a dyn ObjectStore,
+    files: FileCursor<'a>,
+    end: Offset,
+    fetched: VecDeque<FileFooter>,
+}
+
+impl<'a> FooterCursor<'a> {
+    pub(super) fn new(store: &'a dyn ObjectStore, files: FileCursor<'a>, end: Offset) -> Self {
+        Self { store, files, end, fetched: VecDeque::new() }
+    }
+
+    pub async fn next(&mut self) -> Result<Option<FileFooter>, StoreTimeoutError> {
+        while self.fetched.is_empty() {
+            let Some(first) = self.files.next().await? else { break };
+            let mut batch = vec![first];
+            batch.extend(std::iter::from_fn(|| self.files.next_listed()).take(REQUESTS_MAX - 1));
+            batch.retain(|file| file.name.from < self.end);
+
+            let footers = join_all(batch.iter().map(|file| file.footer(self.store))).await;
+            self.fetched.extend(batch.into_iter().zip(footers));
+        }
+        Ok(self.fetched.pop_front())
+    }
+}

@@ -1,0 +1,165 @@
+//! The listings of the days of one source, each requested at most once and shared by all partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_actors::history::HistoryExtent;
+use featuregrid_actors::ports::ObjectPrefix;
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_object_store::bulk::children;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::list;
+use featuregrid_protocol::history::{HistoryFileName, HistoryFileStart, UtcDay};
+use featuregrid_protocol::ids::Offset;
+use futures_util::future::try_join_all;
+use tokio::sync::OnceCell;
+
+use super::LISTINGS_MAX;
+use crate::ListedHistoryFile;
+
+/// The days on which a source may have history files, oldest first. This takes one request for 1,000 days.
+pub(crate) async fn days_of(store: &dyn ObjectStore, source: &str) -> Result<Vec<UtcDay>, StoreTimeoutError> {
+    Ok(children(store, &ObjectPrefix::history_of(source)).await?.iter().filter_map(ObjectPrefix::day).collect())
+}
+
+/// The files of one day, by partition and offset.
+pub(crate) async fn list_day(
+    store: &dyn ObjectStore,
+    source: &str,
+    day: UtcDay,
+) -> Result<Vec<ListedHistoryFile>, StoreTimeoutError> {
+    Ok(list(store, ObjectPrefix::history_day(source, day))
+        .await?
+        .into_iter()
+        .filter_map(ListedHistoryFile::of)
+        .collect())
+}
+
+/// A file without the parts of its name that repeat. A year of a busy topic has millions of files.
+#[derive(Debug)]
+struct FileEntry {
+    from: Offset,
+    bytes: u64,
+}
+
+/// By partition number.
+type DayFiles = BTreeMap<u32, Vec<FileEntry>>;
+
+#[derive(Debug)]
+pub(super) struct DayListings {
+    store: Arc<dyn ObjectStore>,
+    source: String,
+    days: BTreeMap<UtcDay, OnceCell<DayFiles>>,
+}
+
+impl DayListings {
+    pub(super) async fn open(store: &Arc<dyn ObjectStore>, source: &str) -> Result<Self, StoreTimeoutError> {
+        let days = days_of(&**store, source).await?.into_iter().map(|day| (day, OnceCell::new())).collect();
+        Ok(Self { store: Arc::clone(store), source: source.to_owned(), days })
+    }
+
+    /// Lists all days, and returns the partitions that have files.
+    pub(super) async fn all_partitions(&self) -> Result<BTreeSet<u32>, StoreTimeoutError> {
+        let days: Vec<UtcDay> = self.days.keys().copied().collect();
+        let mut partitions = BTreeSet::new();
+        for batch in days.chunks(LISTINGS_MAX) {
+            for files in try_join_all(batch.iter().map(|day| self.list(*day))).await? {
+                partitions.extend(files.keys());
+            }
+        }
+        Ok(partitions)
+    }
+
+    async fn list(&self, day: UtcDay) -> Result<&DayFiles, StoreTimeoutError> {
+        let request = || async {
+            let mut files = DayFiles::new();
+            for ListedHistoryFile { name, bytes } in list_day(&*self.store, &self.source, day).await? {
+                files.entry(name.partition).or_default().push(FileEntry { from: name.from, bytes });
+            }
+            files.values_mut().for_each(Vec::shrink_to_fit);
+            Ok(files)
+        };
+        self.days[&day].get_or_try_init(request).await
+    }
+}
+
+/// The files of one partition in the folder of one source. A derived partition has a second run in its parent's folder.
+#[derive(Clone, Debug)]
+pub(super) struct FileRun {
+    listings: Arc<DayListings>,
+    partition: u32,
+    /// Only files that begin at these offsets belong to the run.
+    pub(super) offsets: Range<Offset>,
+    first_day: Option<UtcDay>,
+    /// The first file that did not exist when the catalog was opened, if that is known.
+    end: Option<HistoryFileStart>,
+}
+
+impl FileRun {
+    pub(super) fn new(
+        listings: Arc<DayListings>,
+        partition: u32,
+        extent: &HistoryExtent,
+        end: Option<HistoryFileStart>,
+    ) -> Self {
+        Self {
+            listings,
+            partition,
+            offsets: 0..Offset::MAX,
+            // Files before a later start may still exist, or may have been restored.
+            first_day: extent.start.filter(|start| start.from == 0).map(|start| start.day),
+            // A chain that ends before the coverage has lost a file, and may continue after it.
+            end: end.filter(|end| end.from >= extent.end),
+        }
+    }
+
+    pub(super) fn includes(&self, file: HistoryFileStart) -> bool {
+        self.offsets.contains(&file.from) && self.end.is_none_or(|end| file < end)
+    }
+
+    /// The days that may have files of the run, oldest first.
+    pub(super) fn days(&self) -> Vec<RunDay<'_>> {
+        let may_have_files = |day: &UtcDay| Some(*day) >= self.first_day && self.end.is_none_or(|end| *day <= end.day);
+        self.listings.days.keys().copied().filter(may_have_files).map(|day| RunDay { run: self, day }).collect()
+    }
+}
+
+/// The files of a run on one day.
+#[derive(Clone, Copy)]
+pub(super) struct RunDay<'a> {
+    run: &'a FileRun,
+    pub(super) day: UtcDay,
+}
+
+impl<'a> RunDay<'a> {
+    pub(super) async fn list_all(days: Vec<Self>) -> Result<(), StoreTimeoutError> {
+        try_join_all(days.iter().map(|day| day.run.listings.list(day.day))).await.map(drop)
+    }
+
+    pub(super) fn is_listed(self) -> bool {
+        self.run.listings.days[&self.day].initialized()
+    }
+
+    /// Oldest first. The day must be listed.
+    pub(super) fn files(self) -> impl DoubleEndedIterator<Item = ListedHistoryFile> + 'a {
+        let Self { run, day } = self;
+        let own = self.entries().iter().filter(move |entry| run.includes(HistoryFileStart { from: entry.from, day }));
+        own.map(move |&FileEntry { from, bytes }| {
+            let name = HistoryFileName { source: run.listings.source.clone(), day, partition: run.partition, from };
+            ListedHistoryFile { name, bytes }
+        })
+    }
+
+    /// Whether the listing of this day shows that its run has ended before the `other` day.
+    pub(super) fn rules_out(self, other: Self) -> bool {
+        std::ptr::eq(self.run, other.run)
+            && self.day < other.day
+            && self.entries().last().is_some_and(|entry| entry.from >= self.run.offsets.end)
+    }
+
+    fn entries(self) -> &'a [FileEntry] {
+        let Some(files) = self.run.listings.days[&self.day].get() else { unreachable!("the day is listed first") };
+        files.get(&self.run.partition).map_or(&[], Vec::as_slice)
+    }
+}

@@ -1,0 +1,84 @@
+//! Detects the gaps between the history files of one partition, and names the files that are lost.
+
+use featuregrid_actors::history::{HistoryExtent, LostHistoryFile};
+use featuregrid_files::stored::DamagedObject;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::history::{HistoryFileName, HistoryLink};
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::import::ReplayedEvents;
+use featuregrid_protocol::position::LogCursor;
+use featuregrid_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::history_file::gone;
+
+/// Which files a partition must have. It can be sent to a process that reads only some of them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PartitionExtent {
+    source: String,
+    pub number: u32,
+    pub(crate) recorded: HistoryExtent,
+    /// For a derived source: the name of its parent, which has the files before this offset.
+    inherited: Option<(String, Offset)>,
+}
+
+/// Records that the history lacks.
+pub struct MissingRecords {
+    /// None of their events is newer.
+    pub newest_event: Timestamp,
+    /// The offset that follows them.
+    pub end: Offset,
+    /// `None` if the history began after them, or was trimmed.
+    pub lost: Option<DamagedObject>,
+}
+
+impl PartitionExtent {
+    pub(super) fn new(source: &str, number: u32, recorded: HistoryExtent) -> Self {
+        Self { source: source.to_owned(), number, recorded, inherited: None }
+    }
+
+    pub(super) fn inherit(&mut self, parent: Self, start: LogCursor) {
+        self.recorded = self.recorded.after_parent(&parent.recorded, start);
+        self.inherited = Some((parent.source, start.next));
+    }
+
+    /// Where the files end, or ended some time ago; `None` if the history has not begun.
+    #[must_use]
+    pub fn bookmark(&self) -> Option<HistoryLink> {
+        self.recorded.bookmark
+    }
+
+    /// The replayed events among those that `history.keep` has deleted.
+    pub fn trimmed_replays(&self) -> Option<ReplayedEvents> {
+        self.recorded.replayed
+    }
+
+    /// What is missing between the end of a file and the start of the next one. `before` is `None` for the oldest file,
+    /// and `after` for the newest.
+    pub fn missing_between(
+        &self,
+        store: &dyn ObjectStore,
+        before: Option<&HistoryLink>,
+        after: Option<&HistoryLink>,
+    ) -> Option<MissingRecords> {
+        let gap = self.recorded.gap(before, after)?;
+        Some(MissingRecords {
+            newest_event: gap.newest_missing,
+            end: gap.end,
+            lost: gap.lost.map(|file| self.lost(store, file)),
+        })
+    }
+
+    /// The error for an offset that was in the history, and that no file has now. `before` ends the file before it.
+    pub fn lost_at(&self, store: &dyn ObjectStore, before: Option<&HistoryLink>, offset: Offset) -> DamagedObject {
+        let known = self.recorded.file_after(before).filter(|file| file.from <= offset);
+        self.lost(store, known.unwrap_or(LostHistoryFile { from: offset, day: None }))
+    }
+
+    fn lost(&self, store: &dyn ObjectStore, file: LostHistoryFile) -> DamagedObject {
+        let day = file.day.map_or("*".to_owned(), |day| day.to_string());
+        let source =
+            self.inherited.as_ref().filter(|(_, end)| file.from < *end).map_or(&self.source, |(parent, _)| parent);
+        gone(store, format!("history/{}", HistoryFileName::format(source, day, self.number, file.from)))
+    }
+}

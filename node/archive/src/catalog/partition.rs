@@ -1,0 +1,132 @@
+//! Searches the history files of one partition by offset, by day and by event time.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_files::stored::DamagedObject;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileStart, HistoryLink, UtcDay};
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::position::LogCursor;
+use featuregrid_protocol::time::Timestamp;
+
+use super::cursor::WalkOrder;
+use super::days::{FileRun, RunDay};
+use super::{FileCursor, FooterCursor, PartitionExtent};
+use crate::{ListedHistoryFile, PastError};
+
+/// Clones share their listings.
+#[derive(Clone, Debug)]
+pub struct PartitionHistory {
+    pub store: Arc<dyn ObjectStore>,
+    pub extent: PartitionExtent,
+    /// The files of the parent from before the start of a derived partition.
+    inherited: Option<FileRun>,
+    own: Option<FileRun>,
+}
+
+/// The newest files of a partition that follow each other without a gap.
+#[derive(Default)]
+pub struct NewestFiles {
+    /// Oldest first.
+    pub footers: Vec<HistoryFileMetadata>,
+    /// A file before or after them that is needed too.
+    pub damaged: Option<DamagedObject>,
+}
+
+impl PartitionHistory {
+    pub(super) fn new(store: Arc<dyn ObjectStore>, extent: PartitionExtent, own: Option<FileRun>) -> Self {
+        Self { store, extent, inherited: None, own }
+    }
+
+    /// Replaces the files before the `start` of a derived partition by those of the parent, one of which ends there.
+    pub(super) fn inherit(&mut self, parent: Self, start: LogCursor) {
+        if self.extent.recorded.start.is_some_and(|own| own.from > start.next) {
+            return;
+        }
+        self.extent.inherit(parent.extent, start);
+        self.inherited = parent.own;
+        if let Some(inherited) = &mut self.inherited {
+            inherited.offsets.end = start.next;
+        }
+        if let Some(own) = &mut self.own {
+            own.offsets.start = start.next;
+        }
+    }
+
+    /// Whether a file in the source's own folder is from before the catalog was opened.
+    #[must_use]
+    pub fn includes(&self, file: HistoryFileStart) -> bool {
+        self.own.as_ref().is_some_and(|own| own.includes(file))
+    }
+
+    fn days(&self) -> Vec<RunDay<'_>> {
+        self.inherited.iter().chain(&self.own).flat_map(FileRun::days).collect()
+    }
+
+    #[must_use]
+    pub fn newest_first(&self) -> FileCursor<'_> {
+        FileCursor::new(self.days(), WalkOrder::NewestFirst)
+    }
+
+    /// The files that should contain these offsets, oldest first.
+    pub async fn files(
+        &self,
+        offsets: Range<Offset>,
+    ) -> Result<Box<dyn Iterator<Item = ListedHistoryFile> + Send + '_>, StoreTimeoutError> {
+        let days = if offsets.is_empty() { Vec::new() } else { self.days() };
+        let mut cursor = FileCursor::at_offset(days, offsets.start).await?;
+        let files = std::iter::from_fn(move || cursor.next_listed());
+        Ok(Box::new(files.take_while(move |file| file.name.from < offsets.end)))
+    }
+
+    /// Divides the files before the first one of `day` or a later day. Returns a backward walk through the older files,
+    /// and a forward walk through the others.
+    pub async fn split_at(&self, day: UtcDay) -> Result<(FileCursor<'_>, FileCursor<'_>), StoreTimeoutError> {
+        let mut older = self.days();
+        let (inherited, own) = older.split_at(self.inherited.as_ref().map_or(0, |run| run.days().len()));
+
+        // Days ascend only within a run.
+        let mut first = inherited.partition_point(|older| older.day < day);
+        if FileCursor::new(inherited[first..].to_vec(), WalkOrder::OldestFirst).next().await?.is_none() {
+            first = inherited.len() + own.partition_point(|older| older.day < day);
+        }
+
+        let newer = older.split_off(first);
+        Ok((FileCursor::new(older, WalkOrder::NewestFirst), FileCursor::new(newer, WalkOrder::OldestFirst)))
+    }
+
+    /// The files that begin before `end` with their footers, newest first.
+    #[must_use]
+    pub fn footers_before(&self, end: Offset) -> FooterCursor<'_> {
+        FooterCursor::new(&*self.store, self.newest_first(), end)
+    }
+
+    /// Goes back until all earlier events lie before `skip_before`, or else as far as possible.
+    pub async fn newest_files(&self, skip_before: Timestamp) -> Result<NewestFiles, PastError> {
+        let mut newest = NewestFiles::default();
+        let mut older = self.footers_before(Offset::MAX);
+        let mut later: Option<HistoryLink> = None;
+        while later.is_none_or(|later| later.max >= skip_before) {
+            let previous = match older.next().await? {
+                Some((_, Ok(footer))) => Some(footer),
+                Some((_, Err(PastError::Damaged(damaged)))) => {
+                    newest.damaged.get_or_insert(damaged);
+                    break;
+                }
+                Some((_, Err(error))) => return Err(error),
+                None => None,
+            };
+            let missing =
+                self.extent.missing_between(&*self.store, previous.as_ref().map(|footer| &footer.to), later.as_ref());
+            let is_interrupted = missing.is_some() && later.is_some();
+            newest.damaged = newest.damaged.or(missing.and_then(|missing| missing.lost));
+            let Some(footer) = previous.filter(|_| !is_interrupted) else { break };
+            newest.footers.push(footer);
+            later = Some(footer.from);
+        }
+        newest.footers.reverse();
+        Ok(newest)
+    }
+}

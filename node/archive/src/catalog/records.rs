@@ -1,0 +1,47 @@
+//! Reads the small objects that say where the history of a partition begins and ends.
+
+use bytes::Bytes;
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_files::stored::DamagedObject;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::get;
+use featuregrid_protocol::codec::{self, StoredRecord};
+use featuregrid_protocol::history::{HistoryBookmark, HistoryFileStart, HistoryLink};
+use featuregrid_protocol::ids::PartitionId;
+
+use crate::checksums::check_footer;
+
+/// A record, `None` if it does not exist, or its damage.
+pub(crate) type RecordRead<T> = Result<Result<Option<T>, DamagedObject>, StoreTimeoutError>;
+
+pub(crate) async fn record<T: StoredRecord>(store: &dyn ObjectStore, key: ObjectKey) -> RecordRead<T> {
+    let remedy = match key {
+        ObjectKey::HistoryCoverage | ObjectKey::HistoryStarts => "delete it, and the nodes write it again",
+        _ => "restore it from a copy of the object store",
+    };
+    let decoded = get(store, &key, None).await?.map(|object| codec::decode(&object.bytes)).transpose();
+    Ok(decoded.map_err(|error| DamagedObject::new(store, key, format!("cannot be read: {error}"), remedy)))
+}
+
+pub(crate) async fn bookmark(store: &dyn ObjectStore, partition: PartitionId) -> RecordRead<HistoryLink> {
+    let found = record::<HistoryBookmark>(store, ObjectKey::Bookmark(partition)).await?;
+    Ok(found.map(|found| found.map(|bookmark| bookmark.link)))
+}
+
+/// Follows the files that were appended after a bookmark, and returns the place of the first one that does not exist.
+/// Returns `None` if a damaged file hides the end.
+pub(super) async fn chain_end(
+    store: &dyn ObjectStore,
+    source: &str,
+    partition: PartitionId,
+    mut link: HistoryLink,
+) -> Result<Option<HistoryFileStart>, StoreTimeoutError> {
+    while let Some(file) = get(store, &ObjectKey::History(link.file(source, partition)), None).await? {
+        match check_footer(&Bytes::from_owner(file.bytes)) {
+            Ok(footer) if footer.from.start() == link.start() && footer.to.start() > link.start() => link = footer.to,
+            _ => return Ok(None),
+        }
+    }
+    Ok(Some(link.start()))
+}

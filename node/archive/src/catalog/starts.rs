@@ -1,0 +1,47 @@
+//! Records where the event history begins, so that readers can tell a lost first file from a deleted one.
+
+use std::time::Duration;
+
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
+use featuregrid_base::error::{ClassifiedError, StoreTimeoutError};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_object_store::read::try_get;
+use featuregrid_object_store::record::{RecordError, amend};
+use featuregrid_protocol::codec;
+use featuregrid_protocol::history::{HistoryFileName, HistoryStarts};
+
+use super::folders::list_folders;
+use super::{LISTINGS_MAX, days_of};
+use crate::ListedHistoryFile;
+
+/// Enough for a few conflicts with other nodes. The rest is left to the caller's next round.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Makes sure that the start of a partition is recorded before `next` is appended to it. A history from below format
+/// level 4 begins with the oldest file that it has.
+pub async fn record(store: &dyn ObjectStore, next: &HistoryFileName) -> Result<(), ClassifiedError> {
+    let stored = try_get(store, &ObjectKey::HistoryStarts, None).await?;
+    let stored: Option<HistoryStarts> = stored.and_then(|object| codec::decode(&object.bytes).ok());
+    if stored.is_some_and(|starts| starts.get(&next.source, next.partition).is_some()) {
+        return Ok(());
+    }
+    let oldest = oldest_file(store, next).await?;
+    Ok(update(store, |starts| _ = starts.begin_with(&oldest)).await?)
+}
+
+pub(crate) async fn update(store: &dyn ObjectStore, change: impl Fn(&mut HistoryStarts)) -> Result<(), RecordError> {
+    amend(store, &ObjectKey::HistoryStarts, WRITE_TIMEOUT, change).await
+}
+
+async fn oldest_file(store: &dyn ObjectStore, next: &HistoryFileName) -> Result<HistoryFileName, StoreTimeoutError> {
+    let mut days = if next.from == 0 { Vec::new() } else { days_of(store, &next.source).await? };
+    days.retain(|day| *day <= next.day);
+    let folders: Vec<_> =
+        days.into_iter().map(|day| ObjectPrefix::history_partition(&next.source, day, next.partition)).collect();
+    for batch in folders.chunks(LISTINGS_MAX) {
+        if let Some(oldest) = list_folders(store, batch).await?.into_iter().find_map(ListedHistoryFile::of) {
+            return Ok(oldest.name);
+        }
+    }
+    Ok(next.clone())
+}

@@ -1,0 +1,99 @@
+//! Deletes the history files that are older than `history.keep`, one day at a time and oldest first.
+
+use std::collections::BTreeMap;
+
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::history::{HistoryFileName, HistoryFileStart, HistoryStarts, UtcDay};
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::import::ReplayedEvents;
+use featuregrid_protocol::time::Timestamp;
+use futures_util::future::join_all;
+
+use super::{JanitorSweep, SweepError};
+use crate::catalog::{REQUESTS_MAX, SourceHistory, days_of, list_day, starts};
+use crate::{ListedHistoryFile, PastError};
+
+pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
+    let Some(retention) = sweep.settings.history else { return Ok(()) };
+    let plan = &sweep.activations.latest().plan;
+    for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+        // The only record of a row may be of any age (trace T15).
+        if !plan.is_table(id) {
+            trim(sweep, id, &source.name, UtcDay::of(sweep.now - retention)).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: UtcDay) -> Result<(), SweepError> {
+    let store = &**sweep.store;
+    let plan = &sweep.activations.latest().plan;
+    let mut expired_days = days_of(store, source).await?;
+    expired_days.retain(|day| *day < first_day);
+    if expired_days.is_empty() {
+        return Ok(());
+    }
+
+    let new_starts = new_starts(&SourceHistory::open(sweep.store, source, Some(plan)).await?, first_day).await?;
+    for day in expired_days {
+        let mut files = list_day(store, source, day).await?;
+        files.retain(|file| new_starts.get(&file.name.partition).is_some_and(|start| file.name.start() < *start));
+
+        // Readers must learn that the files are given up before they miss them.
+        if sweep.level >= FormatLevel::FOUR && !files.is_empty() {
+            let has_import = plan.imported_until(id) > Timestamp::MIN;
+            let replays = if has_import { replayed_events(store, &files).await? } else { Vec::new() };
+            let raise = |starts: &mut HistoryStarts| {
+                for file in &files {
+                    let HistoryFileStart { from, day } = new_starts[&file.name.partition];
+                    starts.raise_to(&HistoryFileName { from, day, ..file.name.clone() });
+                }
+                for (file, replayed) in &replays {
+                    starts.add_replayed(file, *replayed);
+                }
+            };
+            sweep.require_current()?;
+            starts::update(store, raise).await?;
+        }
+        let keys: Vec<_> = files.iter().map(ListedHistoryFile::key).collect();
+        sweep.delete(&keys).await?;
+    }
+    Ok(())
+}
+
+/// The oldest file that stays in each partition. Files from the bookmark on stay however old they are, because the next
+/// writer needs them to find the end of the chain.
+async fn new_starts(
+    history: &SourceHistory,
+    first_day: UtcDay,
+) -> Result<BTreeMap<u32, HistoryFileStart>, StoreTimeoutError> {
+    let mut starts = BTreeMap::new();
+    for partition in history.partitions() {
+        let Some(bookmark) = partition.extent.bookmark() else { continue };
+        let (_, mut retained) = partition.split_at(first_day).await?;
+        let oldest = retained.next().await?.map_or(bookmark.start(), |file| file.name.start());
+        starts.insert(partition.extent.number, oldest.min(bookmark.start()));
+    }
+    Ok(starts)
+}
+
+/// The events in these files that were replayed after an import, and that the import therefore cannot replace.
+async fn replayed_events(
+    store: &dyn ObjectStore,
+    files: &[ListedHistoryFile],
+) -> Result<Vec<(HistoryFileName, ReplayedEvents)>, PastError> {
+    let mut replays = Vec::new();
+    for batch in files.chunks(REQUESTS_MAX) {
+        let footers = join_all(batch.iter().map(|file| file.footer(store))).await;
+        for (file, footer) in batch.iter().zip(footers) {
+            match footer {
+                Ok(footer) => replays.extend(footer.replayed.map(|replayed| (file.name.clone(), replayed))),
+                Err(PastError::Damaged(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(replays)
+}

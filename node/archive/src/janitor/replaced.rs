@@ -1,0 +1,121 @@
+//! Deletes the imports and the fills that no plan has used for a day. The store's own clock measures that day, by the
+//! age of the control log's decisions.
+
+use std::collections::BTreeSet;
+
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_object_store::read::list;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::import::{ImportId, ImportedPast};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Span;
+
+use super::{JanitorSweep, SweepError};
+use crate::StoredFills;
+
+/// How long an unused object remains, for a command that is still writing it and for training sets that still read it.
+const UNUSED_MAX: Span = Span::seconds(86_400);
+
+pub(super) async fn sweep_imports(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
+    let listed = list(&**sweep.store, ObjectPrefix::Imports).await?;
+    let mut used = imports_of(&sweep.activations.latest().plan);
+    if unused_imports(&listed, &used).is_empty() {
+        return Ok(());
+    }
+    for plan in recent_plans(sweep).await? {
+        used.extend(imports_of(plan));
+    }
+
+    // An erasure cannot read a file without its index, so indexes go last.
+    let is_index = |key: &ObjectKey| matches!(key, ObjectKey::Import(_, _, None));
+    let (indexes, files): (Vec<_>, Vec<_>) = unused_imports(&listed, &used).into_iter().partition(is_index);
+    sweep.delete(&files).await?;
+    sweep.delete(&indexes).await
+}
+
+fn imports_of(plan: &Plan) -> BTreeSet<ImportId> {
+    let sources = plan.sources.iter().chain(plan.backfill().into_iter().flat_map(|backfill| &backfill.target.sources));
+    let intervals = sources.filter_map(|source| source.past.import.as_ref()).flat_map(ImportedPast::intervals);
+    intervals.filter(|interval| interval.rows() > 0).map(|interval| interval.id).collect()
+}
+
+/// An import stays as a whole while one of its objects is young, because a repeated upload skips what is stored.
+fn unused_imports(listed: &[ListedObject], used: &BTreeSet<ImportId>) -> Vec<ObjectKey> {
+    let id = |listed: &ListedObject| if let ObjectKey::Import(_, id, _) = listed.key { Some(id) } else { None };
+    let young: BTreeSet<ImportId> = listed.iter().filter(|listed| listed.age < UNUSED_MAX).filter_map(id).collect();
+    let unused =
+        listed.iter().filter(|listed| id(listed).is_some_and(|id| !used.contains(&id) && !young.contains(&id)));
+    unused.map(|listed| listed.key.clone()).collect()
+}
+
+pub(super) async fn sweep_fills(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
+    let store = &**sweep.store;
+    let served = &sweep.activations.latest().plan;
+    if served.sources.iter().all(|source| source.derived.is_none()) {
+        return Ok(());
+    }
+    let listed = list(store, ObjectPrefix::Lookups).await?;
+    let mut unused: BTreeSet<ObjectKey> =
+        listed.into_iter().filter(|listed| listed.age >= UNUSED_MAX).map(|listed| listed.key).collect();
+    if unused.is_empty() {
+        return Ok(());
+    }
+
+    let in_force = fills_of(served);
+    let recent: BTreeSet<_> = recent_plans(sweep).await?.into_iter().flat_map(fills_of).collect();
+    for (source, entry) in recent {
+        // Without the index of the fill in force, any block might be needed.
+        let index = match in_force.contains(&(source, entry)) {
+            true => StoredFills::index(store, source, entry).await?,
+            false => StoredFills::find(store, source, entry).await?.unwrap_or_default(),
+        };
+        unused.remove(&ObjectKey::FillIndex(source.to_owned(), entry));
+        for block in index.blocks.into_values() {
+            unused.remove(&ObjectKey::LookupBlock(source.to_owned(), block));
+        }
+    }
+    sweep.delete(&Vec::from_iter(unused)).await
+}
+
+/// The name of each derived source, with the entry that began its fill.
+fn fills_of(plan: &Plan) -> Vec<(&str, ControlIndex)> {
+    let served = plan.sources.iter().filter(|source| !source.past.is_pending);
+    served.filter_map(|source| Some((source.name.as_str(), source.past.derived.fill?))).collect()
+}
+
+/// The plans that were in force at some time in the last day, including the current one.
+async fn recent_plans<'a>(sweep: &JanitorSweep<'a>) -> Result<Vec<&'a Plan>, StoreTimeoutError> {
+    let old = last_old_decision(sweep).await?;
+    let first = sweep.activations.iter().map(|activation| activation.index).take_while(|index| *index <= old).last();
+    let recent = sweep.activations.iter().filter(|activation| Some(activation.index) >= first);
+    Ok(recent.map(|activation| &*activation.plan).collect())
+}
+
+/// The last control entry that was decided more than a day ago, or 0. Lists only the end of the control log.
+async fn last_old_decision(sweep: &JanitorSweep<'_>) -> Result<ControlIndex, StoreTimeoutError> {
+    for hundred in (0..=sweep.activations.latest().index.0 / 100).rev() {
+        for listed in list(&**sweep.store, ObjectPrefix::control_near(ControlIndex(hundred * 100))).await?.iter().rev()
+        {
+            if let ObjectKey::Decision(index) = listed.key
+                && listed.age >= UNUSED_MAX
+            {
+                return Ok(index);
+            }
+        }
+    }
+    Ok(ControlIndex(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn import_stays_while_it_is_used_or_one_of_its_files_is_young() {
+        let key = |id, row| ObjectKey::Import("a".to_owned(), ImportId(id), Some(row));
+        let files = [(1, 0, UNUSED_MAX), (2, 0, UNUSED_MAX), (2, 9, UNUSED_MAX - Span::TICK), (3, 0, UNUSED_MAX)];
+        let listed = files.map(|(id, row, age)| ListedObject { key: key(id, row), bytes: 1, age });
+        assert_eq!(unused_imports(&listed, &[ImportId(1)].into()), [key(3, 0)]);
+    }
+}

@@ -1,0 +1,108 @@
+//! The retention rule of every kind of object. A new kind does not compile until it has one.
+
+use featuregrid_actors::ports::ObjectKey;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetentionRule {
+    /// The janitor deletes it.
+    Swept(SweepKind),
+    /// The ownership engine deletes it, because only that knows what manifests refer to (protocol C).
+    ByOwnership,
+    /// There is one for the cluster, or for each range, partition, topic, sink or node name. Time adds none.
+    FixedNumber,
+    /// Past records cannot be interpreted without it, so it stays. Only a change by a user or a repair adds one.
+    Permanent,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SweepKind {
+    /// After `history.keep`.
+    History,
+    /// An hour after they were written, once the history and all snapshots have passed them.
+    Segments,
+    /// A day after they were replaced.
+    Imports,
+    /// A day after they were replaced.
+    Fills,
+    /// After `health.keep`.
+    Health,
+    /// After `sinks.keep_files`.
+    SinkFiles,
+    /// After `sinks.keep_dead_letters`.
+    SinkDeadLetters,
+}
+
+impl RetentionRule {
+    #[must_use]
+    #[deny(clippy::wildcard_enum_match_arm)]
+    pub fn of(key: &ObjectKey) -> Self {
+        match key {
+            ObjectKey::History(_) => Self::Swept(SweepKind::History),
+            ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..) => Self::Swept(SweepKind::Segments),
+            ObjectKey::Import(..) => Self::Swept(SweepKind::Imports),
+            ObjectKey::LookupBlock(..) | ObjectKey::FillIndex(..) => Self::Swept(SweepKind::Fills),
+            ObjectKey::Health(..) => Self::Swept(SweepKind::Health),
+            ObjectKey::SinkFile(..) => Self::Swept(SweepKind::SinkFiles),
+            ObjectKey::SinkDeadLetters(..) => Self::Swept(SweepKind::SinkDeadLetters),
+            ObjectKey::Part(..) | ObjectKey::Lease(_) => Self::ByOwnership,
+            ObjectKey::Control(_)
+            | ObjectKey::Decision(_)
+            | ObjectKey::Schema(_)
+            | ObjectKey::TopicSchema(..)
+            | ObjectKey::SchemaUse(..) => Self::Permanent,
+            ObjectKey::StartOffset(_)
+            | ObjectKey::Topic(_)
+            | ObjectKey::LogEnds
+            | ObjectKey::HistoryCoverage
+            | ObjectKey::HistoryStarts
+            | ObjectKey::FirstBacklog
+            | ObjectKey::Manifest(_)
+            | ObjectKey::Bookmark(_)
+            | ObjectKey::SinkPositions(_)
+            | ObjectKey::SinkResend(_)
+            | ObjectKey::NodeName(_)
+            | ObjectKey::HealthReference
+            | ObjectKey::Usage
+            | ObjectKey::ErasureProgress
+            | ObjectKey::NodeErasure(_)
+            | ObjectKey::CopyRecord => Self::FixedNumber,
+        }
+    }
+}
+
+impl SweepKind {
+    pub const ALL: [Self; 7] = [
+        Self::History,
+        Self::Segments,
+        Self::Imports,
+        Self::Fills,
+        Self::Health,
+        Self::SinkFiles,
+        Self::SinkDeadLetters,
+    ];
+
+    /// The label in metrics and logs.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::History => "history",
+            Self::Segments => "segments",
+            Self::Imports => "imports",
+            Self::Fills => "fills",
+            Self::Health => "health",
+            Self::SinkFiles => "sink_files",
+            Self::SinkDeadLetters => "sink_dead_letters",
+        }
+    }
+
+    /// Whether a running backfill may read or reuse objects that would otherwise be due.
+    pub(super) fn waits_for_backfills(self) -> bool {
+        matches!(self, Self::History | Self::Segments | Self::Imports | Self::Fills)
+    }
+
+    /// Whether a retention setting decides what is due.
+    #[must_use]
+    pub fn follows_setting(self) -> bool {
+        matches!(self, Self::History | Self::Health | Self::SinkFiles | Self::SinkDeadLetters)
+    }
+}

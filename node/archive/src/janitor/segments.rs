@@ -1,0 +1,70 @@
+//! Deletes the segments that the event history and all snapshots have passed (PROTOCOLS T R5).
+
+use featuregrid_actors::ports::{ListedObject, ObjectPrefix};
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::limits::GARBAGE_AGE;
+use featuregrid_protocol::time::Span;
+use futures_util::future::join_all;
+
+use super::{JanitorSweep, SweepError};
+use crate::catalog::records::bookmark;
+use crate::segments::segment_start;
+
+/// The logs that are swept at a time. Each has one request under way, which deletes up to 1,000 segments.
+const LOGS_MAX: usize = 4;
+
+pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
+    let plan = &sweep.activations.latest().plan;
+    let durable = (sweep.durable)().ok_or(SweepError::Superseded)?;
+    let mut logs: Vec<PartitionId> = durable.0.keys().copied().collect();
+    logs.retain(|partition| plan.has_segments(partition.source()) && !partition.is_import());
+
+    // A log that fails must not keep the others from being swept.
+    let mut outcome = Ok(());
+    for batch in logs.chunks(LOGS_MAX) {
+        sweep.require_current()?;
+        for swept in join_all(batch.iter().map(|log| sweep_log(sweep, *log, durable.get(*log)))).await {
+            outcome = outcome.and(swept);
+        }
+    }
+    outcome
+}
+
+async fn sweep_log(sweep: &JanitorSweep<'_>, partition: PartitionId, durable: Offset) -> Result<(), SweepError> {
+    let Ok(Some(archived)) = bookmark(&**sweep.store, partition).await? else { return Ok(()) };
+    let plan = &sweep.activations.latest().plan;
+    let folder = match plan.derived(partition.source()) {
+        Some(_) => ObjectPrefix::DerivedSegments(partition),
+        None => ObjectPrefix::Segments(partition.source()),
+    };
+    // A sink that is behind reads the log again, as far as `slack` reaches.
+    let slack = plan.sinks.iter().filter(|sink| sink.source == partition.source()).map(|sink| sink.slack).max();
+    let age = GARBAGE_AGE + slack.unwrap_or_default();
+    sweep.delete_oldest(&folder, |segments| count_unneeded(segments, durable.min(archived.next), age)).await
+}
+
+/// The last segment always stays. The age is that of the next one, which a node may still be looking for.
+fn count_unneeded(segments: &[ListedObject], needed_from: Offset, age: Span) -> usize {
+    let is_unneeded = |pair: &&[ListedObject]| {
+        let ends_in_time = segment_start(&pair[1].key).is_some_and(|(_, end)| end <= needed_from);
+        pair[0].key < pair[1].key && ends_in_time && pair[1].age >= age
+    };
+    segments.windows(2).take_while(is_unneeded).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_actors::ports::ObjectKey;
+    use featuregrid_protocol::ids::SourceId;
+
+    use super::*;
+
+    #[test]
+    fn segment_stays_while_it_is_needed_young_or_the_last() {
+        let segment = |first, age| ListedObject { key: ObjectKey::Segment(SourceId(0), first), bytes: 1, age };
+        let old = [segment(0, GARBAGE_AGE), segment(5, GARBAGE_AGE), segment(9, GARBAGE_AGE)];
+        assert_eq!([4, 5, 8, 9, 99].map(|needed_from| count_unneeded(&old, needed_from, GARBAGE_AGE)), [0, 1, 1, 2, 2]);
+        assert_eq!(count_unneeded(&[segment(0, GARBAGE_AGE), segment(5, Span(1))], 99, GARBAGE_AGE), 0);
+        assert_eq!(count_unneeded(&[segment(9, GARBAGE_AGE), segment(5, GARBAGE_AGE)], 99, GARBAGE_AGE), 0);
+    }
+}

@@ -1,0 +1,104 @@
+//! Reads the history files with some offsets of a partition, and reports each gap between them.
+
+use std::ops::Range;
+
+use featuregrid_files::stored::DamagedObject;
+use featuregrid_protocol::history::HistoryLink;
+use featuregrid_protocol::ids::Offset;
+use tokio::runtime::Handle;
+
+use super::{ReadAhead, take_batch};
+use crate::catalog::PartitionHistory;
+use crate::{CheckedHistoryFile, ListedHistoryFile, PastError};
+
+#[derive(Clone, Copy, Debug)]
+pub enum ScanLength {
+    /// All requested offsets.
+    Whole,
+    /// As many as one batch of requests covers, for a caller that takes turns between partitions.
+    OneBatch,
+}
+
+pub enum HistoryPiece {
+    /// The first and the last file may reach beyond the requested offsets.
+    File(Box<CheckedHistoryFile>),
+    /// No readable file contains the offsets from this one up to the next piece.
+    Gap(Offset, DamagedObject),
+}
+
+impl HistoryPiece {
+    /// For a caller that cannot continue after a gap.
+    pub fn require_file(self) -> Result<CheckedHistoryFile, DamagedObject> {
+        match self {
+            Self::File(file) => Ok(*file),
+            Self::Gap(_, damaged) => Err(damaged),
+        }
+    }
+}
+
+/// A blocking iterator. Every requested offset belongs to a file or to a gap, and only an outage is an error.
+pub struct HistoryScan<'a> {
+    history: &'a PartitionHistory,
+    files: ReadAhead<'a, ListedHistoryFile>,
+    unread: Range<Offset>,
+    previous_end: Option<HistoryLink>,
+    /// The file that follows the gap which was returned last.
+    after_gap: Option<CheckedHistoryFile>,
+}
+
+impl<'a> HistoryScan<'a> {
+    pub fn new(
+        history: &'a PartitionHistory,
+        runtime: &Handle,
+        mut offsets: Range<Offset>,
+        length: ScanLength,
+    ) -> Result<Self, PastError> {
+        let mut files = runtime.block_on(history.files(offsets.clone()))?;
+        if let ScanLength::OneBatch = length {
+            let batch = take_batch(&mut files);
+            offsets.end = files.next().map_or(offsets.end, |later| later.name.from);
+            files = Box::new(batch.into_iter());
+        }
+        let files = ReadAhead::new(&history.store, runtime, files);
+        Ok(Self { history, files, unread: offsets, previous_end: None, after_gap: None })
+    }
+
+    fn next_piece(&mut self) -> Result<HistoryPiece, PastError> {
+        let store = &*self.history.store;
+        let first = self.unread.start;
+        let mut damage = None;
+        let mut file = self.after_gap.take();
+        while file.is_none() {
+            let Some((listed, found)) = self.files.next() else { break };
+            match listed.check_found(store, found?) {
+                // A partition that was quiet at midnight has an empty file.
+                Ok(passed) if passed.footer.to.next <= first => self.previous_end = Some(passed.footer.to),
+                Ok(next) => file = Some(next),
+                Err(PastError::Damaged(damaged)) => damage = damage.or(Some(damaged)),
+                Err(error) => return Err(error),
+            }
+        }
+
+        match file {
+            Some(file) if file.footer.from.next <= first => {
+                self.previous_end = Some(file.footer.to);
+                self.unread.start = file.footer.to.next;
+                Ok(HistoryPiece::File(Box::new(file)))
+            }
+            later => {
+                self.unread.start = later.as_ref().map_or(self.unread.end, |later| later.footer.from.next);
+                self.after_gap = later;
+                let lost = || self.history.extent.lost_at(store, self.previous_end.as_ref(), first);
+                Ok(HistoryPiece::Gap(first, damage.unwrap_or_else(lost)))
+            }
+        }
+    }
+}
+
+impl Iterator for HistoryScan<'_> {
+    type Item = Result<HistoryPiece, PastError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.unread.is_empty() { None } else { Some(self.next_piece()) }
+    }
+}

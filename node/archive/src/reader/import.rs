@@ -1,0 +1,49 @@
+//! Opens the indexes of an import, and describes its files to the reader.
+
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_files::import::StoredImport;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::import::ImportFile;
+use featuregrid_protocol::limits::IMPORT_FILE_BYTES;
+use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::time::Timestamp;
+
+use super::SizedObject;
+use crate::PastError;
+
+/// `None` if the source has no import.
+pub async fn open_import(store: &dyn ObjectStore, source: &SourcePlan) -> Result<Option<StoredImport>, PastError> {
+    let Some(import) = &source.past.import else { return Ok(None) };
+    StoredImport::open(store, source.import_name(), import).await.map(Some).map_err(PastError::of)
+}
+
+/// Like [`open_import`], for a caller that needs no event before `from`. Each daily append has its own index, so of the
+/// intervals before that time only the last one is opened.
+pub async fn open_import_from(
+    store: &dyn ObjectStore,
+    source: &SourcePlan,
+    from: Timestamp,
+) -> Result<Option<StoredImport>, PastError> {
+    let Some(import) = &source.past.import else { return Ok(None) };
+    let mut intervals: Vec<_> = import.intervals().collect();
+    let earlier = intervals.iter().take_while(|interval| interval.rows() == 0 || interval.newest < from).count();
+    let first = intervals[..earlier].iter().rposition(|interval| interval.rows() > 0).unwrap_or(0);
+    let opened = StoredImport::open_intervals(store, source.import_name(), intervals.split_off(first), None).await;
+    opened.map(Some).map_err(PastError::of)
+}
+
+pub struct ListedImportFile<'a> {
+    pub import: &'a StoredImport,
+    pub file: &'a ImportFile,
+}
+
+impl SizedObject for ListedImportFile<'_> {
+    fn key(&self) -> ObjectKey {
+        self.import.key(self.file)
+    }
+
+    /// An index does not record sizes, so this is the size at which the writer ends a file.
+    fn bytes(&self) -> u64 {
+        IMPORT_FILE_BYTES as u64
+    }
+}

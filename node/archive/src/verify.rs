@@ -1,0 +1,169 @@
+//! Checks all stored files of the past that a backfill or a training set may need.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::error::StoreTimeoutError;
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::history::{HistoryCoverage, HistoryLink};
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::import::ImportedPast;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use futures_util::future::join_all;
+use tokio::runtime::Handle;
+
+use crate::catalog::{PartitionHistory, SourceHistory};
+use crate::reader::{ListedImportFile, ReadAhead, open_import};
+use crate::{PastError, StoredFills};
+use featuregrid_files::import::damaged_imports;
+use featuregrid_files::stored::DamagedObject;
+
+/// Blocks of a fill that are fetched at a time. Their index does not record their sizes.
+const BLOCKS_MAX: usize = 8;
+
+/// The files that an earlier verification has passed, and that are not read again.
+#[derive(Debug, Default)]
+pub struct VerifiedFiles {
+    /// The history files before these offsets.
+    pub history: HistoryCoverage,
+    /// Files of imports and blocks of fills.
+    pub objects: BTreeSet<ObjectKey>,
+}
+
+/// Returns the objects that are damaged or gone: files of the event history, the records of its starts and ends, and
+/// the files of imports and fills. `plan` is the latest one of the cluster.
+///
+/// # Errors
+/// The store does not answer.
+pub async fn verify_past(
+    store: &Arc<dyn ObjectStore>,
+    plan: &Plan,
+    verified: &VerifiedFiles,
+) -> Result<Vec<DamagedObject>, StoreTimeoutError> {
+    let mut check = PastCheck { store, found: Vec::new(), checked: verified.objects.clone() };
+    for source in &plan.sources {
+        let history = SourceHistory::open(store, &source.name, Some(plan)).await?;
+        for damaged in &history.damaged {
+            check.report(damaged.clone());
+        }
+        let ends = verified.history.sources.get(&source.name);
+        for partition in history.partitions() {
+            check.history(partition, ends.map_or(0, |ends| ends.end(partition.extent.number))).await?;
+        }
+    }
+    let prepared = plan.backfill().map_or(&[][..], |backfill| &backfill.target.sources);
+    for source in plan.sources.iter().chain(prepared) {
+        if source.derived.is_none() {
+            check.import(source).await?;
+        }
+    }
+    for source in &plan.sources {
+        check.fill(source).await?;
+    }
+    for damaged in damaged_imports(&**store, &check.checked).await? {
+        check.report(damaged);
+    }
+    Ok(check.found)
+}
+
+struct PastCheck<'a> {
+    store: &'a Arc<dyn ObjectStore>,
+    found: Vec<DamagedObject>,
+    /// The objects of imports and fills that need no further check.
+    checked: BTreeSet<ObjectKey>,
+}
+
+impl PastCheck<'_> {
+    /// Checks the files from the offset `from` on, and that they continue the earlier ones.
+    async fn history(&mut self, history: &PartitionHistory, from: Offset) -> Result<(), StoreTimeoutError> {
+        let store = &**self.store;
+        let recorded = history.extent.recorded;
+        let mut listed = history.files(from.saturating_sub(1)..Offset::MAX).await?.peekable();
+        // The last verified file is read again only to describe a gap after it.
+        let last_verified = listed.next_if(|file| file.name.from < from);
+        let is_continued = match listed.peek() {
+            Some(next) => next.name.from == from,
+            None => recorded.end <= from && recorded.bookmark.is_none_or(|bookmark| bookmark.next <= from),
+        };
+        // False after a file that was skipped or is damaged.
+        let mut is_end_known = last_verified.is_none() || !is_continued;
+        let listed = last_verified.filter(|_| !is_continued).into_iter().chain(listed);
+
+        let mut files = ReadAhead::new(self.store, &Handle::current(), listed);
+        let mut before: Option<HistoryLink> = None;
+        while let Some((listed, found)) = files.fetch_next().await {
+            let footer = self.note("history", listed.check_found(store, found?))?.map(|file| file.footer);
+            if is_end_known && let Some(footer) = &footer {
+                self.check_gap(history, before.as_ref(), Some(&footer.from));
+            }
+            before = footer.map(|footer| footer.to);
+            is_end_known = footer.is_some();
+        }
+        if is_end_known {
+            self.check_gap(history, before.as_ref(), None);
+        }
+        Ok(())
+    }
+
+    fn check_gap(&mut self, history: &PartitionHistory, before: Option<&HistoryLink>, after: Option<&HistoryLink>) {
+        let missing = history.extent.missing_between(&**self.store, before, after);
+        self.found.extend(missing.and_then(|missing| missing.lost));
+    }
+
+    async fn import(&mut self, source: &SourcePlan) -> Result<(), StoreTimeoutError> {
+        let store = &**self.store;
+        let folder = format!("import/source={}", source.name);
+        let Some(import) = &self.note(&folder, open_import(store, source).await)?.flatten() else { return Ok(()) };
+        let ids =
+            source.past.import.iter().flat_map(ImportedPast::intervals).filter(|it| it.rows() > 0).map(|it| it.id);
+        self.checked.extend(ids.map(|id| ObjectKey::Import(source.name.clone(), id, None)));
+
+        let mut unchecked = Vec::new();
+        for file in &import.index.files {
+            if self.checked.insert(import.key(file)) {
+                unchecked.push(ListedImportFile { import, file });
+            }
+        }
+        let mut files = ReadAhead::new(self.store, &Handle::current(), unchecked.into_iter());
+        while let Some((listed, found)) = files.fetch_next().await {
+            self.note(&folder, import.check(store, listed.file, found?).map_err(PastError::of))?;
+        }
+        Ok(())
+    }
+
+    async fn fill(&mut self, SourcePlan { name, past, .. }: &SourcePlan) -> Result<(), StoreTimeoutError> {
+        let store = &**self.store;
+        let Some(entry) = past.derived.fill.filter(|_| !past.is_pending) else { return Ok(()) };
+        let index = self.note("lookups", StoredFills::index(store, name, entry).await)?;
+        let mut blocks: Vec<_> = index.unwrap_or_default().blocks.into_values().collect();
+        blocks.retain(|id| !self.checked.contains(&ObjectKey::LookupBlock(name.clone(), *id)));
+        for batch in blocks.chunks(BLOCKS_MAX) {
+            for block in join_all(batch.iter().map(|id| StoredFills::block(store, name, *id))).await {
+                self.note("lookups", block)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` after damage. `folder` stands for an object that the error does not name.
+    fn note<T>(&mut self, folder: &str, result: Result<T, PastError>) -> Result<Option<T>, StoreTimeoutError> {
+        let damaged = match result {
+            Ok(read) => return Ok(Some(read)),
+            Err(PastError::StoreUnavailable(error)) => return Err(error),
+            Err(PastError::Damaged(damaged)) => damaged,
+            Err(other) => {
+                let remedy = "restore it from a copy of the object store";
+                DamagedObject::new(&**self.store, folder, format!("cannot be read: {other}"), remedy)
+            }
+        };
+        self.report(damaged);
+        Ok(None)
+    }
+
+    fn report(&mut self, damaged: DamagedObject) {
+        if self.found.iter().all(|known| known.object != damaged.object) {
+            self.found.push(damaged);
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! Decides which objects a pass must read, and finds the records of the keys in each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use featuregrid_actors::decode::{RawRecord, RecordHeaders};
+use featuregrid_actors::health::{HourProfiles, ReferenceProfiles};
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
+use featuregrid_archive::{ListedHistoryFile, checksums};
+use featuregrid_files::event_files::SharedSchemas;
+use featuregrid_protocol::codec;
+use featuregrid_protocol::erasure::rewritten;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::history::HistoryFileName;
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::import::{ImportId, ImportIndex};
+use featuregrid_protocol::lookups::{RecordPlace, RecordSequence};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::table_log::TableSegment;
+use featuregrid_protocol::time::{Span, Timestamp};
+
+use crate::aggregates::AggregateSearch;
+use crate::fills::SourceFills;
+use crate::history_file;
+use crate::import_file::{self, ImportFileEraser};
+use crate::mentions::MentionSearch;
+use crate::parquet_file::StoredParquet;
+use crate::records::{self, RecordFinder, RemainsByOffset};
+use crate::sink_objects::SinkObjects;
+use crate::store::{ObjectReport, PassStore};
+
+/// This long after its time, every node knows an erasure and applies it to the files that it receives for an import.
+const ERASURE_KNOWN_AFTER: Span = Span::seconds(120);
+
+pub(crate) struct ObjectExaminer<'a> {
+    store: PassStore<'a>,
+    history: &'a ActivationHistory,
+    plan: &'a Arc<Plan>,
+    schemas: &'a SharedSchemas,
+    /// `None` if objects are rewritten.
+    pub(crate) search: Option<&'a AggregateSearch<'a>>,
+    /// The time to which the ages of the current objects refer.
+    pub(crate) listed_at: Timestamp,
+    /// The sources whose records can belong to the keys, or must be read for mentions.
+    concerned: BTreeSet<SourceId>,
+    fills: BTreeMap<SourceId, SourceFills<'a>>,
+    /// By name; `None` for a sink whose objects need not be read.
+    sinks: BTreeMap<String, Option<SinkObjects<'a>>>,
+    /// The index that was read last, which usually describes the next file too.
+    import_index: Option<(ObjectKey, Bytes)>,
+}
+
+/// The result for the records of one object.
+#[derive(Default)]
+struct FoundRecords {
+    replacements: RemainsByOffset,
+    mentions: u64,
+}
+
+impl<'a> ObjectExaminer<'a> {
+    pub(crate) fn new(
+        store: PassStore<'a>,
+        history: &'a ActivationHistory,
+        plan: &'a Arc<Plan>,
+        schemas: &'a SharedSchemas,
+        search: Option<&'a AggregateSearch<'a>>,
+    ) -> Self {
+        let is_concerned =
+            |id: &SourceId| search.is_some() || records::decoder(plan, PartitionId::import(*id)).has_erasures();
+        Self {
+            store,
+            history,
+            plan,
+            schemas,
+            search,
+            listed_at: Timestamp::MAX,
+            concerned: (0..).map(SourceId).take(plan.sources.len()).filter(is_concerned).collect(),
+            fills: BTreeMap::new(),
+            sinks: BTreeMap::new(),
+            import_index: None,
+        }
+    }
+
+    fn mentions(&self) -> Option<&'a MentionSearch> {
+        self.search.map(|search| &search.mentions)
+    }
+
+    /// The history folders of the sources that neither have the keys nor pass their records on to a source with them.
+    pub(crate) fn unconcerned_folders(&self) -> Vec<ObjectPrefix> {
+        let roots: BTreeSet<SourceId> = self.concerned.iter().map(|id| self.plan.root_source(*id)).collect();
+        let sources = (0..).map(SourceId).zip(&self.plan.sources);
+        let unconcerned = sources.filter(|(id, _)| !self.concerned.contains(id) && !roots.contains(id));
+        unconcerned.map(|(_, source)| ObjectPrefix::history_of(&source.name)).collect()
+    }
+
+    /// Whether an object that begins at this offset can have a record of the keys, or must be read for mentions.
+    fn is_concerned(&self, partition: PartitionId, first: Offset) -> bool {
+        self.plan.may_erase(partition, first, Timestamp::MIN) && self.concerned.contains(&partition.source())
+    }
+
+    /// The derived partitions that have no records of their own for an object of their parent, each with its start.
+    fn inheriting(&self, parent: PartitionId, first: Offset) -> BTreeMap<PartitionId, Offset> {
+        let is_child = |id: &&SourceId| self.plan.derived(**id).is_some_and(|it| it.parent == parent.source());
+        let starts = self.fills.keys().filter(is_child).filter_map(|id| {
+            let partition = parent.in_source(*id);
+            let past = &self.history.latest().plan.source(*id)?.past.derived;
+            Some((partition, if parent.is_import() { Offset::MAX } else { past.start_of(partition).next }))
+        });
+        starts.filter(|(partition, start)| first < *start && self.is_concerned(*partition, first)).collect()
+    }
+
+    fn is_needed(&self, partition: PartitionId, first: Offset) -> bool {
+        self.is_concerned(partition, first) || !self.inheriting(partition, first).is_empty()
+    }
+
+    pub(crate) fn note_fill(&mut self, key: &ObjectKey) -> anyhow::Result<()> {
+        let (ObjectKey::FillIndex(name, _) | ObjectKey::LookupBlock(name, _)) = key else { return Ok(()) };
+        let is_concerned =
+            |id: &SourceId| self.fills.contains_key(id) || self.is_concerned(PartitionId::import(*id), 0);
+        let Some(source) = self.plan.source_id(name).filter(is_concerned) else { return Ok(()) };
+        let in_force = self.history.latest().plan.source(source).and_then(|source| source.past.derived.fill);
+        let fills = self.fills.entry(source).or_insert_with(|| SourceFills::new(self.store, name));
+        match *key {
+            ObjectKey::FillIndex(_, entry) => fills.add_index(entry, in_force == Some(entry)),
+            ObjectKey::LookupBlock(_, block) => fills.add_block(block),
+            _ => Ok(()),
+        }
+    }
+
+    fn sink(&mut self, name: &str) -> Option<&SinkObjects<'a>> {
+        let mentions = self.mentions();
+        let new = || SinkObjects::new(self.plan, self.history, name, mentions);
+        self.sinks.entry(name.to_owned()).or_insert_with(new).as_ref()
+    }
+
+    /// Whether [`Self::examine`] needs the content of this object.
+    pub(crate) fn must_read(&mut self, key: &ObjectKey) -> anyhow::Result<bool> {
+        Ok(match key {
+            ObjectKey::History(name) => {
+                self.partition_of(name)?.is_some_and(|partition| self.is_needed(partition, name.from))
+            }
+            ObjectKey::Import(name, _, Some(first)) => {
+                self.source(name)?.is_some_and(|source| self.is_needed(PartitionId::import(source), *first))
+            }
+            ObjectKey::Segment(source, first) => self.is_concerned(PartitionId::of_table(*source), *first),
+            ObjectKey::DerivedSegment(partition, first) => self.is_concerned(*partition, *first),
+            ObjectKey::SinkFile(name, path) => path.ends_with(".parquet") && self.sink(name).is_some(),
+            ObjectKey::SinkDeadLetters(name, _) => self.sink(name).is_some(),
+            ObjectKey::LookupBlock(..) | ObjectKey::Health(..) | ObjectKey::HealthReference => self.search.is_some(),
+            _ => false,
+        })
+    }
+
+    /// Erases the entries of fills at once. The caller stores the replacement of the object itself.
+    pub(crate) fn examine(&mut self, object: &ListedObject, content: Bytes) -> anyhow::Result<ObjectReport> {
+        match (&object.key, self.search) {
+            (ObjectKey::History(name), _) => self.history_file(name, content),
+            (ObjectKey::Import(source, id, Some(first)), _) => self.import_file(object, source, *id, *first, &content),
+            (ObjectKey::Segment(source, first), _) => self.segment(PartitionId::of_table(*source), *first, &content),
+            (ObjectKey::DerivedSegment(partition, first), _) => self.segment(*partition, *first, &content),
+            (ObjectKey::SinkFile(name, _), _) if let Some(sink) = self.sink(name) => sink.file(content),
+            (ObjectKey::SinkDeadLetters(name, _), _) if let Some(sink) = self.sink(name) => sink.dead_letters(&content),
+            (ObjectKey::LookupBlock(name, id), Some(search)) => {
+                let fills = self.plan.source_id(name).and_then(|source| self.fills.get_mut(&source));
+                fills.context("the definitions lack its source")?.search(*id, &content, &search.mentions)
+            }
+            (ObjectKey::Health(..), Some(search)) => search.profiles::<HourProfiles>(&content),
+            (ObjectKey::HealthReference, Some(search)) => search.profiles::<ReferenceProfiles>(&content),
+            _ => Ok(ObjectReport::default()),
+        }
+    }
+
+    /// A part of a snapshot is only searched. It is read block by block, because it may not fit into memory.
+    pub(crate) fn search_part(&self, part: &ListedObject) -> anyhow::Result<ObjectReport> {
+        self.search.map_or(Ok(ObjectReport::default()), |search| search.part(self.store, self.schemas, part))
+    }
+
+    fn partition_of(&self, file: &HistoryFileName) -> anyhow::Result<Option<PartitionId>> {
+        Ok(self.source(&file.source)?.and_then(|source| PartitionId::of(source, file.partition)))
+    }
+
+    /// `None` for one that was added after the erasure, and so has never stored its records.
+    fn source(&self, name: &str) -> anyhow::Result<Option<SourceId>> {
+        self.history.latest().plan.source_id(name).context("the definitions lack its source")?;
+        Ok(self.plan.source_id(name))
+    }
+
+    fn plan_at(&self, partition: PartitionId, offset: Offset) -> Arc<Plan> {
+        Arc::new(self.plan.as_under(self.history.plan_at(partition, offset)))
+    }
+
+    /// `read` passes the records to a finder: first for each derived source that inherits them, and then for their own.
+    /// The entries of fills are erased before the records, without which a search could not attribute them.
+    fn find(
+        &mut self,
+        plan: &Arc<Plan>,
+        partition: PartitionId,
+        import: Option<ImportId>,
+        first: Offset,
+        read: impl Fn(&mut RecordFinder<'_, '_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<FoundRecords> {
+        let inheriting = self.inheriting(partition, first).into_iter().map(|(derived, start)| (derived, Some(start)));
+        let mut found = FoundRecords::default();
+        for (partition, inherited_until) in inheriting.chain([(partition, None)]) {
+            let mut finder = RecordFinder::new(plan, partition, self.schemas);
+            finder.search = self.mentions();
+            finder.fills = self.fills.get_mut(&partition.source());
+            finder.sequence = import.map_or(finder.sequence, RecordSequence::Import);
+            finder.inherited_until = inherited_until;
+            read(&mut finder)?;
+            finder.fills.filter(|_| finder.search.is_none()).map_or(Ok(()), SourceFills::erase_found)?;
+            found = FoundRecords { replacements: finder.found, mentions: finder.mentions };
+        }
+        Ok(found)
+    }
+
+    fn report(
+        &self,
+        FoundRecords { replacements, mentions }: FoundRecords,
+        encode: impl FnOnce(RemainsByOffset) -> anyhow::Result<Vec<u8>>,
+    ) -> anyhow::Result<ObjectReport> {
+        let found = replacements.len() as u64;
+        let replacement = (found > 0 && self.search.is_none()).then(|| encode(replacements)).transpose()?;
+        Ok(ObjectReport { found, mentions, replacement })
+    }
+
+    fn history_file(&mut self, name: &HistoryFileName, content: Bytes) -> anyhow::Result<ObjectReport> {
+        let Some(partition) = self.partition_of(name)? else { return Ok(ObjectReport::default()) };
+        let plan = self.plan_at(partition, name.from);
+        let listed = ListedHistoryFile { name: name.clone(), bytes: content.len() as u64 };
+        let file = listed.check(self.store.objects, content)?;
+        let found = self.find(&plan, partition, None, name.from, |finder| {
+            file.clone().for_each_block(&plan, finder.source(), |block| block.read(0..block.row_count(), finder))
+        })?;
+        self.report(found, |new| history_file::rewrite(file.content, &new))
+    }
+
+    fn segment(&mut self, partition: PartitionId, first: Offset, content: &[u8]) -> anyhow::Result<ObjectReport> {
+        let mut segment = TableSegment::decode(content)?;
+        let mut all = FoundRecords::default();
+        let mut from = first;
+        while from < segment.head.end {
+            let until = self.history.next_switch(partition, from).map_or(Offset::MAX, |(at, _)| at);
+            let found = self.find(&self.plan_at(partition, from), partition, None, from, |finder| {
+                let mut records = segment.records_from(from).take_while(|(place, _)| place.offset < until);
+                records.try_for_each(|(RecordPlace { offset, log_timestamp, admit }, record)| {
+                    finder.logged(&RawRecord { offset, log_timestamp, admit, ..record.into() })
+                })
+            })?;
+            all.replacements.extend(found.replacements);
+            all.mentions += found.mentions;
+            from = until;
+        }
+        let feeds_others = self.plan.has_row_key(partition.source()) || self.plan.derived(partition.source()).is_some();
+        self.report(all, |mut new| {
+            if feeds_others {
+                new.values_mut().for_each(|record| record.add_header(RecordHeaders::REWRITTEN, ""));
+            }
+            let records =
+                segment.records_from(0).map(|(at, old)| new.remove(&at.offset).unwrap_or_else(|| old.clone()));
+            segment.records = records.collect();
+            Ok(segment.encode(FormatLevel::FOUR)?)
+        })
+    }
+
+    fn import_file(
+        &mut self,
+        object: &ListedObject,
+        name: &str,
+        id: ImportId,
+        first: Offset,
+        content: &[u8],
+    ) -> anyhow::Result<ObjectReport> {
+        let Some(source) = self.source(name)? else {
+            return Ok(ObjectReport::default());
+        };
+        let then = plan_of_import(self.history, source, id);
+        let index_key = ObjectKey::Import(name.to_owned(), id, None);
+        if self.import_index.as_ref().is_none_or(|(key, _)| *key != index_key) {
+            self.import_index = self.store.get(&index_key, None)?.map(|index| (index_key.clone(), index));
+        }
+        let Some((_, index)) = &self.import_index else { return self.without_index(object, then.is_some()) };
+        let index: ImportIndex = codec::decode(index).map_err(|error| self.store.damaged(&index_key, error))?;
+        let listed = index.files.iter().find(|file| file.first_row == first).context("its index lacks it")?;
+        let plan = &Arc::new(self.plan.as_under(then.unwrap_or(self.plan)));
+        let eraser = ImportFileEraser { plan, source, tables: &index.tables, schemas: self.schemas };
+        ensure!(rewritten::has_checksum(content, listed.checksum), "its checksum is wrong");
+        let own = eraser.open(first, content)?;
+        let mut found =
+            self.find(plan, PartitionId::import(source), Some(id), first, |finder| match finder.source() {
+                derived if derived != source => ImportFileEraser { source: derived, ..eraser }
+                    .open(first, content)?
+                    .read(0..own.row_count(), finder),
+                _ => own.read(0..own.row_count(), finder),
+            })?;
+        // A row of a table also has the cells that no field reads.
+        if let Some(search) = self.mentions() {
+            let others = (0..own.row_count()).filter(|row| !found.replacements.contains_key(&(first + *row as Offset)));
+            found.mentions +=
+                others.filter(|row| own.cells(*row).into_iter().any(|it| search.is_in_cell(it))).count() as u64;
+        }
+        self.report(found, |new| import_file::encode(content, &own, &new))
+    }
+
+    /// Only the index has the names of the columns. An upload that has not ended can be repeated, so its files go.
+    fn without_index(&self, object: &ListedObject, was_in_force: bool) -> anyhow::Result<ObjectReport> {
+        if was_in_force || self.search.is_some() {
+            return self.store.update(&object.key, |_| bail!("the index of its import is gone, or is not written yet"));
+        }
+        let written = self.listed_at - object.age;
+        if self.plan.erasures.all().last().is_some_and(|last| written < last.request.time + ERASURE_KNOWN_AFTER) {
+            self.store.delete(&object.key)?;
+        }
+        Ok(ObjectReport::default())
+    }
+}
+
+/// The first definitions that have read an import.
+fn plan_of_import(history: &ActivationHistory, source: SourceId, id: ImportId) -> Option<&Plan> {
+    let mut plans =
+        history.iter().flat_map(|it| [&*it.plan].into_iter().chain(it.plan.backfill().map(|it| &it.target)));
+    plans.find(|plan| {
+        let import = plan.source(source).and_then(|source| source.past.import.as_ref());
+        import.is_some_and(|import| import.intervals().any(|interval| interval.id == id))
+    })
+}
+
+/// Whether a write-once object that has changed can be the work of a pass, and not of damage.
+#[must_use]
+pub fn is_valid_replacement(key: &ObjectKey, content: &Arc<[u8]>) -> bool {
+    let content = Bytes::from_owner(Arc::clone(content));
+    match key {
+        ObjectKey::History(name) => checksums::check_file(&content).is_ok_and(|it| it.from.start() == name.start()),
+        ObjectKey::Import(..) | ObjectKey::LookupBlock(..) => rewritten::unseal(&content).is_some(),
+        ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first) => {
+            TableSegment::decode(&content).is_ok_and(|it| it.head.first == *first)
+        }
+        ObjectKey::SinkFile(..) => {
+            StoredParquet::open(content).and_then(|file| file.batches()?.try_for_each(|it| it.map(drop))).is_ok()
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,84 @@
+//! Schedules the sweeps of [`featuregrid_archive::janitor`] on the owner of the first range.
+//!
+//! Each sweep has its own schedule, so that years of expired history do not delay the deletion of segments. A round
+//! that is due stays due until it has run, whatever control entries and backfills come in between.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_archive::janitor::{JanitorSweep, RetentionSettings, SweepError, SweepKind};
+use featuregrid_base::clock;
+use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
+use featuregrid_protocol::time::Span;
+use futures_util::future::join_all;
+
+use crate::services::NodeServices;
+
+/// How often a round that is due checks whether it may run. The check makes no request.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A changed retention setting takes effect soon after the start. The pause then doubles up to the usual interval.
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
+
+pub(crate) struct JanitorTask {
+    pub(crate) services: Arc<NodeServices>,
+    pub(crate) settings: RetentionSettings,
+    pub(crate) interval: Span,
+}
+
+impl JanitorTask {
+    pub(crate) fn start(self) -> TaskHandle {
+        // The counters exist from the start, so that a scrape sees their first increase.
+        for kind in SweepKind::ALL {
+            self.services.metrics.janitor.of(kind.name());
+        }
+        tasks::spawn(TaskKind::Janitor, Arc::new(self), |janitor| async move {
+            join_all(SweepKind::ALL.map(|kind| janitor.repeat(kind))).await;
+        })
+    }
+
+    async fn repeat(&self, kind: SweepKind) {
+        let interval = Duration::from_micros(self.interval.0.unsigned_abs());
+        let meters = self.services.metrics.janitor.of(kind.name());
+        let mut pause = if kind.follows_setting() { FIRST_PAUSE } else { interval };
+        loop {
+            tokio::time::sleep(pause).await;
+            pause = interval.min(2 * pause);
+            loop {
+                match self.sweep(kind, &|objects| _ = meters.deleted.inc_by(objects as u64)).await {
+                    Ok(()) => meters.completed.inc(),
+                    Err(SweepError::Failed(error)) => {
+                        tracing::warn!(kind = kind.name(), %error, "cannot delete old objects; trying again later");
+                        meters.failed.inc()
+                    }
+                    Err(SweepError::Superseded) => {
+                        clock::next_tick(CHECK_INTERVAL).await;
+                        continue;
+                    }
+                };
+                break;
+            }
+        }
+    }
+
+    async fn sweep(&self, kind: SweepKind, on_deleted: &(dyn Fn(usize) + Sync)) -> Result<(), SweepError> {
+        let services = &*self.services;
+        let activations = services.plans.history();
+        let is_current =
+            || services.is_coordinator() && services.plans.history().latest().index == activations.latest().index;
+        if !is_current() {
+            return Err(SweepError::Superseded);
+        }
+        let sweep = JanitorSweep {
+            kind,
+            store: &services.objects,
+            settings: self.settings,
+            now: clock::wall(),
+            level: services.plans.format_level(),
+            activations: &activations,
+            durable: &|| services.durable(),
+            is_current: &is_current,
+            on_deleted,
+        };
+        sweep.run().await
+    }
+}

@@ -1,0 +1,110 @@
+//! Copies history files and sink files a few days at a time, because their names may not fit into memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use featuregrid_actors::ports::{ListedObject, ObjectKey};
+use featuregrid_archive::catalog::folders::{DATED, day_folders, list_folders};
+use featuregrid_archive::catalog::{LISTINGS_MAX, SourceHistory};
+use featuregrid_protocol::history::{HistoryCoverage, HistoryFileName, HistoryFileStart, HistoryStarts};
+use featuregrid_protocol::plan::Plan;
+use futures_util::future::try_join;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::erasures::RewriteWindow;
+use super::transfer::{OBJECTS_MAX, ObjectTransfer};
+
+/// The dated files of one round.
+pub(super) struct DatedFiles {
+    /// By source. These catalogs end where the history ended when the round had read its other objects.
+    histories: BTreeMap<String, SourceHistory>,
+    /// The oldest history file that the source has, by source and partition.
+    oldest: BTreeMap<(String, u32), HistoryFileStart>,
+    /// The number of files that belong to the copy.
+    pub(super) count: u64,
+    /// The files of the target that do not belong to the copy.
+    pub(super) unused: Vec<ObjectKey>,
+}
+
+impl DatedFiles {
+    /// Fixes the ends of the history. Files that are written later may depend on control entries that the round lacks.
+    pub(super) async fn open(transfer: &ObjectTransfer<'_>, plan: &Plan) -> anyhow::Result<Self> {
+        let mut histories = BTreeMap::new();
+        for source in &plan.sources {
+            histories
+                .insert(source.name.clone(), SourceHistory::open(&transfer.source, &source.name, Some(plan)).await?);
+        }
+        Ok(Self { histories, oldest: BTreeMap::new(), count: 0, unused: Vec::new() })
+    }
+
+    /// Returns `false` if a history file was deleted meanwhile. The copy would have a gap after its predecessors.
+    pub(super) async fn copy(
+        &mut self,
+        transfer: &ObjectTransfer<'_>,
+        rewrites: &RewriteWindow,
+        verified: &HistoryCoverage,
+    ) -> anyhow::Result<bool> {
+        let mut folders = BTreeSet::new();
+        for store in [&transfer.source, &transfer.target] {
+            for dated in &DATED {
+                folders.extend(day_folders(&**store, dated).await?);
+            }
+        }
+
+        for folders in Vec::from_iter(folders).chunks(LISTINGS_MAX) {
+            let (mut originals, copies) =
+                try_join(list_folders(&*transfer.source, folders), list_folders(&*transfer.target, folders)).await?;
+            originals.retain(|listed| self.includes(&listed.key));
+            let mut copies: BTreeMap<ObjectKey, u64> =
+                copies.into_iter().map(|listed| (listed.key, listed.bytes)).collect();
+
+            let update = async |listed: &ListedObject| match (&listed.key, copies.get(&listed.key)) {
+                // The verification skips this file, so it is checked on its way.
+                (ObjectKey::History(name), None) if is_verified(name, verified) => {
+                    transfer.refresh(&listed.key, listed.bytes).await
+                }
+                (_, copied_bytes) => transfer.update(listed, copied_bytes.copied(), rewrites).await,
+            };
+            let updates = stream::iter(&originals).map(|listed| Box::pin(update(listed)));
+            let found: Vec<bool> = updates.buffered(OBJECTS_MAX).try_collect().await?;
+
+            for (listed, was_found) in originals.into_iter().zip(found) {
+                match &listed.key {
+                    ObjectKey::History(_) if !was_found => return Ok(false),
+                    _ if !was_found => continue,
+                    ObjectKey::History(name) => {
+                        _ = self.oldest.entry((name.source.clone(), name.partition)).or_insert(name.start())
+                    }
+                    _ => {}
+                }
+                copies.remove(&listed.key);
+                self.count += 1;
+            }
+            self.unused.extend(copies.into_keys());
+        }
+        Ok(true)
+    }
+
+    fn includes(&self, key: &ObjectKey) -> bool {
+        let ObjectKey::History(name) = key else { return true };
+        self.histories.get(&name.source).is_some_and(|history| history.partition(name.partition).includes(name.start()))
+    }
+
+    /// Has a partition verified again if the source lacks one of its files for another reason than `history.keep`. The
+    /// verification then reports the loss, and the file stays in the copy.
+    pub(super) fn distrust_losses(&self, plan: &Plan, starts: &HistoryStarts, verified: &mut HistoryCoverage) {
+        for key in &self.unused {
+            let ObjectKey::History(name) = key else { continue };
+            let oldest = self.oldest.get(&(name.source.clone(), name.partition)).copied();
+            let start = starts.get(&name.source, name.partition).or(oldest);
+            let is_table = plan.source_id(&name.source).is_some_and(|id| plan.is_table(id));
+            let has_expired = !is_table && start.is_some_and(|start| name.start() < start);
+            if !has_expired && let Some(source) = verified.sources.get_mut(&name.source) {
+                source.ends.remove(&name.partition);
+            }
+        }
+    }
+}
+
+fn is_verified(file: &HistoryFileName, verified: &HistoryCoverage) -> bool {
+    verified.sources.get(&file.source).is_some_and(|source| file.from < source.end(file.partition))
+}

@@ -1,0 +1,109 @@
+//! Selects the history files of a partition that can affect a training set, and lists only their days.
+
+use std::collections::VecDeque;
+
+use featuregrid_actors::training::VisibleEnd;
+use featuregrid_archive::catalog::{FileCursor, PartitionHistory};
+use featuregrid_archive::{ListedHistoryFile, PastError};
+use featuregrid_object_store::object::ObjectStore;
+use featuregrid_protocol::history::UtcDay;
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::time::Timestamp;
+
+/// The records of one partition that must be read.
+#[derive(Clone, Copy)]
+pub(super) struct NeededRecords {
+    /// No event before this time counts.
+    pub(super) from: Timestamp,
+    /// Records from this offset on are needed whatever their time is.
+    pub(super) from_offset: Option<Offset>,
+    pub(super) end: Option<VisibleEnd>,
+}
+
+pub(super) struct NeededFiles {
+    /// The last file that is skipped.
+    pub(super) previous: Option<ListedHistoryFile>,
+    /// Oldest first.
+    pub(super) files: VecDeque<ListedHistoryFile>,
+    /// False if later files exist that no query can see.
+    pub(super) reaches_end: bool,
+}
+
+impl NeededFiles {
+    /// An event's time exceeds its log time by at most the allowed skew, so earlier days can be skipped.
+    pub(super) async fn find(
+        history: &PartitionHistory,
+        source: &SourcePlan,
+        needed: NeededRecords,
+    ) -> Result<Self, PastError> {
+        let store = &*history.store;
+        let (mut older, mut newer) = history.split_at(UtcDay::of(needed.from - source.max_skew)).await?;
+        let last_day = UtcDay::of(needed.end.map_or(Timestamp::MAX, |end| end.expected));
+        let files = newer.take_through(last_day).await?.into();
+        let mut found = Self { files, previous: older.next().await?, reaches_end: true };
+
+        if let Some(end) = needed.end {
+            found.extend_to(store, &mut newer, end).await?;
+        }
+        if source.event_id.is_some() {
+            found.extend_for_event_ids(store, &mut older, source).await?;
+        }
+        if let Some(offset) = needed.from_offset {
+            while found.previous.is_some() && found.files.front().is_none_or(|first| first.name.from > offset) {
+                found.add_older(&mut older, 1).await?;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Adds later files in growing steps, until a footer shows that the rest is invisible.
+    async fn extend_to(
+        &mut self,
+        store: &dyn ObjectStore,
+        newer: &mut FileCursor<'_>,
+        end: VisibleEnd,
+    ) -> Result<(), PastError> {
+        let mut added: usize = 0;
+        while let Some(next) = newer.next().await? {
+            if (added + 1).is_power_of_two()
+                && let Some(last) = self.files.back()
+                && end.is_reached_at(&last.footer(store).await?.to)
+            {
+                self.reaches_end = false;
+                break;
+            }
+            self.files.push_back(next);
+            added += 1;
+        }
+        Ok(())
+    }
+
+    /// The ids of skipped events may still matter for deduplication, so reading starts where all earlier ids have expired.
+    async fn extend_for_event_ids(
+        &mut self,
+        store: &dyn ObjectStore,
+        older: &mut FileCursor<'_>,
+        source: &SourcePlan,
+    ) -> Result<(), PastError> {
+        let Some(first) = self.files.front().filter(|_| self.previous.is_some()) else { return Ok(()) };
+        let ids_expired_before = first.footer(store).await?.from.max - source.id_retention();
+        let mut step = 1;
+        loop {
+            self.add_older(older, step).await?;
+            if self.previous.is_none() || self.files[0].footer(store).await?.from.max < ids_expired_before {
+                return Ok(());
+            }
+            step *= 2;
+        }
+    }
+
+    async fn add_older(&mut self, older: &mut FileCursor<'_>, count: usize) -> Result<(), PastError> {
+        for _ in 0..count {
+            let Some(previous) = self.previous.take() else { break };
+            self.files.push_front(previous);
+            self.previous = older.next().await?;
+        }
+        Ok(())
+    }
+}

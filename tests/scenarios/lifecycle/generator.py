@@ -22,6 +22,7 @@ from .actions import (
     AddOrders,
     AddTable,
     Apply,
+    CopyStore,
     Erase,
     EraseDuringBackfill,
     Late,
@@ -31,6 +32,7 @@ from .actions import (
     WriteOrders,
 )
 from .actions.clients import ClientRead
+from .actions.janitor import AgeStore, AwaitJanitor
 
 # Hypothesis begins with the simplest sequence, and leaves a random part of the rules out of each of the others. A seed
 # stands for the most varied one among these.
@@ -136,6 +138,24 @@ class ErasingLookups(WithErasures):
     actions = BESIDE_ERASED_LOOKUPS
 
 
+class WithJanitor(WithErasures):
+    """The sequences with erasures, crashes and backfills, in which the store ages after every other step."""
+
+    @classmethod
+    def of_seed(cls, number):
+        machines = (ErasingEvents, ErasingRows, ErasingOrders, ErasingLookups)
+        return machines[number % len(machines)]
+
+    @staticmethod
+    def completed(steps):
+        aged = []
+        for number, step in enumerate(WithErasures.completed(steps)):
+            aged.append(step)
+            if number % 2:
+                aged.append(AgeStore(snapshot=number % 4 == 1))
+        return [*aged[:-2], AwaitJanitor(), *aged[-2:], CopyStore(), AwaitJanitor(snapshot=False)]
+
+
 def add_rule(machine_class, action, name):
     def take(machine, step):
         if machine.is_possible(step):
@@ -159,7 +179,7 @@ for action in ACTIONS:
         for number in range(weight):
             add_rule(machine_class, action, f"{action.__name__}_{number}")
 
-for machine_class in WithErasures.__subclasses__():
+for machine_class in (ErasingEvents, ErasingRows, ErasingOrders, ErasingLookups):
     erasing = [action for action in ERASURE_ACTIONS for _ in range(action.weight)]
     for number, action in enumerate([*machine_class.actions, *erasing, *BESIDE_ERASURES]):
         add_rule(machine_class, action, f"{action.__name__}_{number}")
@@ -171,7 +191,7 @@ for number, action in enumerate([*CLIENT_ACTIONS, *BESIDE_CLIENTS]):
 def generate(number, length, is_possible, machine=Mixed):
     """The steps of a seed. They begin with events, and leave out what the deployment cannot do."""
     configuration.set_hypothesis_home_dir(tempfile.gettempdir())
-    machine, sequences = machine.of_seed(number), []
+    completed, machine, sequences = machine.completed, machine.of_seed(number), []
     options = settings(
         max_examples=CANDIDATES,
         stateful_step_count=length * 3 // 2,
@@ -183,4 +203,4 @@ def generate(number, length, is_possible, machine=Mixed):
     )
     run_state_machine_as_test(seed(number)(lambda: machine(is_possible, sequences)), settings=options)
     candidates = [[*machine.first_steps, *steps][:length] for steps in sequences]
-    return machine.completed(max(candidates, key=lambda steps: (len(steps), len(set(map(type, steps))))))
+    return completed(max(candidates, key=lambda steps: (len(steps), len(set(map(type, steps))))))

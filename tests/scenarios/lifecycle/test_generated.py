@@ -49,11 +49,11 @@ from .actions import (
     UsageAfterRestart,
     WriteOrders,
 )
-from .generator import Mixed, MostlyTables, WithChanges, WithClients, WithErasures, WithLookups, generate
+from .generator import Mixed, MostlyTables, WithChanges, WithClients, WithErasures, WithJanitor, WithLookups, generate
 from .soak import Ledger, chosen_seeds, run_seeds
 
 STEPS = 25
-SHORT_STEPS = {WithErasures: 15, WithClients: 12}
+SHORT_STEPS = {WithErasures: 15, WithClients: 12, WithJanitor: 10}
 
 
 @pytest.mark.quick
@@ -94,6 +94,12 @@ def test_orders_outlast_each_change(request, form):
     others = [RefusedForOrders(), Restore(), DeleteOrders(keys="345"), Restore(), RemoveOrders(), WriteOrders()]
     outcome = request.getfixturevalue(form).run([OnTime(), *rows, *views, *overlaps, *others], checks_views=False)
     assert not outcome.fault, outcome
+
+
+@pytest.mark.parametrize("form, nodes, seeds", [("one_node", 1, range(1000, 1004)), ("three_nodes", 3, [1002])])
+def test_janitor_deletes_nothing_that_is_needed(request, form, nodes, seeds):
+    counts = run_seeds(request.getfixturevalue(form), seeds, length=10, nodes=nodes, width=4, machine=WithJanitor)
+    assert counts["deleted object in table/"]
 
 
 def test_life_cycles_of_three_nodes(three_nodes):
@@ -149,6 +155,7 @@ def test_a_seed_always_has_the_same_steps_and_few_seeds_have_all_actions():
         pytest.param("one_node", 1, WithLookups, "0..300", 4, id="derived"),
         pytest.param("one_node", 1, WithChanges, "0..300", 4, id="changes"),
         pytest.param("one_node", 1, WithErasures, "0..300", 6, id="erasure"),
+        pytest.param("one_node", 1, WithJanitor, "0..100", 6, id="janitor"),
         pytest.param("one_node", 1, WithClients, "0..100", 4, id="clients"),
         pytest.param("three_nodes", 3, Mixed, "0..10", 2, id="three"),
     ],

@@ -56,6 +56,8 @@ class World:
         self.orders = Orders()
         self.counts = Counter()
         self.replies = []
+        # The objects that the janitor may delete by their age.
+        self.aged_objects = set()
         self.backfill = None
         # While a node is being killed, a command may fail, and the user repeats it when this function has returned.
         self.await_recovery = None

@@ -144,6 +144,11 @@ class SlowS3:
             request = signed("PUT", host, f"/{BUCKET}/{key}", {}, body)
             call(host, "PUT", request.target, body, request.headers)
 
+    def delete(self, key: str) -> None:
+        """Unlike the other direct accesses, this request passes through the proxy."""
+        request = signed("DELETE", self.host, f"/{BUCKET}/{key}", {}, b"")
+        call(self.host, "DELETE", request.target, b"", request.headers)
+
     def backdate(self, prefix: str, seconds: float) -> None:
         """Makes the objects with this prefix look older in listings."""
         if not self.files:

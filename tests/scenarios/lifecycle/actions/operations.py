@@ -116,7 +116,7 @@ class KeepHistory(Action):
         del deployment.settings["--history-keep"]
         kept = iso(deployment.today - DAY)[:10]
 
-        # A node deletes after it has written the history.
+        # The janitor deletes only files that a bookmark has passed.
         def have_expired():
             deployment.write_history()
             return all(day >= kept for day, _, _ in history_files(deployment))
@@ -128,6 +128,8 @@ class KeepHistory(Action):
             first = min((offset for _, of, offset in after if of == partition), default=end)
             if any(of == partition for _, of, _ in before - after):
                 world.model.history_starts[partition] = first
+        # With the setting, the janitor would delete more after the next midnight.
+        world.restart()
         world.counts["history.keep that deletes files"] += before != after
 
 

@@ -1,0 +1,66 @@
+"""Time passes for the object store, so that the janitor deletes everything that it believes to be unneeded."""
+
+import contextlib
+import os
+from collections import Counter
+
+from ..definitions import DAY
+from ..deployment import until
+from ..world import require, said
+from .action import Action, choice
+
+SWEPT = ("table", "derived", "import", "lookups")
+COMPLETED = 'featuregrid_janitor_sweeps_total{{kind="{}",outcome="completed"}}'
+
+
+class AgeStore(Action):
+    """All objects become two days older. The janitor, which runs every five seconds, meets the steps that follow.
+
+    Without `snapshot`, the snapshots still need old segments.
+    """
+
+    snapshot: bool = choice(True, True, False)
+
+    def needs(self):
+        return [("serve", "--sink-keep-files")]
+
+    def prepare(self, world):
+        world.deployment.settings["--garbage-age"] = "5s"
+
+    def run(self, world):
+        deployment = world.deployment
+        world.catch_up()
+        if self.snapshot:
+            deployment.call("WaitDurable")
+        deployment.note("#", "the stored objects become two days older")
+        world.aged_objects |= stored(deployment, SWEPT)
+        for name in stored(deployment, ("control", *SWEPT)):
+            with contextlib.suppress(FileNotFoundError):
+                path = deployment.objects() / name
+                os.utime(path, (path.stat().st_mtime - 2 * DAY,) * 2)
+
+
+class AwaitJanitor(AgeStore):
+    """The janitor completes a round of each sweep, after which the store must still be whole."""
+
+    def run(self, world):
+        deployment = world.deployment
+        super().run(world)
+
+        def rounds():
+            kinds = ("segments", "imports", "fills")
+            return [sum(node.metric(COMPLETED.format(kind)) for node in deployment.nodes) for kind in kinds]
+
+        before = rounds()
+        until("the janitor has run", lambda: all(now > then for now, then in zip(rounds(), before, strict=True)))
+        done = deployment.offline("snapshot", "verify", "--store", deployment.store)
+        require(done.returncode == 0, "janitor: the store is damaged", said(done))
+
+        deleted = world.aged_objects - stored(deployment, SWEPT)
+        world.aged_objects -= deleted
+        world.counts += Counter(f"deleted object in {name.parts[0]}/" for name in deleted)
+
+
+def stored(deployment, folders):
+    root = deployment.objects()
+    return {path.relative_to(root) for folder in folders for path in (root / folder).rglob("*") if path.is_file()}

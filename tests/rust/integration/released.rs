@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::harness::{BackgroundProcess, FinishedCommand, S3Server, TestFolder, free_address};
 
-const RELEASES: [&str; 3] = ["02b0c23", "e8495e68", "51a6da3b"];
+const RELEASES: [&str; 4] = ["02b0c23", "e8495e68", "51a6da3b", "ff822d52"];
 const STORE: &str = "s3://grid/golden";
 /// Records at the end of the recorded log that are in no snapshot.
 const TAIL: u64 = 10;

@@ -9,7 +9,7 @@
 //! - `entities`: what sinks ask besides. `table`: the rows of tables.
 //! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
 //! - `scan`, `mark`, `snapshot`, `install`, `loading`: taking and restoring snapshots. `split`: splitting ranges.
-//! - `bounded`, `eviction`: the memory limit and eviction to disk.
+//! - `bounded`, `eviction`: the memory limit and eviction to disk. `expiry`: freeing expired entities.
 //! - `digest`, `explain`, `inspect`, `hot_keys`, `page_owners`: diagnostics.
 
 mod answers;
@@ -21,6 +21,7 @@ mod hot_keys;
 mod derivation;
 mod digest;
 mod entities;
+mod expiry;
 mod explain;
 mod frame_batch;
 mod frontier;
@@ -52,6 +53,7 @@ pub use assignment::{GroupedRows, ShardAssignment};
 pub use bounded::{BoundedShard, CleanupProgress, EvictionStore, MemoryBound, MemoryEvictionStore, NoEvictionStore};
 pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
 pub use eviction::EvictedRecord;
+pub use expiry::SweepBudget;
 pub use explain::{EntityExplanation, ExplainQuery, FeatureWindows, TileFacts, VersionFacts};
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
@@ -77,6 +79,7 @@ pub use table::{RecordQuery, StoredKey, StoredRow, TableSection};
 
 pub use self::apply::AppliedFrame;
 use self::eviction::EvictionState;
+use self::expiry::SweepCursor;
 use self::frontier::FrontierTable;
 use self::layout::{PlanLayout, ViewBoundsCache};
 use self::range::{PageEntry, RangeState};
@@ -102,6 +105,7 @@ pub struct Shard {
     /// The pages of dropped ranges that are still to be freed.
     dropped: Vec<hashbrown::hash_table::IntoIter<PageEntry>>,
     records: EvictionState,
+    sweep: SweepCursor,
     scratch: ScratchBuffers,
     /// Whether reads may cache merged tiles in their pages.
     is_caching: bool,
@@ -149,6 +153,7 @@ impl Shard {
             slab: PageSlab::default(),
             dropped: Vec::new(),
             records: EvictionState::default(),
+            sweep: SweepCursor::default(),
             scratch: ScratchBuffers::default(),
             is_caching: true,
         }

@@ -26,6 +26,18 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.shrink();
     }
 
+    /// A T at which folding leaves the page empty, unless it gets another row; [`Timestamp::MAX`] if there is none.
+    pub(crate) fn expires_at(&self) -> Timestamp {
+        let Some(table) = &self.shape.table else { return self.shape.expires_at(self.newest()) };
+        let Some(last) = self.versions().last() else { return Timestamp::MIN };
+        match table.ttl {
+            Some(ttl) if table.is_dated => last.time + ttl + self.shape.slack + Span::TICK,
+            // The row was deleted.
+            _ if !table.is_dated && last.words.is_empty() => last.time + self.shape.slack,
+            _ => Timestamp::MAX,
+        }
+    }
+
     /// Whether any level has a tile that is too old for it.
     fn is_due(&self, bounds: &LadderBounds) -> bool {
         let mut first = 0;

@@ -14,7 +14,9 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::shard::{ActorFacts, EntityExplanation, ExplainQuery, FrameShare, RecordQuery, SnapshotScope, StoredRow};
+use crate::shard::{
+    ActorFacts, EntityExplanation, ExplainQuery, FrameShare, RecordQuery, SnapshotScope, StoredRow, SweepBudget,
+};
 use crate::shard::{CleanupProgress, StoredKey, TableSection, ascending};
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
@@ -218,6 +220,11 @@ impl ShardHandle {
     /// [`ShardStopped`].
     pub fn set_limit(&self, bytes: usize) -> Result<(), ShardStopped> {
         self.mailbox.send(ShardMessage::SetLimit(bytes))
+    }
+
+    /// Starts a run of the expiry sweep, which proceeds in slices between other messages.
+    pub fn sweep(&self) -> Result<(), ShardStopped> {
+        self.mailbox.send(ShardMessage::Sweep(SweepBudget::PER_RUN))
     }
 
     /// Takes a snapshot of a range at its offsets when the message is processed.

@@ -17,7 +17,7 @@ use super::meter::{AnswerCharge, AnswerMeter};
 use crate::shard::{
     ActorFacts, AnswerTable, CleanupProgress, EntityExplanation, ExplainQuery, FrameBatch, HotKey, InstallError,
     RecordQuery, RestoreSlice, ResultSelection, RowCounts, ScannedRange, SnapshotScope, StoredKey, StoredRow,
-    TableSection,
+    SweepBudget, TableSection,
 };
 use crate::sinks::{RangeEvaluation, RangeTask, SinkEvaluator};
 
@@ -173,6 +173,8 @@ pub enum ShardMessage {
     Remove(RangeId),
     /// Free the next slice of the pages of removed ranges.
     Free,
+    /// Free the next slice of expired entities.
+    Sweep(SweepBudget),
     /// Split the next range that has fewer bits.
     Split(u8),
     /// Evict entities at this size from now on.

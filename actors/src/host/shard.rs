@@ -197,6 +197,12 @@ impl Actor for ShardActor {
                 }
                 state.enforce_memory_limit()?;
             }
+            ShardMessage::Sweep(budget) => {
+                if let Some(left) = state.shard.sweep(budget)? {
+                    myself.cast(ShardMessage::Sweep(left))?;
+                }
+                state.enforce_memory_limit()?;
+            }
             ShardMessage::Split(bits) => {
                 if state.shard.shard_mut().split_next(bits) {
                     myself.cast(ShardMessage::Split(bits))?;

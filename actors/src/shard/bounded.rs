@@ -19,6 +19,7 @@ use featuregrid_protocol::snapshot::{SnapshotPage, seal_pages, unseal_pages};
 
 pub use self::cleanup::CleanupProgress;
 use self::cleanup::EvictionCleanup;
+use super::expiry::{SweepBudget, SweepProgress};
 use super::{EvictedRecord, RecordQuery, ScanProgress, Shard, StoredKey, StoredRow, TableSection};
 
 /// The pages that are evicted at a time. They are in memory twice meanwhile.
@@ -29,6 +30,11 @@ const EVICTED_BYTES_MAX: usize = 2 << 20;
 /// It need not be durable: after any error the shard is restored from its snapshots.
 pub trait EvictionStore: Debug + Send {
     fn has_room(&mut self) -> bool;
+
+    /// Whether there is working space for a deletion, which needs far less room than new records.
+    fn can_delete(&mut self) -> bool {
+        true
+    }
 
     /// The total size of the stored records.
     fn bytes(&self) -> u64;
@@ -266,6 +272,26 @@ impl BoundedShard {
         let sealed: Vec<_> = records.iter().map(|record| (record.number, seal_pages(&record.pages))).collect();
         store.write(&sealed, &self.shard.take_obsolete_records())?;
         Ok(true)
+    }
+
+    /// Runs one slice of the expiry sweep. Returns the budget for the next slice, or `None` if this run has ended.
+    ///
+    /// # Errors
+    /// As [`BoundedShard::enforce_limit`].
+    pub fn sweep(&mut self, budget: SweepBudget) -> io::Result<Option<SweepBudget>> {
+        let progress = self.shard.sweep_slice();
+        if let Some(MemoryBound { store, .. }) = &mut self.bound
+            && self.shard.has_obsolete_records()
+            && store.can_delete()
+        {
+            store.write(&[], &self.shard.take_obsolete_records())?;
+        }
+
+        Ok(match progress {
+            SweepProgress::PassEnded => None,
+            SweepProgress::FreedMany => Some(budget),
+            SweepProgress::FreedFew => budget.0.checked_sub(1).map(SweepBudget),
+        })
     }
 
     /// Like [`Shard::switch`]. The entities whose pages change are reloaded, one range at a time.

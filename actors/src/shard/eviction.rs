@@ -6,7 +6,10 @@
 //!
 //! An erasure changes no record. Its pages are left out whenever an older record is read (trace X2).
 
+mod origins;
+
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
@@ -18,6 +21,7 @@ use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
 use hashbrown::HashTable;
 
+use self::origins::{OriginsId, OriginsTable, PageOrigins};
 use super::install::insert_page;
 use super::mark::PageMark;
 use super::range::{RangeState, spread};
@@ -37,22 +41,7 @@ struct EvictedEntity {
     mark: PageMark,
     /// Its keys, counted once for each view.
     keys: u16,
-    /// Whether it has a page of a prepared view.
-    is_prepared: bool,
-    /// Those in which it has a row.
-    tables: TableSet,
-}
-
-/// Fits into the padding of an entry of the index. Beyond eight tables, some share a bit.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct TableSet(u8);
-
-impl TableSet {
-    /// Empty for a source of events. A source keeps its number and its kind in all later plans.
-    pub(super) fn of(plan: &Plan, source: SourceId) -> Self {
-        let earlier = || (0..source.0).filter(|other| plan.is_table(SourceId(*other))).count();
-        Self(if plan.is_table(source) { 1 << (earlier() % 8) } else { 0 })
-    }
+    origins: OriginsId,
 }
 
 /// The evicted entities of one range.
@@ -60,8 +49,6 @@ impl TableSet {
 pub(crate) struct EvictedIndex {
     entities: HashTable<EvictedEntity>,
     keys: usize,
-    /// No entity expires before this T, which saves a pass over the index for most snapshots.
-    first_expiry: Option<Timestamp>,
     /// The last erasure that the range had when it evicted the records from this number on.
     erasures: BTreeMap<u64, ControlIndex>,
 }
@@ -91,6 +78,7 @@ pub(super) struct EvictionState {
     compacted: usize,
     /// Records that can be deleted.
     obsolete: Vec<u64>,
+    origins: OriginsTable,
 }
 
 impl EvictedIndex {
@@ -112,8 +100,14 @@ impl EvictedIndex {
         self.entities.iter().map(|evicted| evicted.hash)
     }
 
-    pub(super) fn hashes_in(&self, tables: TableSet) -> impl Iterator<Item = u64> {
-        self.entities.iter().filter(move |evicted| evicted.tables.0 & tables.0 != 0).map(|evicted| evicted.hash)
+    pub(super) fn buckets(&self) -> usize {
+        self.entities.num_buckets()
+    }
+
+    /// Releases spare buckets, which count against the memory budget.
+    pub(super) fn shrink(&mut self) {
+        let len = self.entities.len();
+        self.entities.shrink_to(len + len / 4, |evicted| spread(evicted.hash));
     }
 
     /// The records of the entities that changed in or after `generation`, ascending, as they lie on the disk.
@@ -155,7 +149,6 @@ impl EvictedIndex {
 
     fn insert(&mut self, evicted: EvictedEntity) {
         self.keys += evicted.keys as usize;
-        self.first_expiry = Some(self.first_expiry.map_or(evicted.expires_at, |first| first.min(evicted.expires_at)));
         self.entities.insert_unique(spread(evicted.hash), evicted, |evicted| spread(evicted.hash));
     }
 
@@ -233,9 +226,9 @@ impl Shard {
             expires_at: Timestamp::MIN,
             mark: PageMark::restored(state.generation),
             keys: 0,
-            is_prepared: false,
-            tables: TableSet::default(),
+            origins: OriginsId::default(),
         };
+        let mut origins = PageOrigins::default();
         let mut pages: Vec<SnapshotPage> = Vec::new();
         for (ladder, shape) in layout.shapes.iter().enumerate() {
             while let Ok(found) = state.tables[ladder].find_entry(spread(hash), |entry| entry.hash == hash) {
@@ -246,14 +239,15 @@ impl Shard {
                 let slab = &mut self.slab;
                 let leaving = &mut self.scratch.leaving;
                 if let Some(page) = canonical(&layout, ladder, &bounds[ladder], &mut entry.slot, slab, leaving) {
-                    let newest = EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).newest();
-                    evicted.expires_at = evicted.expires_at.max(shape.expires_at(newest));
+                    let expires_at = EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).expires_at();
+                    evicted.expires_at = evicted.expires_at.max(expires_at);
                     evicted.mark = evicted.mark.later(entry.mark);
                     let is_known = |other: &SnapshotPage| (other.view, &other.key) == (page.view, &page.key);
                     evicted.keys += u16::from(!pages.iter().any(is_known));
-                    evicted.is_prepared |= layout.plan.backfill().is_some_and(|it| it.prepares(page.view));
-                    let view = layout.views.iter().find(|view| view.ladders.contains(&ladder));
-                    evicted.tables.0 |= view.map_or(0, |view| TableSet::of(&layout.plan, view.source).0);
+                    origins.is_prepared |= layout.plan.backfill().is_some_and(|it| it.prepares(page.view));
+                    if let Some(view) = layout.views.iter().find(|view| view.ladders.contains(&ladder)) {
+                        origins.add(view.source);
+                    }
                     pages.push(page);
                 }
                 self.slab.free(entry.slot);
@@ -262,6 +256,7 @@ impl Shard {
         if pages.is_empty() {
             return None;
         }
+        evicted.origins = self.records.origins.intern(origins);
         self.records.next += 1;
         if state.evicted.erasure_at(evicted.number) < layout.plan.erasures.last_index() {
             state.evicted.erasures.insert(evicted.number, layout.plan.erasures.last_index());
@@ -296,8 +291,15 @@ impl Shard {
 
     /// Those of [`Self::evicted_records_in`] that have a page of a prepared view.
     pub(super) fn prepared_records_in(&self, range: RangeId) -> Vec<u64> {
-        let prepared = |at: usize| self.ranges[at].evicted.records_where(|evicted| evicted.is_prepared);
+        let is_prepared = |evicted: &EvictedEntity| self.records.origins.get(evicted.origins).is_prepared;
+        let prepared = |at: usize| self.ranges[at].evicted.records_where(is_prepared);
         self.find_range(range).map(prepared).unwrap_or_default()
+    }
+
+    /// The hashes of the evicted entities of the range at `at` that have a page of `source`.
+    pub(super) fn evicted_hashes_of(&self, at: usize, source: SourceId) -> impl Iterator<Item = u64> {
+        let has_page = move |evicted: &&EvictedEntity| self.records.origins.get(evicted.origins).contains(source);
+        self.ranges[at].evicted.entities.iter().filter(has_page).map(|evicted| evicted.hash)
     }
 
     /// The entities of a range or its children that were evicted before an erasure, as they lie on the disk.
@@ -368,6 +370,10 @@ impl Shard {
         if self.is_scanning_records() { Vec::new() } else { std::mem::take(&mut self.records.obsolete) }
     }
 
+    pub(super) fn has_obsolete_records(&self) -> bool {
+        !self.records.obsolete.is_empty() && !self.is_scanning_records()
+    }
+
     pub(super) fn is_scanning_records(&self) -> bool {
         self.ranges.iter().any(|state| state.scan.as_ref().is_some_and(|scan| scan.wants_records()))
     }
@@ -377,25 +383,21 @@ impl Shard {
         self.records.obsolete.extend(evicted.entities.iter().map(|evicted| evicted.number));
     }
 
-    /// Drops the evicted entities that have expired at the range's T.
-    pub(super) fn discard_expired(&mut self, at: usize) {
+    /// Drops the expired entities in some buckets of a range's eviction index, and returns their number.
+    pub(super) fn discard_expired(&mut self, at: usize, buckets: Range<usize>) -> usize {
         let state = &mut self.ranges[at];
-        // A source without events has no clock, and no pages. The pages of tables do not expire.
-        let clocks = (0..).map(SourceId).zip(self.frontiers.clocks(state.frontier));
-        let clocks = clocks.filter(|(source, clock)| **clock > Timestamp::MIN && !state.layout.plan.is_table(*source));
-        let Some(t) = clocks.map(|(_, clock)| clock).min() else { return };
-        let EvictedIndex { entities, keys, first_expiry, .. } = &mut state.evicted;
-        if first_expiry.is_none_or(|first| first > *t) {
-            return;
-        }
-        entities.retain(|evicted| {
-            let is_expired = evicted.expires_at <= *t;
-            if is_expired {
-                *keys -= evicted.keys as usize;
+        let clocks = self.frontiers.clocks(state.frontier);
+        let mut discarded = 0;
+        for bucket in buckets {
+            let Ok(entry) = state.evicted.entities.get_bucket_entry(bucket) else { continue };
+            let evicted = *entry.get();
+            if evicted.expires_at <= self.records.origins.get(evicted.origins).slowest_clock(clocks) {
+                entry.remove();
+                state.evicted.keys -= usize::from(evicted.keys);
                 self.records.obsolete.push(evicted.number);
+                discarded += 1;
             }
-            !is_expired
-        });
-        *first_expiry = entities.iter().map(|evicted| evicted.expires_at).min();
+        }
+        discarded
     }
 }

@@ -74,6 +74,8 @@ pub(crate) struct RangeState {
     pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
     /// By generation and table, the T at which the first deletion of that generation is dropped (PROTOCOLS T R9).
     pub(crate) deletions: BTreeMap<(u32, SourceId), Timestamp>,
+    /// The source clocks when the expiry sweep last entered the range. Nothing more expires until one advances.
+    pub(crate) swept_at: Vec<Timestamp>,
 }
 
 /// Mixes lower bits into the leading ones, which the table compares first but all keys of a range share.
@@ -106,6 +108,7 @@ impl RangeState {
             hot_keys: HotKeyTracker::default(),
             tails: BTreeMap::new(),
             deletions: BTreeMap::new(),
+            swept_at: Vec::new(),
         }
     }
 

@@ -161,7 +161,7 @@ impl Shard {
         if self.ranges[at].scan.is_some() {
             return None;
         }
-        self.discard_expired(at);
+        self.discard_expired(at, 0..self.ranges[at].evicted.buckets());
         let state = &mut self.ranges[at];
         let positions = self.frontiers.positions(state.frontier).clone();
         let mut bounds = Vec::new();

@@ -11,7 +11,6 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
 
-use super::eviction::TableSet;
 use super::install::decode_page;
 use super::range::{RangeState, spread};
 use super::read::{ReadingContext, ReadingList};
@@ -143,7 +142,7 @@ impl Shard {
     pub fn row_hashes(&self, section: TableSection) -> Option<Vec<KeyHash>> {
         let TablePlace { at, ladder, source } = self.table_place(section)?;
         let state = &self.ranges[at];
-        let evicted = state.evicted.hashes_in(TableSet::of(&state.layout.plan, source));
+        let evicted = self.evicted_hashes_of(at, source);
         Some(state.tables[ladder].iter().map(|entry| entry.hash).chain(evicted).map(KeyHash).collect())
     }
 

@@ -67,7 +67,7 @@ pub(crate) struct TableShape {
     pub(crate) is_row_view: bool,
     /// Whether versions after the newest load do not count towards the limit of versions.
     pub(crate) keeps_rows_ahead: bool,
-    ttl: Option<Span>,
+    pub(crate) ttl: Option<Span>,
 }
 
 impl TableShape {
@@ -243,10 +243,10 @@ impl LadderShape {
         self.tile_start(level, start + quarters.map_or(self.levels[level].hop, |it| it.longest() + it.hop()))
     }
 
-    /// A T by which a page with this newest event has fully expired; never with a lifetime aggregate or in a table log.
+    /// A T by which a page with this newest event has fully expired; never with a lifetime aggregate.
     pub(crate) fn expires_at(&self, newest: Timestamp) -> Timestamp {
         match self.levels.last() {
-            Some(last) if !self.lifetime && self.table.is_none() && !self.has_retractions => {
+            Some(last) if !self.lifetime => {
                 let tile = self.quarters.as_ref().map_or(last.hop, CalendarUnits::longest);
                 newest + last.span + self.slack + tile + EVALUATION_TIME_STEP + Span::TICK
             }

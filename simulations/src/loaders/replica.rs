@@ -9,7 +9,7 @@ use featuregrid_actors::feed::PartitionDecoder;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::shard::{
     BoundedShard, InstallError, MemoryBound, MemoryEvictionStore, RangeSnapshot, RecordQuery, ScanProgress, Shard,
-    StoredKey, StoredRow, TableSection, ViewReading,
+    StoredKey, StoredRow, SweepBudget, TableSection, ViewReading,
 };
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::frame::Frame;
@@ -122,8 +122,9 @@ impl TableReplica {
         self.take_snapshots();
     }
 
-    /// Returns whether any entity is evicted afterwards.
+    /// Frees expired entities and evicts others. Returns whether any entity is evicted afterwards.
     pub(crate) fn evict(&mut self, bytes: usize) -> bool {
+        intact(self.shard.sweep(SweepBudget::PER_RUN));
         intact(self.shard.evict(bytes)) && self.shard.evicted_bytes() > 0
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::{DecodedChunk, RecordDecoder, RecordOutcome};
-use featuregrid_actors::shard::{BoundedShard, MemoryBound, MemoryEvictionStore, RangeSnapshot, Shard};
+use featuregrid_actors::shard::{BoundedShard, MemoryBound, MemoryEvictionStore, RangeSnapshot, Shard, SweepBudget};
 use featuregrid_actors::{decode, window};
 use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceRecord};
 use featuregrid_protocol::ids::{PartitionId, SourceId, ViewId};
@@ -100,7 +100,7 @@ impl ProductPipeline {
         self.applied += 1;
         if self.evicts
             && self.applied.is_multiple_of(EVICT_EVERY)
-            && let Err(error) = self.shard.evict(EVICTED_BYTES)
+            && let Err(error) = self.shard.sweep(SweepBudget::PER_RUN).and_then(|_| self.shard.evict(EVICTED_BYTES))
         {
             unreachable!("records in memory are written: {error}");
         }

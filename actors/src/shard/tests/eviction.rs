@@ -16,7 +16,7 @@ use super::support::{
     SECOND, ShardTestEvent, ShardTestLog, columns, events, key_bytes, measures, plan, plans, schedules, shard,
     six_events, source, view,
 };
-use crate::shard::{BoundedShard, MemoryBound, MemoryEvictionStore, RangeSnapshot, ScanProgress, Shard};
+use crate::shard::{BoundedShard, MemoryBound, MemoryEvictionStore, RangeSnapshot, ScanProgress, Shard, SweepBudget};
 use crate::window::AsOf;
 
 /// An operation between two frames.
@@ -38,6 +38,8 @@ enum TestStep {
     },
     /// Finishes the scan.
     End,
+    /// Frees expired entities.
+    Sweep,
     /// Compares the whole state.
     Digest,
     /// Restores the range from its parts, if they are up to date.
@@ -51,6 +53,7 @@ fn acts() -> impl Strategy<Value = Vec<Vec<TestStep>>> {
         3 => any::<bool>().prop_map(|base| TestStep::Begin { base }),
         3 => (0usize..200).prop_map(|words| TestStep::Slice { words }),
         3 => Just(TestStep::End),
+        3 => Just(TestStep::Sweep),
         1 => Just(TestStep::Digest),
         1 => Just(TestStep::Restart),
     ];
@@ -103,6 +106,7 @@ impl ShardPair {
                 self.bounded.scan(range, words).unwrap();
             }
             TestStep::End => self.end()?,
+            TestStep::Sweep => _ = self.bounded.sweep(SweepBudget::PER_RUN).unwrap(),
             TestStep::Digest => self.compare()?,
             TestStep::Restart => {
                 let current = self.reference.positions(range).map(offsets);
@@ -224,6 +228,32 @@ fn eviction_frees_memory_and_expired_records_are_dropped() {
     assert_eq!((pair.bounded.shard().evicted(), pair.bounded.shard().entities()), (0, 1));
     pair.end().unwrap();
     pair.compare().unwrap();
+}
+
+#[test]
+fn sweep_frees_expired_entities_but_a_running_snapshot_keeps_them() {
+    let (plan, _) = activation::plans((false, false));
+    let mut list = six_events();
+    list.push(ShardTestEvent { offset: 9, ts: Timestamp(1000 * SECOND), key: Some(3), ..list[0].clone() });
+    let log = ShardTestLog::new(&list);
+    for evicted_bytes in [0, 1, usize::MAX] {
+        let mut pair = ShardPair::new(&plan, 1, 0);
+        pair.apply(&log.frame(&plan, 0, 0, 5));
+        pair.apply(&log.frame(&plan, 1, 0, 2));
+        pair.bounded.evict(evicted_bytes).unwrap();
+        pair.act(TestStep::Sweep).unwrap();
+        assert_eq!(pair.bounded.shard().entities(), 2);
+
+        pair.act(TestStep::Begin { base: true }).unwrap();
+        pair.apply(&log.frame(&plan, 0, 5, 10));
+        pair.act(TestStep::Sweep).unwrap();
+        assert_eq!(pair.bounded.shard().entities(), 1);
+
+        pair.end().unwrap();
+        pair.act(TestStep::Sweep).unwrap();
+        assert_eq!(pair.bounded.evicted_bytes(), 0);
+        pair.compare().unwrap();
+    }
 }
 
 /// Text hashes are large, so their sum needs a wide cell, also in a page that is reloaded before its rows are tiled.

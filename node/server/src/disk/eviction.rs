@@ -22,6 +22,8 @@ use crate::telemetry::{NodeMetrics, PipelineStage};
 const CACHE_BYTES_MAX: usize = 2 << 20;
 /// Disk space that eviction leaves free for other writers.
 const FREE_BYTES_MIN: u64 = 1 << 30;
+/// Free disk space that a deletion needs, because redb copies the pages that it changes.
+const DELETION_FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// Where shards store evicted entities.
 #[derive(Clone, Debug)]
@@ -73,6 +75,10 @@ impl EvictionFile {
 impl EvictionStore for EvictionFile {
     fn has_room(&mut self) -> bool {
         self.bytes() < self.folder.bytes && super::free_bytes(&self.folder.path).is_ok_and(|free| free > FREE_BYTES_MIN)
+    }
+
+    fn can_delete(&mut self) -> bool {
+        super::free_bytes(&self.folder.path).is_ok_and(|free| free > DELETION_FREE_BYTES_MIN)
     }
 
     fn bytes(&self) -> u64 {

@@ -1,7 +1,8 @@
 //! Measures the memory of the process, lowers the bounds of the shards while it is short, and reports it by use.
+//! The same task makes the shards free their expired entities.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::ShardStatus;
 use featuregrid_actors::memory::{MemoryLoad, eviction_threshold};
@@ -15,6 +16,7 @@ use crate::telemetry::names::MEMORY_USES;
 
 /// At full speed, ingest allocates a few megabytes in this time.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +49,16 @@ async fn limit_shards(router: Arc<ReadRouter>, budget: usize) {
     // An earlier run may have lowered them.
     let mut was_lowered = true;
     let mut last_state = 0;
+    let mut swept_at = Instant::now();
     loop {
+        if swept_at.elapsed() >= SWEEP_INTERVAL {
+            swept_at = Instant::now();
+            for shard in router.handles() {
+                // A stopped shard has no state.
+                let _ = shard.sweep();
+            }
+        }
+
         let load = MemoryLoad { limit: memory::limit(), used: memory::measure(), budget, state: router.bytes() };
         let allowed = load.state_allowed();
         // Shards are left alone while the state is far from what is allowed.

@@ -1,0 +1,141 @@
+//! The expiry sweep, with which every replica frees its expired entities, both resident and evicted.
+//!
+//! An entity expires by the event time of its own sources. Reads, snapshots and digests already treat an expired page
+//! as absent, so replicas may sweep at different times (law 1).
+
+use std::ops::Range;
+
+use featuregrid_protocol::time::Timestamp;
+
+use super::Shard;
+use crate::entity::EntityPage;
+use crate::window::LadderBounds;
+
+/// Index buckets per slice. Like a snapshot slice, it delays queued rows and reads by about 0.1 ms.
+const SLICE_BUCKETS: usize = 1024;
+/// A slice that frees this many entities does not count against the budget. So the sweep keeps up with any rate of
+/// expiry, and costs little while most entities are alive.
+const PRODUCTIVE_SLICE_ENTITIES: usize = SLICE_BUCKETS / 32;
+
+/// How many more slices that free little a run of the sweep may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SweepBudget(pub(super) u32);
+
+impl SweepBudget {
+    /// For a run every second, this takes about 0.2 % of a core.
+    pub const PER_RUN: Self = Self(16);
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SweepProgress {
+    FreedMany,
+    FreedFew,
+    /// The pass has reached the last range. The next slice begins a new pass.
+    PassEnded,
+}
+
+/// The position of the sweep. Ranges and buckets may move between slices, which only leaves entities to a later pass.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SweepCursor {
+    range: usize,
+    index: SweptIndex,
+    bucket: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum SweptIndex {
+    #[default]
+    NotBegun,
+    Evicted,
+    Ladder(usize),
+}
+
+impl Shard {
+    /// Frees the expired entities in the next index buckets.
+    pub(super) fn sweep_slice(&mut self) -> SweepProgress {
+        let mut buckets_left = SLICE_BUCKETS;
+        let mut freed = 0;
+        while buckets_left > 0 {
+            let SweepCursor { range, index, bucket } = self.sweep;
+            let Some(state) = self.ranges.get_mut(range) else {
+                self.sweep = SweepCursor::default();
+                return SweepProgress::PassEnded;
+            };
+            let clocks = self.frontiers.clocks(state.frontier);
+            let next_range = SweepCursor { range: range + 1, ..SweepCursor::default() };
+            let start_of = |index| SweepCursor { range, index, bucket: 0 };
+
+            let (end, next) = match index {
+                _ if state.is_loading => (0, next_range),
+                SweptIndex::NotBegun if state.swept_at == clocks => (0, next_range),
+                SweptIndex::NotBegun => {
+                    clocks.clone_into(&mut state.swept_at);
+                    (0, start_of(SweptIndex::Evicted))
+                }
+                SweptIndex::Evicted => (state.evicted.buckets(), start_of(SweptIndex::Ladder(0))),
+                SweptIndex::Ladder(ladder) => match state.tables.get(ladder) {
+                    Some(table) => (table.num_buckets(), start_of(SweptIndex::Ladder(ladder + 1))),
+                    None => {
+                        state.shrink();
+                        state.evicted.shrink();
+                        (0, next_range)
+                    }
+                },
+            };
+            if bucket >= end {
+                self.sweep = next;
+                buckets_left -= 1;
+                continue;
+            }
+
+            let buckets = bucket..end.min(bucket + buckets_left);
+            buckets_left -= buckets.len();
+            self.sweep.bucket = buckets.end;
+            let freed_here = match index {
+                SweptIndex::Ladder(ladder) => self.free_expired_pages(range, ladder, buckets),
+                SweptIndex::NotBegun | SweptIndex::Evicted => self.discard_expired(range, buckets),
+            };
+            if freed_here > 0 {
+                // The next pass returns, in case a resized index has moved other expired entities behind the cursor.
+                self.ranges[range].swept_at.clear();
+            }
+            freed += freed_here;
+        }
+        if freed >= PRODUCTIVE_SLICE_ENTITIES { SweepProgress::FreedMany } else { SweepProgress::FreedFew }
+    }
+
+    /// Frees the expired pages in some buckets of a ladder's index, and returns their number.
+    fn free_expired_pages(&mut self, at: usize, ladder: usize, buckets: Range<usize>) -> usize {
+        let state = &mut self.ranges[at];
+        let shape = &state.layout.shapes[ladder];
+        let view = state.layout.views.iter().find(|view| view.ladders.contains(&ladder));
+        let clock = view.map_or(Timestamp::MIN, |view| view.t_max(self.frontiers.clocks(state.frontier)));
+        let bounds = LadderBounds::at(shape, clock);
+
+        let mut freed = 0;
+        for bucket in buckets {
+            let Ok(mut occupied) = state.tables[ladder].get_bucket_entry(bucket) else { continue };
+            let entry = occupied.get_mut();
+            if EntityPage::open(shape, &mut self.slab.lend(&mut entry.slot)).expires_at() > clock {
+                continue;
+            }
+            // A running snapshot is at earlier offsets, at which the page may have been alive.
+            if let Some(scan) = &mut state.scan {
+                scan.before_change(ladder, &state.layout, entry, &mut self.slab);
+            }
+
+            let is_empty = {
+                let mut memory = self.slab.lend(&mut entry.slot);
+                let mut page = EntityPage::open(shape, &mut memory);
+                page.fold(&bounds, &mut self.scratch.leaving);
+                page.is_empty()
+            };
+            debug_assert!(is_empty, "evicted entities are dropped by their expiry time alone");
+            if is_empty {
+                self.slab.free(occupied.remove().0.slot);
+                freed += 1;
+            }
+        }
+        freed
+    }
+}

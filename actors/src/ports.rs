@@ -111,7 +111,8 @@ impl StoreRequest {
     #[must_use]
     pub fn deadline(&self) -> Span {
         match self {
-            Self::Get { key, .. } | Self::Put { key, .. } | Self::Delete { key, .. } => key.deadline(),
+            Self::Put { key, body, .. } => key.write_deadline(body.len()),
+            Self::Get { key, .. } | Self::Delete { key, .. } => key.deadline(),
             // These listings have thousands of entries, and no lease depends on them.
             Self::List {
                 prefix:

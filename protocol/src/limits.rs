@@ -155,7 +155,7 @@ pub const MOVED_HINT: Span = Span::seconds(10);
 /// After this timeout, the outcome of a store request is unknown. It is below half of [`LEASE_HOLDER`], so that one
 /// lost renewal does not lose the lease.
 pub const STORE_DEADLINE: Span = Span::millis(900);
-/// The timeout for data objects of up to hundreds of megabytes; allows for a degraded store at 5 MB/s.
+/// The timeout for a request for a data object, including its retries. Large transfers get more time.
 pub const PART_DEADLINE: Span = Span::seconds(60);
 /// Delay before retrying a store request that was rejected or has an unknown outcome. Allows a few attempts per lease
 /// period without overloading a degraded store.

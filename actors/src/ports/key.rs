@@ -171,6 +171,13 @@ impl ObjectKey {
         if self.is_data() { PART_DEADLINE } else { STORE_DEADLINE }
     }
 
+    /// The timeout for writing `bytes`. A data object gets another second for each MiB.
+    #[must_use]
+    pub fn write_deadline(&self, bytes: usize) -> Span {
+        let transfer = Span::seconds(if self.is_data() { (bytes >> 20) as i64 } else { 0 });
+        Span(self.deadline().0 + transfer.0)
+    }
+
     /// Whether this is a data object: possibly large, and not needed for any decision.
     #[must_use]
     pub fn is_data(&self) -> bool {

@@ -6,9 +6,11 @@
 //!
 //! `connect` builds the client; `read`, `write` and `multipart` make the calls; `failure` classifies errors and
 //! `failure_log` logs them; `interceptors` has the SDK interceptors. `download` copies files of users.
+//! `credentials` renews the credentials.
 
 mod failure_log;
 mod connect;
+mod credentials;
 mod download;
 mod failure;
 mod list;
@@ -30,7 +32,7 @@ pub(super) use self::connect::connect;
 pub use self::download::{BucketFile, DownloadError, UserBucket};
 pub(super) use self::failure::S3Failure;
 use self::failure_log::FailureLog;
-use self::write::EtagForm;
+use self::write::{EtagForm, UnansweredWrites};
 use super::bulk::BulkRequests;
 use super::meter::StoreMeter;
 use super::object::{BoxFuture, ObjectStore};
@@ -48,6 +50,7 @@ pub(super) struct S3Store {
     failure_log: Arc<FailureLog>,
     /// Since the last successful write.
     throttled_writes: Arc<AtomicU32>,
+    unanswered_writes: Arc<UnansweredWrites>,
     /// Unknown until a write has shown it.
     etag_form: Arc<OnceLock<EtagForm>>,
     meter: Arc<StoreMeter>,
@@ -58,13 +61,15 @@ impl S3Store {
         format!("{}{key}", self.prefix)
     }
 
+    /// Ends by `until`, unless a data object or a listing is still arriving.
     async fn execute(&self, request: &StoreRequest, until: Instant) -> Result<StoreReply, S3Failure> {
         Ok(match request {
             StoreRequest::Put { id, key, body, condition } => {
-                StoreReply::Put { id: *id, outcome: self.put(key, body, condition, until).await }
+                let outcome = tokio::time::timeout_at(until, self.put(key, body, condition, until)).await?;
+                StoreReply::Put { id: *id, outcome }
             }
             StoreRequest::Get { id, key, bytes } => {
-                let outcome = retry::until(until, || self.get(key, bytes.as_ref())).await?;
+                let outcome = self.get(key, bytes.as_ref(), until).await?;
                 StoreReply::Get { id: *id, outcome }
             }
             StoreRequest::List { id, prefix } => {
@@ -81,12 +86,7 @@ impl ObjectStore for S3Store {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         let until = Instant::now() + Duration::from_micros(request.deadline().0.unsigned_abs());
         Box::pin(async move {
-            let execute = match request {
-                // Each page has its own deadline.
-                StoreRequest::List { .. } => Ok(self.execute(&request, until).await),
-                _ => tokio::time::timeout_at(until, self.execute(&request, until)).await,
-            };
-            execute.unwrap_or_else(|_| Err(S3Failure::transient("no answer in time"))).unwrap_or_else(|failure| {
+            self.execute(&request, until).await.unwrap_or_else(|failure| {
                 self.failure_log.log(&self.location(), &failure, "the object store does not answer");
                 request.unanswered()
             })

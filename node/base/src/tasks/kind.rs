@@ -122,6 +122,10 @@ task_kinds! {
     Reload = "reload", Normal, EndNode;
     /// Renews the token for Kafka.
     SignIn = "sign_in", Low, Restart;
+    /// Renews the AWS credentials for one bucket.
+    StoreCredentials = "store_credentials", Low, Restart;
+    /// Deletes old dead letters and log records from the data folder.
+    LocalRetention = "local_retention", Low, Restart;
     /// Serves the queues of the Kafka clients.
     KafkaEvents = "kafka_events", Normal, Restart;
     /// Measures the memory of the process.

@@ -7,13 +7,14 @@ use aws_config::retry::RetryConfig;
 use aws_config::timeout::TimeoutConfig;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_sdk_s3::Client;
-use aws_sdk_s3::config::{ProvideCredentials as _, ResponseChecksumValidation, StalledStreamProtectionConfig};
+use aws_sdk_s3::config::{IdentityCache, ResponseChecksumValidation, StalledStreamProtectionConfig};
 use aws_smithy_http_client::{Builder, tls};
 use featuregrid_actors::ports::{ObjectKey, PutCondition};
 use featuregrid_base::entropy;
 use featuregrid_protocol::ids::Nonce;
 use tokio::time::Instant;
 
+use super::credentials::RenewedCredentials;
 use super::failure::causes;
 use super::interceptors::RequestCounter;
 use super::{S3Failure, S3Store, retry};
@@ -73,10 +74,11 @@ pub(super) async fn unprobed(
     let Some(credentials) = sdk.credentials_provider() else {
         return Err(OpenStoreError::NoCredentials { place, why: "none configured".to_owned() });
     };
-    if let Err(error) = credentials.provide_credentials().await {
-        return Err(OpenStoreError::NoCredentials { place, why: causes(&error) });
-    }
+    let credentials = RenewedCredentials::start(credentials).await;
+    let credentials = credentials.map_err(|error| OpenStoreError::NoCredentials { place, why: causes(&error) })?;
     let mut config = aws_sdk_s3::config::Builder::from(sdk)
+        .credentials_provider(credentials)
+        .identity_cache(IdentityCache::no_cache())
         .force_path_style(options.path_style.unwrap_or(endpoint.is_some()))
         // Our formats have their own checksums, which identify the damage. An SDK checksum error would look like a
         // permanent outage.
@@ -93,6 +95,7 @@ pub(super) async fn unprobed(
         encryption: options.encryption.clone(),
         is_tls: endpoint.as_deref().is_none_or(|endpoint| endpoint.starts_with("https:")),
         throttled_writes: Arc::default(),
+        unanswered_writes: Arc::default(),
         etag_form: Arc::default(),
         failure_log: Arc::default(),
         meter,

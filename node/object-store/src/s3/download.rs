@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::connect::{load, unprobed};
 use super::multipart::MultipartUpload;
-use super::read::PAGE;
+use super::read::{PAGE, receive};
 use super::write::WHOLE_MAX;
 use super::{S3Failure, S3Store, retry};
 use crate::open::OpenStoreError;
@@ -140,8 +140,8 @@ impl UserBucket {
         let mut out = std::fs::File::create(path).map_err(disk)?;
         for from in (0..file.bytes).step_by(PIECE_BYTES as usize) {
             let length = PIECE_BYTES.min(file.bytes - from);
-            let read = || self.0.piece(&file.name, file.etag.as_deref(), from, length);
-            let piece = retry::until(Instant::now() + REQUEST_TIMEOUT, read).await;
+            let read = |patience| self.0.piece(file, from, length, patience);
+            let piece = retry::download(Instant::now() + REQUEST_TIMEOUT, read).await;
             let piece = piece.map_err(|failure| DownloadError::Request(self.url(&file.name), failure.to_string()))?;
             out.write_all(&piece).map_err(disk)?;
             progress(length);
@@ -179,7 +179,7 @@ impl UserBucket {
             let request = self.0.client.put_object().bucket(&self.0.bucket).key(key).body(body.clone().into());
             request.set_server_side_encryption(encryption).set_ssekms_key_id(kms).send().await.map_err(S3Failure::from)
         };
-        retry::until(until, put).await.map(drop).map_err(|failure| failed(failure.to_string()))
+        retry::upload(until, body.len(), put).await.map(drop).map_err(|failure| failed(failure.to_string()))
     }
 }
 
@@ -193,11 +193,12 @@ fn bucket_file(key: &str, bytes: Option<i64>, modified: Option<&DateTime>, etag:
 }
 
 impl S3Store {
-    /// Fails if the object no longer has the `etag`.
-    async fn piece(&self, name: &str, etag: Option<&str>, from: u64, length: u64) -> Result<bytes::Bytes, S3Failure> {
-        let request = self.client.get_object().bucket(&self.bucket).key(name).set_if_match(etag.map(str::to_owned));
-        let output = request.range(format!("bytes={from}-{}", from + length - 1)).send().await?;
-        let body = output.body.collect().await.map_err(|error| S3Failure::transient(error.to_string()))?.into_bytes();
+    /// Fails if the object has changed since it was listed, or when nothing has arrived for `patience`.
+    async fn piece(&self, file: &BucketFile, from: u64, length: u64, patience: Duration) -> Result<Vec<u8>, S3Failure> {
+        let request = self.client.get_object().bucket(&self.bucket).key(&file.name).set_if_match(file.etag.clone());
+        let response = request.range(format!("bytes={from}-{}", from + length - 1)).send();
+        let output = tokio::time::timeout(patience, response).await??;
+        let body = receive(output, patience).await?;
         match body.len() as u64 == length {
             true => Ok(body),
             false => Err(S3Failure::transient(format!("received {} of {length} bytes", body.len()))),

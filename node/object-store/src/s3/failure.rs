@@ -4,6 +4,7 @@ use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use featuregrid_actors::ports::{PutCondition, PutOutcome};
 use thiserror::Error;
+use tokio::time::error::Elapsed;
 
 /// A call that did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -28,6 +29,12 @@ where
         let code = error.code().unwrap_or_default().to_owned();
         let message = error.message().map_or_else(|| causes(&error), str::to_owned);
         Self { was_sent, status, code, message }
+    }
+}
+
+impl From<Elapsed> for S3Failure {
+    fn from(_: Elapsed) -> Self {
+        Self::transient("no answer in time")
     }
 }
 

@@ -19,6 +19,8 @@ const PART: usize = 8 << 20;
 const CONCURRENCY: usize = 4;
 /// How long an abort is retried. A bucket lifecycle rule can remove any remaining parts.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// For one step with its retries, so that an upload without progress ends long before the deadline of a large object.
+const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) struct MultipartUpload {
     pub(super) store: S3Store,
@@ -30,12 +32,12 @@ pub(super) struct MultipartUpload {
 
 impl MultipartUpload {
     pub(super) async fn run(self, until: Instant) -> PutOutcome {
-        let id = match retry::until(until, || self.create()).await {
+        let id = match retry::until(step_deadline(until), || self.create()).await {
             Ok(id) => id,
             Err(failure) => return self.not_written(&failure),
         };
         let outcome = match self.parts(&id, until).await {
-            Ok(parts) => match tokio::time::timeout_at(until, self.complete(&id, parts)).await {
+            Ok(parts) => match tokio::time::timeout_at(step_deadline(until), self.complete(&id, parts)).await {
                 Ok(Ok(etag)) => PutOutcome::Done(etag),
                 Ok(Err(failure)) => self.store.failed(
                     self.name.clone(),
@@ -82,9 +84,10 @@ impl MultipartUpload {
                 let store = self.store.clone();
                 let name = self.name.clone();
                 let id = id.to_owned();
-                sending.spawn(
-                    async move { retry::until(until, || part(&store, &name, &id, number, bytes.clone())).await },
-                );
+                sending.spawn(async move {
+                    let send = || part(&store, &name, &id, number, bytes.clone());
+                    retry::upload(step_deadline(until), bytes.len(), send).await
+                });
             }
             match sending.join_next().await {
                 Some(Ok(done)) => sent.push(done?),
@@ -118,6 +121,10 @@ impl MultipartUpload {
             Ok(()) => {}
         }
     }
+}
+
+fn step_deadline(until: Instant) -> Instant {
+    until.min(Instant::now() + STEP_TIMEOUT)
 }
 
 async fn part(store: &S3Store, name: &str, id: &str, number: i32, bytes: Bytes) -> Result<CompletedPart, S3Failure> {

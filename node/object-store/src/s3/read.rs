@@ -1,13 +1,15 @@
 //! S3 reads and single deletes.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use aws_sdk_s3::operation::get_object::GetObjectOutput;
 use featuregrid_actors::ports::{DeleteOutcome, GetOutcome, ObjectEtag, ObjectKey, StoredObject};
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
+use tokio::time::Instant;
 
 use super::interceptors::ServerTime;
-use super::{S3Failure, S3Store};
+use super::{S3Failure, S3Store, retry};
 
 /// Keys per page: the S3 maximum.
 pub(super) const PAGE: i32 = 1000;
@@ -21,16 +23,34 @@ pub(super) fn etag(text: Option<&str>) -> Result<ObjectEtag, S3Failure> {
 }
 
 impl S3Store {
-    /// An object, or some of its bytes.
-    pub(super) async fn get(&self, key: &ObjectKey, bytes: Option<&Range<u64>>) -> Result<GetOutcome, S3Failure> {
+    /// Reads an object or some of its bytes, with retries.
+    pub(super) async fn get(
+        &self,
+        key: &ObjectKey,
+        bytes: Option<&Range<u64>>,
+        until: Instant,
+    ) -> Result<GetOutcome, S3Failure> {
+        let read = retry::download(until, |patience| self.get_once(key, bytes, patience));
+        // Leases and decisions rely on their deadline.
+        if key.is_data() { read.await } else { tokio::time::timeout_at(until, read).await? }
+    }
+
+    /// Fails when nothing has arrived for `patience`.
+    async fn get_once(
+        &self,
+        key: &ObjectKey,
+        bytes: Option<&Range<u64>>,
+        patience: Duration,
+    ) -> Result<GetOutcome, S3Failure> {
         if bytes.is_some_and(Range::is_empty) {
-            return self.head(key).await;
+            return tokio::time::timeout(patience, self.head(key)).await?;
         }
         let range = bytes.map(|bytes| format!("bytes={}-{}", bytes.start, bytes.end - 1));
         let request = self.client.get_object().bucket(&self.bucket).key(self.name(key)).set_range(range);
-        match request.customize().interceptor(ServerTime::new(&self.meter)).send().await.map_err(S3Failure::from) {
-            Ok(output) => Ok(GetOutcome::Found(collected(key, bytes, output).await?)),
-            Err(failure) if failure.is_beyond_the_end() => self.head(key).await,
+        let response = request.customize().interceptor(ServerTime::new(&self.meter)).send();
+        match tokio::time::timeout(patience, response).await?.map_err(S3Failure::from) {
+            Ok(output) => Ok(GetOutcome::Found(collected(key, bytes, output, patience).await?)),
+            Err(failure) if failure.is_beyond_the_end() => tokio::time::timeout(patience, self.head(key)).await?,
             Err(failure) if failure.is_absent() => Ok(GetOutcome::Absent),
             Err(failure) => Err(failure),
         }
@@ -59,11 +79,21 @@ impl S3Store {
     }
 }
 
+/// Receives a body of any size. Fails when nothing has arrived for `patience`.
+pub(super) async fn receive(mut output: GetObjectOutput, patience: Duration) -> Result<Vec<u8>, S3Failure> {
+    let mut chunks = Vec::new();
+    while let Some(chunk) = tokio::time::timeout(patience, output.body.next()).await? {
+        chunks.push(chunk.map_err(|error| S3Failure::transient(error.to_string()))?);
+    }
+    Ok(chunks.concat())
+}
+
 /// Collects the body, checking that it is complete and within the size limit.
 async fn collected(
     key: &ObjectKey,
     bytes: Option<&Range<u64>>,
     output: GetObjectOutput,
+    patience: Duration,
 ) -> Result<StoredObject, S3Failure> {
     let most = if key.is_data() { PART_BYTES_MAX } else { OBJECT_BYTES_MAX };
     let etag = etag(output.e_tag())?;
@@ -75,7 +105,7 @@ async fn collected(
     }
     // A server may ignore the range and return the whole object.
     let is_whole = output.content_range().is_none();
-    let body = output.body.collect().await.map_err(|error| S3Failure::transient(error.to_string()))?.into_bytes();
+    let body = receive(output, patience).await?;
     if announced != Some(body.len()) {
         return Err(S3Failure::transient(format!("received {} of {announced:?} bytes", body.len())));
     }

@@ -11,21 +11,68 @@ use super::S3Failure;
 const BACKOFF_INITIAL: Duration = Duration::from_millis(20);
 /// Upper bound of any backoff, so that recovery of the store is noticed soon.
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// A small request that is unanswered for this long is probably lost, and a new connection usually responds at once.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The slowest upload that a first attempt waits for. Many uploads may share one link.
+const UPLOAD_BYTES_PER_SECOND_MIN: f64 = (256 << 10) as f64;
+const TIMEOUT_DOUBLINGS_MAX: u32 = 5;
 
-/// Retries until success, a permanent failure, or the deadline. An attempt times out after half the remaining time: a
-/// new connection often responds when an old one hangs.
-pub(super) async fn until<T, F>(deadline: Instant, mut attempt: impl FnMut() -> F) -> Result<T, S3Failure>
+/// How long an attempt that sends `bytes` waits for its response. The time doubles with each earlier attempt that timed
+/// out, so that a store that is merely slow still gets its work done.
+pub(super) fn attempt_timeout(bytes: usize, timeouts: u32) -> Duration {
+    let first = FIRST_TIMEOUT + Duration::from_secs_f64(bytes as f64 / UPLOAD_BYTES_PER_SECOND_MIN);
+    first * (1 << timeouts.min(TIMEOUT_DOUBLINGS_MAX))
+}
+
+/// Retries a small request until success, a permanent failure, or the deadline.
+pub(super) async fn until<T, F>(deadline: Instant, attempt: impl FnMut() -> F) -> Result<T, S3Failure>
 where
     F: Future<Output = Result<T, S3Failure>>,
 {
+    upload(deadline, 0, attempt).await
+}
+
+/// Like [`until`], for a request that sends `bytes`.
+pub(super) async fn upload<T, F>(
+    deadline: Instant,
+    bytes: usize,
+    mut attempt: impl FnMut() -> F,
+) -> Result<T, S3Failure>
+where
+    F: Future<Output = Result<T, S3Failure>>,
+{
+    repeat(deadline, bytes, |timeout| {
+        // The futures of the SDK are large and deeply nested.
+        let timed = tokio::time::timeout(timeout, Box::pin(attempt()));
+        async { timed.await? }
+    })
+    .await
+}
+
+/// Like [`until`], for a response of any size. `attempt` must fail when it has received nothing for the time that it is
+/// given. While it makes progress, it may pass the deadline.
+pub(super) async fn download<T, F>(deadline: Instant, attempt: impl FnMut(Duration) -> F) -> Result<T, S3Failure>
+where
+    F: Future<Output = Result<T, S3Failure>>,
+{
+    repeat(deadline, 0, attempt).await
+}
+
+async fn repeat<T, F>(deadline: Instant, bytes: usize, mut attempt: impl FnMut(Duration) -> F) -> Result<T, S3Failure>
+where
+    F: Future<Output = Result<T, S3Failure>>,
+{
+    let mut timeouts = 0;
     for tries in 0_u32.. {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let failure = match tokio::time::timeout(left / 2, attempt()).await {
-            Ok(Ok(done)) => return Ok(done),
-            Ok(Err(failure)) if !failure.is_transient() => return Err(failure),
-            Ok(Err(failure)) => failure,
-            Err(_) => S3Failure::transient("no answer in time"),
+        let began = Instant::now();
+        // Half of the remaining time is kept for further attempts.
+        let timeout = attempt_timeout(bytes, timeouts).min(deadline.saturating_duration_since(began) / 2);
+        let failure = match attempt(timeout).await {
+            Err(failure) if failure.is_transient() => failure,
+            settled => return settled,
         };
+        timeouts += u32::from(began.elapsed() >= timeout);
+
         let pause = pause(tries, entropy::number());
         if Instant::now() + pause >= deadline {
             return Err(failure);
@@ -54,6 +101,12 @@ mod tests {
         assert!((0..64).all(|tries| pause(tries, u64::MAX) <= BACKOFF_MAX));
         assert!(pause(0, u64::MAX) <= BACKOFF_INITIAL);
         assert!((0..100).map(|random| pause(7, random * 10_007)).any(|pause| pause > BACKOFF_INITIAL));
+    }
+
+    #[test]
+    fn timeout_follows_the_size_and_earlier_timeouts() {
+        assert_eq!([0, 1, 2, 99].map(|timeouts| attempt_timeout(0, timeouts).as_secs()), [3, 6, 12, 96]);
+        assert_eq!(attempt_timeout(16 << 20, 0).as_secs(), 67);
     }
 
     #[tokio::test]

@@ -1,5 +1,6 @@
 //! Conditional writes, as a single request or a multipart upload. A write is never resent here.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,18 +9,39 @@ use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::ServerSideEncryption;
 use bytes::Bytes;
 use featuregrid_actors::ports::{GetOutcome, ObjectEtag, ObjectKey, PutCondition, PutOutcome};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::interceptors::ServerTime;
 use super::multipart::MultipartUpload;
 use super::read::etag;
-use super::{S3Encryption, S3Failure, S3Store};
+use super::{S3Encryption, S3Failure, S3Store, retry};
 
 /// Larger bodies are sent in parts: below this, the further requests cost more time than they save.
 pub(super) const WHOLE_MAX: usize = 16 << 20;
 /// Delays the caller's retry of a throttled write. The longest pause, 0.8 s, still lets a lease be renewed in time.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(200);
 const THROTTLE_DOUBLINGS: u32 = 2;
+/// Bounds the memory for writes that their callers never repeat.
+const UNANSWERED_WRITES_MAX: usize = 1024;
+
+/// How often in a row the write of each object has timed out. The caller's next attempt gets more time.
+#[derive(Debug, Default)]
+pub(super) struct UnansweredWrites(Mutex<BTreeMap<ObjectKey, u32>>);
+
+impl UnansweredWrites {
+    fn take(&self, key: &ObjectKey) -> u32 {
+        self.0.lock().remove(key).unwrap_or(0)
+    }
+
+    fn record(&self, key: &ObjectKey, timeouts: u32) {
+        let mut writes = self.0.lock();
+        if writes.len() >= UNANSWERED_WRITES_MAX {
+            writes.clear();
+        }
+        writes.insert(key.clone(), timeouts);
+    }
+}
 
 /// How `If-Match` of a write spells an ETag.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +92,7 @@ impl S3Store {
         let (PutCondition::Matches(expected), None) = (condition, known) else { return outcome };
         match outcome {
             PutOutcome::Done(_) => _ = self.etag_form.set(EtagForm::Quoted),
-            PutOutcome::Lost => match self.head(key).await {
+            PutOutcome::Lost => match retry::until(until, || self.head(key)).await {
                 Ok(GetOutcome::Found(found)) if found.etag == *expected => {
                     let _ = self.etag_form.set(EtagForm::Bare);
                     return PutOutcome::Retry;
@@ -95,7 +117,15 @@ impl S3Store {
             #[expect(clippy::disallowed_methods, reason = "one request, which cleans up even if its caller has left")]
             return tokio::spawn(upload.run(until)).await.unwrap_or(PutOutcome::Unknown);
         }
-        match self.put_whole(key, self.body(body), condition).await {
+
+        let timeouts = self.unanswered_writes.take(key);
+        let request = self.put_whole(key, self.body(body), condition);
+        let response = tokio::time::timeout(retry::attempt_timeout(body.len(), timeouts), request).await;
+        if response.is_err() {
+            self.unanswered_writes.record(key, timeouts + 1);
+        }
+        // After a timeout the outcome is unknown, and the caller must settle it.
+        match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(etag) => {
                 self.throttled_writes.store(0, Ordering::Relaxed);
                 PutOutcome::Done(etag)

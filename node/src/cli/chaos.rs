@@ -34,6 +34,8 @@ use super::{duration, find_mutation, millis, shutdown_signal};
 
 const BAD_INPUT: u8 = 2;
 const INCONCLUSIVE: u8 = 3;
+/// A write takes twice as long, and must end within the deadline of a lease renewal.
+const STORE_LATENCY_MS_MAX: u64 = 400;
 /// The settings that the nodes get from `--config` and the environment, or their beginnings. The run sets the others.
 const NODE_SETTINGS: [&str; 10] = [
     "node.shards",
@@ -106,6 +108,9 @@ pub(super) struct ChaosArguments {
     /// Object store, below which the run creates a prefix [default: a temporary folder].
     #[arg(long, value_name = "URL")]
     store: Option<String>,
+    /// Delay each read from the object store by this time, and each write by twice as much. Try 30ms for S3.
+    #[arg(long, value_name = "TIME", value_parser = millis)]
+    store_latency: Option<Duration>,
     /// Schema registry, for Avro or Protobuf records with schema ids.
     #[arg(long, value_name = "URL")]
     schema_registry: Option<String>,
@@ -143,6 +148,10 @@ pub(super) async fn run(arguments: ChaosArguments) -> anyhow::Result<ExitCode> {
     }
     let mut result = run::run(&settings, sample, shutdown_signal()).await?;
     result.timeline.command = command_line();
+    if let Some(millis) = settings.plan.store_latency_ms {
+        let note = format!("The object store delays reads by {millis} ms, and writes by {} ms.", 2 * millis);
+        result.timeline.notes.push(note);
+    }
     if !sinks.is_empty() {
         result.timeline.notes.insert(1, format!("Sinks are left out: {}.", sinks.join(", ")));
     }
@@ -277,11 +286,19 @@ impl ChaosArguments {
                     copies: self.copies.or_else(|| configured("gossip.copies")).unwrap_or(REPLICAS),
                     ranges: self.ranges.or_else(|| configured("node.ranges")).unwrap_or(RANGES),
                     partitions: self.partitions,
+                    store_latency_ms: None,
                     steps: (0..self.rounds).flat_map(|_| schedule.round(faults)).collect(),
                 }
             }
         };
         plan.definitions = self.definitions.clone().or(plan.definitions);
+        if let Some(latency) = self.store_latency {
+            plan.store_latency_ms = Some(latency.as_millis() as u64);
+        }
+        ensure!(
+            plan.store_latency_ms.is_none_or(|millis| millis <= STORE_LATENCY_MS_MAX),
+            "--store-latency must be at most {STORE_LATENCY_MS_MAX}ms, because nodes cannot keep a lease on a slower store"
+        );
         if !self.events.is_empty() {
             plan.events.clone_from(&self.events);
         }
@@ -344,6 +361,9 @@ pub(super) struct ChaosNodeArguments {
     /// The brokers are librdkafka's mock cluster.
     #[arg(long)]
     mock_brokers: bool,
+    /// The delay of each read from the object store.
+    #[arg(long, value_parser = millis)]
+    store_latency: Option<Duration>,
     #[command(flatten)]
     serve: ServeArguments,
 }
@@ -356,5 +376,6 @@ pub(super) async fn run_node(arguments: ChaosNodeArguments, huge_pages: HugePage
     exit_with_parent()?;
     let files =
         FaultFiles::beside(Path::new(arguments.serve.effective()?.get("node.data").context("--data is missing")?));
-    serve::run(arguments.serve, huge_pages, Some(NodeFaults::follow(files, arguments.mock_brokers).await?)).await
+    let faults = NodeFaults::follow(files, arguments.mock_brokers, arguments.store_latency).await?;
+    serve::run(arguments.serve, huge_pages, Some(faults)).await
 }

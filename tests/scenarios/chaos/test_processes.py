@@ -130,6 +130,16 @@ def test_own_definitions_survive_all_faults_without_root_and_without_kafka(serve
     report(compared=result["compared"], failed_reads=result["failed_reads"], seconds=result["duration_ms"] // 1000)
 
 
+def test_cluster_recovers_on_a_slow_store_and_the_plan_records_the_latency(servers):
+    arguments = [*one_view(servers), "--faults", "kill", "--ranges", 8, *DEADLINE]
+    code, result, out = chaos(servers, *arguments, "--store-latency", "30ms")
+    assert (code, failed_checks(result)) == (0, {})
+    assert json.loads((out / "plan.json").read_text())["store_latency_ms"] == 30
+
+    refused = featuregrid("chaos", *arguments, "--store-latency", "1s", check=False)
+    assert refused.returncode == 2 and "at most 400ms" in refused.stderr
+
+
 def test_history_of_avro_runs_on_real_servers_and_leaves_nothing(servers, kafka, s3):
     registry = MockRegistry(servers)
     schema = avro_record("Payment", user="string", shop="string", amount="double", ts="long")

@@ -73,14 +73,20 @@ pub struct NodeFaults {
     state: Mutex<(Option<ChaosFault>, u64)>,
     /// Whether the brokers are librdkafka's mock cluster.
     pub has_mock_brokers: bool,
+    /// The delay of every read from the object store, during the whole run.
+    store_latency: Option<Duration>,
 }
 
 impl NodeFaults {
     /// Waits until the store has no fault, because a node that cannot open it ends. Then follows the files.
-    pub async fn follow(files: FaultFiles, has_mock_brokers: bool) -> io::Result<Arc<Self>> {
+    pub async fn follow(
+        files: FaultFiles,
+        has_mock_brokers: bool,
+        store_latency: Option<Duration>,
+    ) -> io::Result<Arc<Self>> {
         let store_faults = [ChaosFault::StoreCut, ChaosFault::StoreOutage, ChaosFault::StoreErrors];
         wait_until(|| files.fault().is_none_or(|fault| !store_faults.contains(&fault))).await;
-        let faults = Arc::new(Self { state: Mutex::new((files.fault(), 0)), has_mock_brokers });
+        let faults = Arc::new(Self { state: Mutex::new((files.fault(), 0)), has_mock_brokers, store_latency });
         let followed = Arc::clone(&faults);
         std::thread::Builder::new().name("faults".to_owned()).spawn(move || followed.watch(&files))?;
         Ok(faults)
@@ -148,6 +154,10 @@ impl Faulty<Arc<dyn ObjectStore>> {
         if self.faults.strikes(&[ChaosFault::StoreCut, ChaosFault::StoreOutage]) {
             tokio::time::sleep(HANG).await;
             return None;
+        }
+        if let Some(latency) = self.faults.store_latency {
+            let is_write = matches!(request, StoreRequest::Put { .. });
+            tokio::time::sleep(if is_write { 2 * latency } else { latency }).await;
         }
         let mut random = RandomStream::new(entropy::number());
         let mut fails = |per_mille| random.chance(per_mille) && self.faults.strikes(&[ChaosFault::StoreErrors]);

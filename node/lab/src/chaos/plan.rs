@@ -159,6 +159,9 @@ pub struct ChaosPlan {
     pub copies: u32,
     pub ranges: u32,
     pub partitions: u32,
+    /// The delay of every read from the object store. Writes take twice as long.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_latency_ms: Option<u64>,
     pub steps: Vec<ChaosStep>,
 }
 
@@ -230,6 +233,7 @@ mod tests {
                 copies: 2,
                 ranges: 8,
                 partitions: 1,
+                store_latency_ms: None,
                 steps,
             };
             plan.check().unwrap();

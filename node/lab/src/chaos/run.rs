@@ -157,6 +157,9 @@ impl<'s> ChaosRun<'s> {
         cluster.flags.push(("--backfill-repair", "off".into()));
         cluster.flags.extend(settings.mutation.iter().map(|name| ("--plant", name.into())));
         cluster.launcher.command = vec!["chaos-node".into()];
+        if let Some(millis) = size.store_latency_ms {
+            cluster.launcher.command.push(format!("--store-latency={millis}ms").into());
+        }
         if servers.is_mock() {
             cluster.launcher.command.push("--mock-brokers".into());
             // The mock lets a fetch wait this long even if records arrive.

@@ -17,7 +17,7 @@ pytest.register_assert_rewrite("changing_orders", "erasure_shop")
 
 from kubernetes_release import build_image  # noqa: E402
 from python_package import import_package  # noqa: E402
-from servers import LAST_RELEASE, PROGRAM, ROOT, Servers, run  # noqa: E402
+from servers import LAST_RELEASE, PROGRAM, RELEASE_0_2, ROOT, Servers, run  # noqa: E402
 from sink_grid import SinkGrid  # noqa: E402
 
 SOAK_TIMEOUT_SECONDS = 6 * 3600
@@ -79,6 +79,12 @@ def wheels(tmp_path_factory):
 def released():
     """The program of the last release. The first use on a machine builds it."""
     return os.environ.get("RELEASED_PROGRAM") or run(ROOT / "tests/released", LAST_RELEASE).stdout.split()[-1]
+
+
+@pytest.fixture(scope="session")
+def release_0_2():
+    """The program of release 0.2.0, for scenarios about an ability that it lacked."""
+    return os.environ.get("RELEASE_0_2_PROGRAM") or run(ROOT / "tests/released", RELEASE_0_2).stdout.split()[-1]
 
 
 @pytest.fixture(scope="session")

@@ -83,17 +83,17 @@ def test_other_tools_read_and_rewrite_files_with_checksums(servers):
     assert history.train([row()]).values() == [20]
 
 
-def test_releases_with_and_without_checksums_read_each_other(servers, released):
-    history = StoredHistory(servers, program=released)
+def test_releases_with_and_without_checksums_read_each_other(servers, release_0_2):
+    history = StoredHistory(servers, program=release_0_2)
     node = history.node
     history.push(1)
-    for program, amount in ((PROGRAM, 20), (released, 300)):
+    for program, amount in ((PROGRAM, 20), (release_0_2, 300)):
         node.stop()
         node.program = program
         node.start().ready()
         history.push(amount)
     assert [b"FGCHECK1" in it.read_bytes() for it in history.files()] == [False, True, False]
-    assert history.train([row()]).values() == history.train([row()], program=released).values() == [321]
+    assert history.train([row()]).values() == history.train([row()], program=release_0_2).values() == [321]
     node.command("apply", history.definitions, "--rebuild", "v")
     assert history.served() == 321
 

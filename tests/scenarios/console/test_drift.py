@@ -23,7 +23,7 @@ def read(node, table, names, rows):
     return await_rows(node, table, **dict.fromkeys(names, rows))
 
 
-def test_reference_of_the_last_release_keeps_its_bins_and_a_new_one_sees_more(servers, released):
+def test_reference_of_release_0_2_keeps_its_bins_and_a_new_one_sees_more(servers, release_0_2):
     draw = random.Random(1)
 
     def row(is_changed):
@@ -43,8 +43,8 @@ def test_reference_of_the_last_release_keeps_its_bins_and_a_new_one_sees_more(se
 
     types = dict.fromkeys(row(False), "vector(2)") | {"city": "text", "country": "text", "refunds": "float"}
     reference = servers.write_lines("training.jsonl", [row(False) for _ in range(1200)])
-    node = start_with_rows(servers, types, [row(True) for _ in range(1200)], program=released)
-    for program in (PROGRAM, released):
+    node = start_with_rows(servers, types, [row(True) for _ in range(1200)], program=release_0_2)
+    for program in (PROGRAM, release_0_2):
         node.command("health", "reference", reference, program=program)
     node.stop()
     node.program = PROGRAM

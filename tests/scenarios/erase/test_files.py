@@ -11,11 +11,10 @@ import mock_http
 from console_shop import ANY_PORT, console_of, fetch
 from erasure_shop import COMPLETION, EXAMPLE, INTERVALS, NOT_FOUND, PLACES, SINK_FILES, VIEWS, ErasureShop, arguments
 from list_shop import merged
-from servers import LAST_RELEASE, ROOT, WAIT, featuregrid, json_lines, result_of, until
+from servers import LAST_RELEASE, RELEASE_0_2, ROOT, WAIT, featuregrid, json_lines, result_of, until
 from shop_tables import read
 from stored_texts import files_with
 
-GOLDEN = ROOT / "tests/data/golden" / LAST_RELEASE
 PENDING = "featuregrid_erasure_pending_seconds"
 REFUSED_SINK = "sinks: { pages: { trigger: event, features: [spend], http: { connection: pager } } }"
 POSITION_AND_TIMES = ["partition", "offset", "event_timestamp", "log_timestamp", "applied_at"]
@@ -139,13 +138,15 @@ def test_damaged_history_file_keeps_the_erasure_pending_in_status_metric_and_con
 
 
 @pytest.mark.parametrize("archive", ["log.tar.xz", "data.tar.xz"], ids=["bucket", "data folder"])
-def test_person_leaves_what_the_last_release_has_stored(servers, archive):
+@pytest.mark.parametrize("release", [RELEASE_0_2, LAST_RELEASE])
+def test_person_leaves_what_an_earlier_release_has_stored(servers, release, archive):
+    golden = ROOT / "tests/data/golden" / release
     has_bucket = archive == "log.tar.xz"
-    store = shutil.copytree(GOLDEN / "bucket", servers.path("store"))
+    store = shutil.copytree(golden / "bucket", servers.path("store"))
     flags = [*INTERVALS, *(["--store", f"file://{store}"] if has_bucket else [])]
-    definitions = GOLDEN / "definitions.yaml"
+    definitions = golden / "definitions.yaml"
     node = servers.node(
-        "--definitions", definitions, *flags, prepare=lambda it: shutil.unpack_archive(GOLDEN / archive, it)
+        "--definitions", definitions, *flags, prepare=lambda it: shutil.unpack_archive(golden / archive, it)
     )
     node.ready().command("upgrade", *WAIT)
     folders = [node.data, *([store] if has_bucket else [])]
@@ -159,14 +160,14 @@ def test_person_leaves_what_the_last_release_has_stored(servers, archive):
     node.command("erase", "verify", "user_id=u0")
     assert files_with(in_payload, *folders) == []
     assert set(read(node, "spend", user_id="u0").values()) == {NOT_FOUND}
-    for recorded in json_lines((GOLDEN / "bucket.jsonl").read_text()):
+    for recorded in json_lines((golden / "bucket.jsonl").read_text()):
         if recorded["command"].startswith("get") and "u0" not in recorded["command"]:
             assert node.json(*recorded["command"].split())[0]["features"] == recorded["reply"]["features"]
     if has_bucket:
         assert_only_person_removed(files, "u0")
         featuregrid("snapshot", "verify", "--store", f"file://{store}")
-        flags = ["--spine", GOLDEN / "spine.jsonl", "--known", "as-happened", "-o", output := servers.path("set.jsonl")]
+        flags = ["--spine", golden / "spine.jsonl", "--known", "as-happened", "-o", output := servers.path("set.jsonl")]
         featuregrid("training-set", definitions, "--events", f"file://{store}", *flags)
         erased, *others = json_lines(output.read_text())
         assert set(erased["status"].values()) == {NOT_FOUND}
-        assert others == json_lines((GOLDEN / "training.jsonl").read_text())[1:]
+        assert others == json_lines((golden / "training.jsonl").read_text())[1:]

@@ -123,9 +123,9 @@ def test_field_that_no_event_has_is_a_warning(servers):
     assert "no event has the field `amount`" in done.stderr
 
 
-def test_node_of_the_last_release_is_named_as_too_old(servers, released):
+def test_node_of_release_0_2_is_named_as_too_old(servers, release_0_2):
     file = Payments(10).save(servers, "jsonl")
-    done = start(servers, program=released).command("push", "payments", "--events", file, check=False)
+    done = start(servers, program=release_0_2).command("push", "payments", "--events", file, check=False)
     assert "no event was appended" in done.stderr and "a release without" in done.stderr
 
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from kubernetes_release import kubectl
-from servers import LAST_RELEASE, ROOT, run
+from servers import LAST_RELEASE, RELEASE_0_2, ROOT, run
 
 NODES = "statefulset/scaled-featuregrid"
 VALUES = "definitions=x,config.kafka.brokers=127.0.0.1:1,config.store.url=s3://b/p,nodeSelector.absent=machine"
@@ -51,8 +51,9 @@ def test_rollback_keeps_the_nodes_of_the_autoscaler(servers, server_side, from_t
 
 @pytest.mark.parametrize("before, after", [(True, True), (True, False), (False, False)])
 @pytest.mark.parametrize("earlier_revisions", [1, 2])
-def test_upgrade_from_the_last_chart_keeps_the_nodes(servers, before, after, earlier_revisions):
-    run("bash", "-c", 'git -C "$0" archive "$1" chart | tar -x -C "$2"', ROOT, LAST_RELEASE, servers.folder)
+@pytest.mark.parametrize("release", [RELEASE_0_2, LAST_RELEASE])
+def test_upgrade_from_an_earlier_chart_keeps_the_nodes(servers, release, before, after, earlier_revisions):
+    run("bash", "-c", 'git -C "$0" archive "$1" chart | tar -x -C "$2"', ROOT, release, servers.folder)
     revisions = Revisions(servers, server_side=before)
     for nodes in (4, 5)[-earlier_revisions:]:
         revisions.apply("old", servers.folder / "chart")

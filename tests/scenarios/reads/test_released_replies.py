@@ -27,7 +27,7 @@ USERS = [f"u{number}" for number in range(12)]
 def test_replies_are_those_of_the_last_release(servers, released, package):
     draw, now = random.Random(1), int(time.time())
     flags = ["--definitions", servers.write("definitions.yaml", PUSH.read_text() + MORE), "--ranges", 4]
-    nodes = [servers.node(*flags, "--console", "off", program=it, level=3).ready() for it in (released, PROGRAM)]
+    nodes = [servers.node(*flags, "--console", "off", program=it, level=4).ready() for it in (released, PROGRAM)]
     clients = [package.Client(it.address, timeout=PATIENCE_SECONDS) for it in nodes]
     for number in range(300):
         event = {"id": number, "user_id": draw.choice(USERS[:9]), "amount": draw.randrange(10_000) / 100}

@@ -24,10 +24,10 @@ def test_bad_records_share_entries_and_are_listed_after_a_crash(servers, kafka):
     assert spend(node, "u1") == [1]
 
 
-def test_last_release_reads_the_file_until_the_upgrade(servers, kafka, released):
+def test_release_0_2_reads_the_file_until_the_upgrade(servers, kafka, release_0_2):
     topic = Topic(kafka)
-    node = servers.node(*topic.flags(servers), "--console", "off", "--snapshot-interval", "1h", program=released)
-    for number, program in enumerate([PROGRAM, released, PROGRAM, PROGRAM], 1):
+    node = servers.node(*topic.flags(servers), "--console", "off", "--snapshot-interval", "1h", program=release_0_2)
+    for number, program in enumerate([PROGRAM, release_0_2, PROGRAM, PROGRAM], 1):
         if number == 4:
             node.command("upgrade", *WAIT)
         topic.produce(["not JSON"] * 300)

@@ -25,8 +25,9 @@ ROOT = Path(__file__).resolve().parents[3]
 PROGRAM = os.environ.get("FEATUREGRID_PROGRAM", str(ROOT / "target/debug/featuregrid"))
 # tests/bench lets the nodes of another commit serve the same clients.
 NODE_PROGRAM = os.environ.get("NODE_PROGRAM", PROGRAM)
-# The only earlier release that runs in the tests. What those before it have stored is in tests/data/golden.
-LAST_RELEASE = "51a6da3b"
+# The earlier releases that run in the tests. What all releases have stored is in tests/data/golden.
+LAST_RELEASE = "ff822d52"
+RELEASE_0_2 = "51a6da3b"
 FRAUD = ROOT / "docs/examples/fraud.yaml"
 PUSH = ROOT / "tests/data/definitions/push.yaml"
 # Waits end with their condition. These limits only end hangs.

@@ -90,12 +90,12 @@ def test_table_that_is_added_again_has_what_its_source_has(servers, settings):
     t.assert_rows({"u1": 1, "u2": None, "u3": None})
 
 
-def test_table_of_the_previous_release_keeps_its_rows_and_can_be_pruned_after_the_upgrade(servers, released):
+def test_table_of_release_0_2_keeps_its_rows_and_can_be_pruned_after_the_upgrade(servers, release_0_2):
     files = {"t/a": csv("k,v", "u1,1"), "t/gone": csv("k,v", "u2,2")}
-    t = FileTable(servers, files, "timestamp: ts", program=released)
+    t = FileTable(servers, files, "timestamp: ts", program=release_0_2)
     t.sync()
     t.sync(files={"t/gone": None})
-    for value, program in [(3, PROGRAM), (30, released), (300, PROGRAM)]:
+    for value, program in [(3, PROGRAM), (30, release_0_2), (300, PROGRAM)]:
         t.node.stop()
         t.node.program = program
         t.node.start().ready()

@@ -1,4 +1,4 @@
-"""What the last release offers keeps working, and it misreads nothing that is new."""
+"""What release 0.2.0 offers keeps working, and it misreads nothing that is new."""
 
 from access_rules import NOT_RELOADED, Access, change
 from kafka_topics import payment
@@ -9,8 +9,8 @@ BUYERS = {"variables": {"WINDOW": "24h"}, "feature_views": {"buyers": view(bough
 METADATA = {"description": "Text.", "owner": "ads", "tags": ["a"], "protected": True, "deprecated": "Text."}
 
 
-def test_folder_works_in_a_mixed_cluster_and_new_keys_wait_for_the_upgrade(servers, kafka, s3, released):
-    cluster = three_nodes(servers, kafka, s3.url, file_of(servers, shop()), program=released)
+def test_folder_works_in_a_mixed_cluster_and_new_keys_wait_for_the_upgrade(servers, kafka, s3, release_0_2):
+    cluster = three_nodes(servers, kafka, s3.url, file_of(servers, shop()), program=release_0_2)
     cluster.topic.produce([payment("u1", 5)])
     new, old, _ = cluster
     cluster.restart(new, PROGRAM)
@@ -29,7 +29,7 @@ def test_folder_works_in_a_mixed_cluster_and_new_keys_wait_for_the_upgrade(serve
     assert "--only" in refusal(old, "apply", "--only", ads)
     assert "upgrade" in new.command("usage").stderr
 
-    cluster.restart(new, released)
+    cluster.restart(new, release_0_2)
     assert in_force(new) == shop() and not (s3.files / "usage").exists()
     for node in cluster:
         cluster.restart(node, PROGRAM)
@@ -39,22 +39,22 @@ def test_folder_works_in_a_mixed_cluster_and_new_keys_wait_for_the_upgrade(serve
     until("the read is stored", (s3.files / "usage/reads").exists)
 
 
-def test_commands_of_the_last_release_read_push_and_remove(servers, released):
+def test_commands_of_release_0_2_read_push_and_remove(servers, release_0_2):
     document = edited(shop(), {"feature_views.buyers": view(bought=TOTAL)})
     node = one_node(servers, document)
     node.command("apply", file_of(servers, edited(document, {"feature_views.buyers.deprecated": "Use spend."})))
-    node.command("push", "payments", payment("u1", 5), "--features", "buyers", program=released)
-    assert values(node, "buyers", program=released) == {"bought": 5}
-    node.command("status", program=released)
-    node.command("apply", file_of(servers, shop()), program=released, input="")
-    assert in_force(node, program=released) == shop()
+    node.command("push", "payments", payment("u1", 5), "--features", "buyers", program=release_0_2)
+    assert values(node, "buyers", program=release_0_2) == {"bought": 5}
+    node.command("status", program=release_0_2)
+    node.command("apply", file_of(servers, shop()), program=release_0_2, input="")
+    assert in_force(node, program=release_0_2) == shop()
 
 
-def test_last_release_never_takes_a_limited_grant_for_an_unlimited_one(servers, released):
+def test_release_0_2_never_takes_a_limited_grant_for_an_unlimited_one(servers, release_0_2):
     access = Access(servers)
-    access.rules["grants"][0]["may"].remove("erase")  # a role that the last release lacks
+    access.rules["grants"][0]["may"].remove("erase")  # a role that 0.2.0 lacks
     environment = access.environment(access.token("ads", "push"))
-    node = one_node(servers, shop(), *access.cluster_flags(), program=released)
+    node = one_node(servers, shop(), *access.cluster_flags(), program=release_0_2)
     access.rules["grants"].append({"to": "token:ads", "may": ["read"], "only": {"owner": "ads"}})
     change(access.file, access.text(), [node], NOT_RELOADED)
     assert "needs the role read" in refusal(node, "get", "spend", "user_id=u1", env=environment)

@@ -63,8 +63,8 @@ class Shop:
             assert not any(row.get("flags", {}).values())
 
 
-def test_import_of_the_release_is_one_complete_interval_to_which_level_four_appends(servers, released):
-    shop = Shop(servers, released)
+def test_import_of_the_release_is_one_complete_interval_to_which_level_four_appends(servers, release_0_2):
+    shop = Shop(servers, release_0_2)
     # The topic has an event before the oldest row, which would flag a new import without --complete.
     shop.push(1, days=40)
     shop.push(2, days=2)
@@ -82,7 +82,7 @@ def test_import_of_the_release_is_one_complete_interval_to_which_level_four_appe
     shop.assert_sum(30 + 64)
 
     # The backfill and the training set read the file of the history that the new program has written.
-    shop.restart(released)
+    shop.restart(release_0_2)
     shop.command("apply", servers.write("more.yaml", shop.text(SPEND | LARGEST)), "--rebuild", "v", *WAIT)
     shop.assert_sum(94)
     assert shop.node.json("get", "v", "user=u1")[0]["features"]["largest"] == 64

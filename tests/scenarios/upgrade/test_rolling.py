@@ -36,7 +36,7 @@ def test_nodes_go_forward_back_and_forward_and_the_level_rises_despite_a_kill(
         replace(PROGRAM, second)
         add_feature(third, 20)
         replace(PROGRAM, third)
-        assert format_level(first) == 3
+        assert format_level(first) == 4
         replace(released, *cluster)
         replace(PROGRAM, *cluster)
 

@@ -7,7 +7,7 @@ import pytest
 
 from forms import sizes
 from input_cases import each_case, evaluate
-from servers import FRAUD, PROGRAM, ROOT, WAIT, featuregrid, json_lines, result_of, run
+from servers import FRAUD, LAST_RELEASE, PROGRAM, ROOT, WAIT, featuregrid, json_lines, result_of, run
 
 ADDED = "      above_50: { count: true, where: amount > 50, windows: [1h, 7d] }\n"
 REASON = re.compile(
@@ -62,8 +62,9 @@ def test_definitions_keep_their_column_ids(servers):
 
 
 def test_no_golden_file_has_changed():
-    """The release had them in another folder. `write` is the script that records them."""
-    listed = run("git", "ls-tree", "-r", "--format=%(path) %(objectname)", "51a6da3b:tests/golden", cwd=ROOT).stdout
+    """`write` is the script that records them."""
+    folder = f"{LAST_RELEASE}:tests/data/golden"
+    listed = run("git", "ls-tree", "-r", "--format=%(path) %(objectname)", folder, cwd=ROOT).stdout
     released = {name: blob for name, blob in map(str.split, listed.splitlines()) if name != "write"}
     today = run("git", "hash-object", *released, cwd=ROOT / "tests/data/golden").stdout.split()
     assert released and dict(zip(released, today, strict=True)) == released

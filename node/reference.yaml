@@ -55,6 +55,16 @@ node:
   # GiB. Default: half. Flag: --disk-budget.
   disk_budget: half
 
+  # Retention of events in the local log of a node without Kafka, by their log timestamp. An event stays until snapshots, sinks
+  # and the event history have passed it. Table rows always stay.
+  # Range: 1s to 36500d, or forever. Default: forever. Flag: --log-keep.
+  log_keep: forever
+
+  # Retention of dead letters in node.data, by the log timestamp of their record. A dead-letter topic has its own retention in
+  # Kafka.
+  # Range: 1s to 36500d, or forever. Default: forever. Flag: --dead-letters-keep.
+  dead_letters_keep: forever
+
   # Read one partition to its end before starting the next. This is slower and does not change any value; it is meant for tests
   # that prove this.
   # Range: true or false. Default: false. Flag: --one-partition-after-the-other.

@@ -242,3 +242,10 @@ groups:
         annotations:
           summary: "An erasure is still incomplete after a day"
           runbook_url: RUNBOOK.md#featuregriderasureincomplete
+      - alert: FeaturegridLifetimeLimitNear
+        expr: max by (limit) (featuregrid_lifetime_limit_used_ratio) >= 0.8
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster has used at least 80 % of its lifetime limit of {{ $labels.limit }}"
+          runbook_url: RUNBOOK.md#featuregridlifetimelimitnear

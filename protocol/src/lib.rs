@@ -44,6 +44,7 @@ pub mod ids;
 pub mod import;
 pub mod key;
 pub mod lease;
+pub mod lifetime_limits;
 pub mod limits;
 pub mod log_ends;
 pub mod lookups;

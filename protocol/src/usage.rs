@@ -1,10 +1,12 @@
 //! When features and services were last read, and by whom. Records merge in any order, and any number of times.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::codec::StoredRecord;
+use crate::limits::OBJECT_BYTES_MAX;
 use crate::plan::{Plan, ServiceResult};
 use crate::time::{Span, Timestamp};
 
@@ -14,6 +16,12 @@ pub const IN_USE: Span = Span::seconds(7 * 86_400);
 const READERS_MAX: usize = 8;
 /// A read is stored at once if the stored ones are this much older.
 const NEWS_AGE: Span = Span::seconds(3600);
+/// Leaves room for the message in which a record is sent to another node.
+const RECORD_BYTES_MAX: usize = OBJECT_BYTES_MAX - (16 << 10);
+/// A record above this size may have been truncated.
+const FULL_BYTES: usize = RECORD_BYTES_MAX - (16 << 10);
+/// The decoder's size limit counts each number and length at its full width.
+const NUMBER_BYTES: usize = size_of::<u64>();
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum UsageSubject {
@@ -37,7 +45,20 @@ impl StoredRecord for UsageRecord {
     const NAME: &'static str = "record of reads";
 }
 
+impl LastRead {
+    fn bytes(&self) -> usize {
+        2 * NUMBER_BYTES + self.identity.len()
+    }
+}
+
 impl UsageSubject {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Feature { view, feature } => 4 * NUMBER_BYTES + view.len() + feature.len(),
+            Self::Service(name) => 3 * NUMBER_BYTES + name.len(),
+        }
+    }
+
     #[must_use]
     pub fn of_result(plan: &Plan, result: ServiceResult) -> Self {
         Self::Feature {
@@ -106,6 +127,41 @@ impl UsageRecord {
         })
     }
 
+    fn bytes(&self) -> usize {
+        self.0.iter().map(|(subject, reads)| subject.bytes() + reads.iter().map(LastRead::bytes).sum::<usize>()).sum()
+    }
+
+    /// Whether [`Self::truncated`] drops reads of this record, or may already have dropped some.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.bytes() > FULL_BYTES
+    }
+
+    /// As much of the record as can be stored or sent. The last reader of every subject takes precedence over any
+    /// earlier reader, and otherwise newer reads take precedence.
+    #[must_use]
+    pub fn truncated(self) -> Self {
+        if self.bytes() <= RECORD_BYTES_MAX {
+            return self;
+        }
+        let mut ranked = Vec::new();
+        for (subject, reads) in &self.0 {
+            ranked.extend(reads.iter().enumerate().map(|(rank, read)| (rank, subject, read)));
+        }
+        ranked.sort_by_key(|(rank, _, read)| (*rank, Reverse(read.time)));
+
+        let mut retained = Self::default();
+        let mut bytes = 0;
+        for (rank, subject, read) in ranked {
+            bytes += read.bytes() + if rank == 0 { subject.bytes() } else { 0 };
+            if bytes > RECORD_BYTES_MAX {
+                break;
+            }
+            retained.add(subject.clone(), read);
+        }
+        retained
+    }
+
     /// Forgets what `plan` lacks, unless it is in use: another node may have newer definitions.
     pub fn prune(&mut self, plan: &Plan, now: Timestamp) {
         let defined: BTreeSet<UsageSubject> = UsageSubject::all(plan).collect();
@@ -116,6 +172,7 @@ impl UsageRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec;
 
     /// Each read has a reader's number and a minute.
     fn record(reads: impl IntoIterator<Item = [i64; 2]>) -> UsageRecord {
@@ -135,6 +192,27 @@ mod tests {
             (0..2).for_each(|_| merged.merge(&record(reads[..split].iter().copied())));
             assert_eq!(merged, record(reads.clone()));
         }
+    }
+
+    #[test]
+    fn oversized_record_keeps_the_last_readers_of_every_feature() {
+        let mut record = UsageRecord::default();
+        for feature in 0..10_000 {
+            for reader in 0..8 {
+                let subject = UsageSubject::Feature { view: "view".to_owned(), feature: feature.to_string() };
+                record.add(
+                    subject,
+                    &LastRead { time: Timestamp(feature * 8 + reader), identity: format!("{reader:60}") },
+                );
+            }
+        }
+        assert!(codec::encode(&record).is_err());
+
+        let stored: UsageRecord = codec::decode(&codec::encode(&record.clone().truncated()).unwrap()).unwrap();
+        assert!(stored.is_full());
+        assert!(record.0.iter().all(|(subject, reads)| stored.reads(subject).starts_with(&reads[..4])));
+        record.merge(&stored);
+        assert!(record.truncated() == stored, "the next flush has nothing to write");
     }
 
     #[test]

@@ -173,6 +173,10 @@ pub trait LocalLog {
     /// Gives each record the content that `replace` returns, if any, and leaves no byte of the old one. Offsets and
     /// timestamps stay. Appends continue, but for a short pause.
     fn rewrite(&self, replace: &mut VisitRecord<'_, Option<TableRecord>>) -> Result<(), LogError>;
+
+    /// Deletes one batch of a partition's first records, as far as they precede both `needed_from` and `cutoff`.
+    /// Returns their number.
+    fn trim(&self, partition: PartitionId, needed_from: Offset, cutoff: Timestamp) -> Result<u64, LogError>;
 }
 
 /// Opens the log of a plan's sources.

@@ -39,6 +39,7 @@ use crate::cluster::peers::ClusterSettings;
 use crate::disk::OBJECTS;
 use crate::health::{HealthSettings, SampleRate};
 use crate::history::HistorySettings;
+use crate::node::retention::LocalRetention;
 use crate::serve::ConsoleOptions;
 use crate::sinks::SinkSettings;
 use crate::tls::{ClientCertificates, TlsIdentity, TlsSettings};
@@ -107,6 +108,7 @@ pub struct NodeConfig {
     pub backfill_rate: Option<u32>,
     /// `None` if repairs are off.
     pub repair_pause: Option<Span>,
+    pub local_retention: LocalRetention,
     /// `serve.listen`
     pub listen: String,
     /// `serve.feast`; `None` is off. With TLS and without access control, that is the default.
@@ -187,6 +189,7 @@ impl NodeConfig {
             garbage_age: span("store.garbage_age")?,
             prices: (effective.get("store.prices") != Some("off")).then_some(PriceList::UsEast1),
             history: text("store.url").and_then(|_| history(effective)),
+            local_retention: local_retention(effective),
             repair_pause: effective.get("backfill.repair").and_then(|text| Span::parse(text).ok()),
             backfill_rate: effective.get("backfill.rate").and_then(|text| text.parse().ok()),
             listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
@@ -259,6 +262,11 @@ fn health(effective: &EffectiveSettings) -> Option<HealthSettings> {
         threshold: effective.get("health.drift")?.parse().ok()?,
         counts_after_push: effective.get("health.push")? == "after",
     })
+}
+
+fn local_retention(effective: &EffectiveSettings) -> LocalRetention {
+    let span = |name: &str| Span::parse(effective.get(name)?).ok();
+    LocalRetention { log: span("node.log_keep"), dead_letters: span("node.dead_letters_keep") }
 }
 
 /// `None` if the history is off.

@@ -3,7 +3,8 @@
 //! `start` has the steps of a start, `log_opening` finds the partitions, `actors` starts the supervised shards and
 //! readers, `observer` instruments the shards, `memory` watches the memory limit and `clock_check` the clock, `mutation`
 //! injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a running node;
-//! `offset_commit` publishes its offsets, and `peer_service` answers other nodes.
+//! `offset_commit` publishes its offsets, and `peer_service` answers other nodes. `retention` deletes old data from
+//! the data folder.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -103,6 +104,7 @@ pub struct NodeSettings {
     pub backfill_rate: Option<u32>,
     /// `backfill.repair`; `None` if it is off.
     pub repair_pause: Option<Span>,
+    pub local_retention: retention::LocalRetention,
     /// For the files of tables in buckets.
     pub s3: S3Options,
     pub health: HealthSettings,
@@ -135,6 +137,7 @@ impl NodeSettings {
             kafka: None,
             sinks: SinkSettings::default(),
             backfill_rate: None,
+            local_retention: retention::LocalRetention::default(),
             repair_pause: Some(Span::seconds(60)),
             s3: S3Options::default(),
             health: HealthSettings::default(),
@@ -469,5 +472,6 @@ pub mod offset_commit;
 mod observer;
 mod peer_service;
 mod mutation;
+pub mod retention;
 mod start;
 pub mod status;

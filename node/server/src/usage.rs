@@ -36,7 +36,7 @@ pub(crate) struct UsageTracker {
     notes: Mutex<BTreeMap<NoteKey, BTreeMap<ServiceResult, Timestamp>>>,
     /// The reads of this process.
     own: Mutex<UsageRecord>,
-    /// What the store had after the last write.
+    /// What the store had after the last write, and the reads that did not fit into that write.
     stored: Mutex<UsageRecord>,
 }
 
@@ -125,7 +125,7 @@ impl UsageTracker {
     pub(crate) fn own(&self) -> UsageRecord {
         self.period.fetch_add(1, Relaxed);
         self.add_notes();
-        self.own.lock().clone()
+        self.own.lock().clone().truncated()
     }
 
     pub(crate) fn is_shared(&self) -> bool {
@@ -151,6 +151,9 @@ impl UsageTracker {
             match tokio::time::timeout(STORE_TIMEOUT, get_stored(&*self.services.objects, &ObjectKey::Usage)).await {
                 Ok(Ok(stored)) => {
                     usage.record.merge(&stored.unwrap_or_default());
+                    if usage.record.is_full() {
+                        usage.warnings.push("the usage record is full, so earlier readers may be missing".to_owned());
+                    }
                     return usage;
                 }
                 Ok(Err(_)) => format!("{} is damaged", ObjectKey::Usage),
@@ -183,23 +186,26 @@ impl UsageTracker {
         self.add_notes();
         let plan = self.services.plans.latest();
         self.own.lock().prune(&plan, clock::wall());
-        let with_own = |stored: UsageRecord| {
-            let mut merged = stored.clone();
-            merged.merge(&self.own.lock());
-            merged.prune(&plan, clock::wall());
-            (merged != stored).then_some(merged)
+        let own = self.own.lock().clone();
+        let with_own = |mut stored: UsageRecord| {
+            stored.merge(&own);
+            stored.prune(&plan, clock::wall());
+            stored
         };
         let known = self.stored.lock().clone();
-        if with_own(known).is_none() {
+        if with_own(known.clone()) == known {
             return;
         }
+
         let written = update(&*self.services.objects, &ObjectKey::Usage, STORE_TIMEOUT, |stored| {
             let stored =
                 stored.inspect_err(|error| tracing::warn!(%error, "the record of reads is damaged, and begins anew"));
-            Ok(with_own(stored.ok().flatten().unwrap_or_default()))
+            let stored: UsageRecord = stored.ok().flatten().unwrap_or_default();
+            let merged = with_own(stored.clone()).truncated();
+            Ok((merged != stored).then_some(merged))
         });
         match tokio::time::timeout(STORE_TIMEOUT, written).await {
-            Ok(Ok(stored)) => *self.stored.lock() = stored.unwrap_or_default(),
+            Ok(Ok(stored)) => *self.stored.lock() = with_own(stored.unwrap_or_default()),
             _ => tracing::debug!("the record of reads is stored later"),
         }
     }

@@ -201,6 +201,7 @@ impl<'c> PreparedNode<'c> {
             kafka: cluster,
             sinks: config.sinks.clone(),
             backfill_rate: config.backfill_rate,
+            local_retention: config.local_retention,
             repair_pause: config.repair_pause,
             s3: store.s3,
             health: config.health,

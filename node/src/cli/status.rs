@@ -65,6 +65,10 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
             "rejected": view.rejected,
         })
     });
+    let lifetime_limits = state
+        .lifetime_limits
+        .iter()
+        .map(|limit| json!({ "name": limit.name, "used": limit.used, "limit": limit.limit, "warning": limit.warning }));
     json!({
         "project": state.project, "control_index": state.control_index, "accounting": accounting(state),
         "partitions": partitions.collect::<Vec<_>>(), "views": views.collect::<Vec<_>>(), "ranges": state.ranges,
@@ -74,6 +78,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         "truncated_sources": state.truncated_sources, "imports": imports::as_json(&state.imports),
         "schema_conflicts": state.schema_conflicts, "derived_sources": state.derived_sources,
         "obstacles": state.obstacles.iter().map(obstacle_as_json).collect::<Vec<_>>(),
+        "lifetime_limits": lifetime_limits.collect::<Vec<_>>(),
         "keys": state.keys, "state_bytes": state.state_bytes, "memory_budget_bytes": state.memory_budget_bytes,
         "passivated_keys": state.passivated_keys, "passivated_bytes": state.passivated_bytes,
         "durability": state.durability.as_ref().map(durability_as_json),
@@ -218,6 +223,9 @@ fn show(state: &GetStatusResponse) {
     state.memory.iter().for_each(|it| say!("{}", memory::line(it)));
     for obstacle in &state.obstacles {
         say!("{}", obstacles::describe(obstacle));
+    }
+    for limit in state.lifetime_limits.iter().filter(|limit| !limit.warning.is_empty()) {
+        say!("warning: {}", limit.warning);
     }
     for problem in &state.input_problems {
         say!("{problem}");

@@ -180,10 +180,12 @@ fn sources_by_id<'d>(
     new.sort_by(|left, right| left.name.value.cmp(&right.name.value));
     sources.extend(new.into_iter().map(Some));
     if let Some(extra) = sources.get(limits::SOURCES_MAX).copied().flatten() {
-        errors.add(
-            extra.name.at,
-            format!("a project can have at most {} sources and tables together", limits::SOURCES_MAX),
-        );
+        let mut message = format!("a project can have at most {} sources and tables together", limits::SOURCES_MAX);
+        let removed = sources.iter().filter(|source| source.is_none()).count();
+        if removed > 0 {
+            message += &format!(", including the {removed} that this cluster has removed");
+        }
+        errors.add(extra.name.at, message);
         sources.truncate(limits::SOURCES_MAX);
     }
     check_topics(known, &sources, errors);

@@ -47,6 +47,13 @@ impl BackfillLog {
         self.next_offset < OFFSETS_END
     }
 
+    /// About how many more backfills can begin at this format level.
+    #[must_use]
+    pub fn remaining(&self, level: FormatLevel) -> u64 {
+        let offsets = if level >= FormatLevel::FOUR { SPARE_OFFSETS } else { FIXED_OFFSETS };
+        OFFSETS_END.saturating_sub(self.next_offset.max(FIXED_OFFSETS)).div_ceil(offsets)
+    }
+
     /// Counts a backfill, and returns its offsets. No partition that it reads is longer than `longest` yet.
     pub(crate) fn begin(&mut self, level: FormatLevel, longest: Offset) -> RangeInclusive<Offset> {
         let first = self.next_offset.max(FIXED_OFFSETS);

@@ -491,3 +491,21 @@ tests:
       - eval_time: 23h
         alertname: FeaturegridErasureIncomplete
         exp_alerts: []
+
+  - name: FeaturegridLifetimeLimitNear
+    interval: 5m
+    input_series:
+      - { series: 'featuregrid_lifetime_limit_used_ratio{pod="a",limit="erased_keys"}', values: '0.79x12 0.8x12' }
+      - { series: 'featuregrid_lifetime_limit_used_ratio{pod="b",limit="erased_keys"}', values: '0.79x12 0.8x12' }
+      - { series: 'featuregrid_lifetime_limit_used_ratio{pod="a",limit="sources"}', values: '0.5x25' }
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: FeaturegridLifetimeLimitNear
+        exp_alerts:
+          - exp_labels: { severity: warning, limit: erased_keys }
+            exp_annotations:
+              summary: "The cluster has used at least 80 % of its lifetime limit of erased_keys"
+              runbook_url: RUNBOOK.md#featuregridlifetimelimitnear
+      - eval_time: 1h
+        alertname: FeaturegridLifetimeLimitNear
+        exp_alerts: []

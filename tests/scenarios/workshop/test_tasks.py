@@ -16,9 +16,9 @@ from servers import PUSH, ROOT, WAIT, free_address, run, until
 
 OF_ONE_NODE = {"shard", "reader", "topics", "transactions", "log_ends", "snapshots", "history", "backfills", "tables"}
 OF_ONE_NODE |= {"table_loader", "table_log", "health", "memory", "clock", "traffic", "usage", "janitor"}
-OF_A_CLUSTER = {"seeds", "heartbeats", "peer_link", "kafka_events"}
+OF_A_CLUSTER = {"seeds", "heartbeats", "peer_link", "kafka_events", "store_credentials"}
 # These end by themselves, or block without a pause. So they can only panic when they begin.
-AT_THEIR_START = {"huge_pages", "schema_audit", "joining", "snapshot_cache"}
+AT_THEIR_START = {"huge_pages", "schema_audit", "joining", "snapshot_cache", "local_retention"}
 OF_SETTINGS = {"access", "audit", "trace_probe"}
 OF_DERIVED_SOURCES = {"derived_sources", "derived_loader", "repairs"}
 OF_OTHER_TESTS = {"sign_in", "schema_lookup", "edited_file", "erasure"}

@@ -37,6 +37,7 @@ fn defaults_equal_the_constants() {
         prices: Some(PriceList::UsEast1),
         history: None,
         backfill_rate: None,
+        local_retention: LocalRetention::default(),
         repair_pause: Some(Span::seconds(60)),
         max_reads: featuregrid_admission::MAX_READS,
         outage_staleness: None,

@@ -86,6 +86,12 @@ impl DatabaseFile {
         self.read(act).inspect(|_| self.obstacle.clear())
     }
 
+    /// Like [`Self::write`], for deletions. Waits for a running copy of the file, which follows only additions.
+    pub(crate) fn delete(&self, act: impl FnOnce(&Database) -> Result<(), redb::Error>) -> Result<(), redb::Error> {
+        let _replacing = self.replacing.lock();
+        self.write(act)
+    }
+
     fn database(&self) -> Result<Arc<Database>, redb::Error> {
         let mut state = self.state.lock();
         let began = Instant::now();

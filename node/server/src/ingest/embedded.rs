@@ -2,10 +2,11 @@
 //!
 //! Table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes); table `p<N>` of the first
 //! source, `s<M>p<N>` of others, maps an offset to a record (see `layout`). Offsets of a partition are dense here;
-//! nothing relies on it. `rewrite` replaces records after an erasure.
+//! nothing relies on it. `rewrite` replaces records after an erasure, and `trim` deletes old ones.
 
 mod layout;
 mod rewrite;
+mod trim;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -65,6 +66,8 @@ struct LogFile {
     /// Next offset per partition, changed after the commit; readers that caught up wait here.
     ends: Mutex<BTreeMap<PartitionId, Offset>>,
     grown: Condvar,
+    /// The first retained offset per partition, changed before the records are deleted.
+    earliest: Mutex<OffsetVector>,
 }
 
 impl EmbeddedLog {
@@ -77,6 +80,7 @@ impl EmbeddedLog {
         let file = DatabaseFile::open(path, memory::share(64, CACHE_BYTES_MAX)).map_err(wrong)?;
         let (topic, partitions) = file.write(genesis).map_err(wrong)?;
         let log_ends = file.write(|database| ends(database, sources, partitions)).map_err(wrong)?;
+        let earliest = file.read(|database| trim::earliest(database, partitions)).map_err(wrong)?;
         Ok(Self {
             shared: Arc::new(LogFile {
                 name: path.display().to_string(),
@@ -86,6 +90,7 @@ impl EmbeddedLog {
                 appending: Mutex::new(false),
                 ends: Mutex::new(log_ends),
                 grown: Condvar::new(),
+                earliest: Mutex::new(earliest),
             }),
         })
     }
@@ -263,7 +268,8 @@ impl EventLog for EmbeddedLog {
     }
 
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
-        Ok(PartitionBounds { earliest: 0, end: self.shared.end(partition) })
+        let earliest = self.shared.earliest.lock().get(partition);
+        Ok(PartitionBounds { earliest, end: self.shared.end(partition) })
     }
 
     fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {
@@ -296,26 +302,40 @@ struct EmbeddedConsumer {
     paused: bool,
 }
 
+/// How a read of some records has ended.
+enum ReadEnd {
+    /// The offset at which the next read continues.
+    Next(Offset),
+    /// Nothing was read, because the first records are deleted.
+    Trimmed { earliest: Offset },
+}
+
 impl EmbeddedConsumer {
     fn read(
         database: &Database,
         partition: PartitionId,
         Range { start: from, end }: Range<Offset>,
         mut take: impl FnMut(RawRecord<'_>),
-    ) -> Result<Offset, redb::Error> {
+    ) -> Result<ReadEnd, redb::Error> {
         let transaction = database.begin_read()?;
         let name = table_name(partition);
         let rows = transaction.open_table(table(&name))?;
         let mut next = from;
-        for row in rows.range(from..end)?.take(POLL_RECORDS_MAX) {
+        for row in rows.range(from..)?.take(POLL_RECORDS_MAX) {
             let (offset, value) = row?;
             let offset = offset.value();
+            if value.value() == trim::MARKER {
+                return Ok(ReadEnd::Trimmed { earliest: offset + 1 });
+            }
+            if offset >= end {
+                break;
+            }
             let (record, headers) =
                 layout::decode(offset, value.value()).ok_or_else(|| truncated(partition, offset))?;
             take(RawRecord { headers: RecordHeaders::new(&headers), ..record });
             next = offset + 1;
         }
-        Ok(next)
+        Ok(ReadEnd::Next(next))
     }
 }
 
@@ -340,12 +360,20 @@ impl LogConsumer for EmbeddedConsumer {
             if next < end && !self.paused {
                 let take = |record: RawRecord<'_>| sink(LogEvent::Record(partition, record));
                 let read = self.shared.file.read(|database| Self::read(database, partition, next..end, take));
-                self.next[at].1 = read.map_err(|error| LogError::Unavailable {
+                let read = read.map_err(|error| LogError::Unavailable {
                     what: format!("{partition} of {}", self.shared.name),
                     why: error.to_string(),
                     help: HELP,
                 })?;
                 self.turn = (at + 1) % all; // one partition does not starve the others
+                match read {
+                    ReadEnd::Next(next) => self.next[at].1 = next,
+                    ReadEnd::Trimmed { earliest } => {
+                        self.next.remove(at);
+                        let topic = self.shared.name.clone();
+                        return Err(LogError::Retention { topic, partition, wanted: next, earliest });
+                    }
+                }
                 return Ok(());
             }
             if next >= end && reported_end != Some(end) {

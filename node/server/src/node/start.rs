@@ -26,6 +26,7 @@ use super::clock_check::ClockCheck;
 use super::log_opening::LogOpening;
 use super::observer::{ShardObserver, liveness_check};
 use super::peer_service::PeerService;
+use super::retention::RetentionTask;
 use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
 use crate::backfill::NodeBackfills;
 use crate::changes::truncation_warning;
@@ -208,6 +209,13 @@ impl Node {
         if has_effects {
             let ownership = parts.ownership.clone();
             first_tasks.extend([health.start(move || ownership.is_leased()), tables.start(), usage.start()]);
+            let retention = RetentionTask {
+                retention: settings.local_retention,
+                services: Arc::clone(&services),
+                sinks: Arc::clone(&sinks),
+                dead_letters: Arc::clone(&dead_letter_file),
+            };
+            first_tasks.push(retention.start());
             first_tasks.extend(derived.start());
             first_tasks.extend([erasures.start(), janitor.start()]);
         }

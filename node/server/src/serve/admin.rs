@@ -12,6 +12,7 @@ use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::lifetime_limits::LifetimeLimit;
 use featuregrid_protocol::plan::ObjectKind;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
@@ -177,6 +178,7 @@ impl Admin for AdminService {
             partial_features: apply::partial_features(&plan),
             backfill: backfill::notable(&self.node, &rights, policy).await,
             truncated_sources: plan.truncated_sources(clock::wall()).map(|source| source.name.clone()).collect(),
+            lifetime_limits: LifetimeLimit::ALL.map(|limit| lifetime_limit(&self.node, limit)).into(),
             imports: import::intervals(&plan),
             derived_sources: self
                 .node
@@ -483,6 +485,16 @@ impl Admin for AdminService {
         let plan = self.node.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, SEEING);
         Ok(Response::new(usage::get(&self.node, &rights, &plan).await))
+    }
+}
+
+fn lifetime_limit(node: &Node, limit: LifetimeLimit) -> v1::LifetimeLimitStatus {
+    let usage = limit.usage(&node.router.plan(), node.plans.format_level());
+    v1::LifetimeLimitStatus {
+        name: limit.name().to_owned(),
+        used: usage.used,
+        limit: usage.allowed,
+        warning: usage.warning().unwrap_or_default(),
     }
 }
 

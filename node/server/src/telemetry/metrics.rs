@@ -13,6 +13,7 @@ use featuregrid_base::obstacles::{self, ObstacleCause};
 use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::lifetime_limits::LifetimeLimit;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::Span;
@@ -131,6 +132,7 @@ pub struct NodeMetrics {
     backpressure: [SecondsCounter; CAUSES.len()],
     feed: BTreeMap<&'static str, IntCounter>,
     pub(crate) unverified_starts: IntCounter,
+    pub(crate) local_log_deleted: IntCounter,
     pub(crate) dead_letter_entries: IntCounter,
     feature_status: FeatureStatusMeter,
     /// Records of sampled traces, if a trace collector is configured.
@@ -191,6 +193,7 @@ pub(crate) struct SampledMetrics {
     pub(crate) accounting: IntGauge,
     pub(crate) backfill_running: IntGauge,
     pub(crate) backfill_records: [IntGauge; 2],
+    pub(crate) lifetime_limits: [Gauge<f64, AtomicU64>; LifetimeLimit::ALL.len()],
 }
 
 impl NodeMetrics {
@@ -244,6 +247,8 @@ impl NodeMetrics {
         register(to, &names::LEASE_ASKED, lease_questions.clone());
         let unverified_starts = IntCounter::default();
         register(to, &names::LOG_UNVERIFIED, unverified_starts.clone());
+        let local_log_deleted = IntCounter::default();
+        register(to, &names::LOCAL_LOG_DELETED, local_log_deleted.clone());
         let feed_events = FeedStatistics::default().by_name().map(|(name, _)| name);
         let feed = feed_events.into_iter().zip(series(to, &names::FEED_EVENTS, feed_events)).collect();
         let move_pause = SecondsGauge::default();
@@ -307,6 +312,7 @@ impl NodeMetrics {
             accounting: gauge(to, &names::ACCOUNTING_HOLDS, &[]),
             backfill_running: gauge(to, &names::BACKFILL_RUNNING, &[]),
             backfill_records: series(to, &names::BACKFILL_RECORDS, ["done", "left"]),
+            lifetime_limits: series(to, &names::LIFETIME_LIMIT_USED, LifetimeLimit::ALL.map(LifetimeLimit::name)),
         };
         let started = SecondsGauge::default();
         started.set(seconds(Span(clock::wall().0)));
@@ -331,6 +337,7 @@ impl NodeMetrics {
             backpressure: CAUSES.map(|cause| of(&backpressure, &names::BACKPRESSURE, &[cause])),
             feed,
             unverified_starts,
+            local_log_deleted,
             dead_letter_entries,
             feature_status,
             traced: TracedRecords::if_enabled(),

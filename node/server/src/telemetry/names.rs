@@ -567,6 +567,16 @@ pub const JANITOR_SWEEPS: MetricDescriptor = counter(
     &["kind", "outcome"],
     "Searches for old objects that have completed or failed. Only the owner of the first range runs them",
 );
+pub const LOCAL_LOG_DELETED: MetricDescriptor = counter(
+    "featuregrid_local_log_deleted_records_total",
+    &[],
+    "Records that node.log_keep has deleted from the local log of a node without Kafka",
+);
+pub const LIFETIME_LIMIT_USED: MetricDescriptor = gauge(
+    "featuregrid_lifetime_limit_used_ratio",
+    &["limit"],
+    "Share of a lifetime limit that the cluster has used: erased_keys, sources or backfills",
+);
 pub const FEATURE_DRIFT: MetricDescriptor = gauge(
     "featuregrid_feature_drift",
     &["view", "feature"],
@@ -706,6 +716,8 @@ pub const ALL: &[&MetricDescriptor] = &[
     &ACCESS_LIMITED,
     &ACCESS_KEYS_AGE,
     &ACCESS_FILE_VALID,
+    &LOCAL_LOG_DELETED,
+    &LIFETIME_LIMIT_USED,
     &ACCOUNTING_HOLDS,
     &START_TIME,
     &BUILD_INFO,

@@ -1,7 +1,8 @@
 //! The settings of the section `node`.
 
 use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
-use featuregrid_protocol::limits::RANGES_MAX;
+use featuregrid_protocol::limits::{DURATION_MAX, RANGES_MAX};
+use featuregrid_protocol::time::Span;
 
 pub(super) const SETTINGS: &[SettingSpec] = &[
     SettingSpec {
@@ -143,6 +144,34 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
             value_name: "DISK_BUDGET",
             group: FlagGroup::Ingest,
             help: "Disk space for caches in --data: for example 50GiB, half of the free space, or off",
+        }),
+    },
+    SettingSpec {
+        name: "node.log_keep",
+        kind: SettingKind::DurationOr("forever", Span::seconds(1), DURATION_MAX),
+        default: Some("forever"),
+        meaning: "Retention of events in the local log of a node without Kafka, by their log timestamp. An event \
+            stays until snapshots, sinks and the event history have passed it. Table rows always stay.",
+        range: "1s to 36500d, or forever",
+        flag: Some(SettingFlag {
+            name: "--log-keep",
+            value_name: "TIME",
+            group: FlagGroup::Serve,
+            help: "Retention of events in the local log of a node without Kafka",
+        }),
+    },
+    SettingSpec {
+        name: "node.dead_letters_keep",
+        kind: SettingKind::DurationOr("forever", Span::seconds(1), DURATION_MAX),
+        default: Some("forever"),
+        meaning: "Retention of dead letters in node.data, by the log timestamp of their record. A dead-letter topic \
+            has its own retention in Kafka.",
+        range: "1s to 36500d, or forever",
+        flag: Some(SettingFlag {
+            name: "--dead-letters-keep",
+            value_name: "TIME",
+            group: FlagGroup::Serve,
+            help: "Retention of dead letters in --data",
         }),
     },
     SettingSpec {

@@ -2,8 +2,9 @@
 //!
 //! The table `letters` has each [entry] under its partition and its last offset. The entries of a
 //! partition never overlap, and a record that is read again replaces its dead letter. `replayed` has positions.
-//! `rewrite` removes dead letters after an erasure.
+//! `rewrite` removes dead letters after an erasure, and `expiry` removes old ones.
 
+mod expiry;
 mod rewrite;
 
 use std::path::Path;

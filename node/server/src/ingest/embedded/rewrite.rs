@@ -7,9 +7,12 @@ use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_base::log::{LocalLog, LogError, NewRecord, VisitRecord};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::table_log::TableRecord;
+use featuregrid_protocol::time::Timestamp;
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, TableError};
 
-use super::{EmbeddedConsumer, EmbeddedLog, META, VERSION_WITH_HEADERS, layout, table, table_name, unavailable};
+use super::{
+    EmbeddedConsumer, EmbeddedLog, META, ReadEnd, VERSION_WITH_HEADERS, layout, table, table_name, trim, unavailable,
+};
 use crate::disk::database;
 
 /// Of one transaction. The commits of pushes share the disk with its commit.
@@ -34,7 +37,10 @@ impl LocalLog for EmbeddedLog {
                     }
                 };
                 let read = self.shared.file.read(|file| EmbeddedConsumer::read(file, partition, next..end, take));
-                next = read.map_err(|error| self.failed(&error))?;
+                next = match read.map_err(|error| self.failed(&error))? {
+                    ReadEnd::Next(next) => next,
+                    ReadEnd::Trimmed { earliest } => earliest,
+                };
                 visited?;
             }
         }
@@ -44,6 +50,17 @@ impl LocalLog for EmbeddedLog {
     fn rewrite(&self, replace: &mut VisitRecord<'_, Option<TableRecord>>) -> Result<(), LogError> {
         let mut copy = LogCopy { partitions: self.shared.partitions, next: BTreeMap::new(), replace };
         self.shared.file.replace(|old, new| copy.pass(old, new)).map_err(|error| self.failed(&error))
+    }
+
+    fn trim(&self, partition: PartitionId, needed_from: Offset, cutoff: Timestamp) -> Result<u64, LogError> {
+        let file = &self.shared.file;
+        let batch = file.read(|database| trim::next_batch(database, partition, needed_from, cutoff));
+        let offsets = batch.map_err(|error| self.failed(&error))?;
+        let Some(&last) = offsets.last() else { return Ok(0) };
+
+        self.shared.earliest.lock().0.insert(partition, last + 1);
+        file.delete(|database| trim::delete_through(database, partition, last)).map_err(|error| self.failed(&error))?;
+        Ok(offsets.len() as u64)
     }
 }
 
@@ -105,6 +122,9 @@ impl LogCopy<'_, '_> {
         offset: Offset,
         stored: &[u8],
     ) -> Result<Option<Vec<u8>>, redb::Error> {
+        if stored == trim::MARKER {
+            return Ok(None);
+        }
         let (record, headers) = layout::decode(offset, stored).ok_or_else(|| super::truncated(partition, offset))?;
         let content = (self.replace)(partition, &RawRecord { headers: RecordHeaders::new(&headers), ..record });
         let content = content.map_err(|error| io::Error::other(format!("{error:#}")))?;

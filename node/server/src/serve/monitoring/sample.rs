@@ -9,6 +9,7 @@ use featuregrid_base::clock;
 use featuregrid_base::log::LogError;
 use featuregrid_object_store::snapshot_cache::SnapshotCacheStats;
 use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::lifetime_limits::LifetimeLimit;
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::position::{PartitionPositions, offsets, t_max};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -185,6 +186,9 @@ impl SampledMetrics {
         let backfill = plan.backfill().map(|_| node.backfills.progress()).unwrap_or_default();
         for (gauge, records) in self.backfill_records.iter().zip([backfill.done, backfill.left]) {
             gauge.set(records);
+        }
+        for (gauge, limit) in self.lifetime_limits.iter().zip(LifetimeLimit::ALL) {
+            gauge.set(limit.usage(&plan, node.plans.format_level()).ratio());
         }
         self.accounting.set(u64::from(state.accounting_holds));
     }

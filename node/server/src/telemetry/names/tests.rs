@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// The allowed label names, all of bounded cardinality.
-const LABELS: [&str; 28] = [
+const LABELS: [&str; 29] = [
     "use",
+    "limit",
     "sink",
     "table",
     "source",

@@ -43,7 +43,8 @@ pub(super) fn next_batch(
     let mut bytes = 0;
     for row in rows.range(..needed_from)? {
         let (offset, value) = row?;
-        let (offset, value) = (offset.value(), value.value());
+        let offset = offset.value();
+        let value = value.value();
         if value == MARKER {
             continue;
         }

@@ -17,6 +17,7 @@ use featuregrid_protocol::plan::{BackfillLog, DoubtCounters, Measure, MissingPol
 use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{Row, RowBatch, RowPlace};
+use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;
 
@@ -106,10 +107,10 @@ impl EntityReplay {
         let feature = query.result.and_then(|result| view.features.get(result));
         let missing = if is_found { MissingPolicy::Empty } else { view.missing };
         let plan = Arc::new(Plan {
-            views: vec![ViewPlan { missing, backfilled: None, ..view.clone() }],
+            views: vec![ViewPlan { missing, backfilled: None, ..view.clone() }].into(),
             row_views: Vec::new(),
-            joined_views: Vec::new(),
-            services: Vec::new(),
+            joined_views: SharedVec::default(),
+            services: SharedVec::default(),
             sinks: Vec::new(),
             backfills: BackfillLog::default(),
             ..plan.clone()
@@ -140,7 +141,7 @@ impl EntityReplay {
             Some(ViewBackfill { since: self.plan.index, ids: own.id, intervals: vec![(partition, 0..Offset::MAX)] });
         let probe = |filter, measure: &Measure| ViewPlan {
             filter,
-            measures: vec![Measure { value: None, rank: None, marks: None, ..measure.clone() }],
+            measures: vec![Measure { value: None, rank: None, marks: None, ..measure.clone() }].into(),
             backfilled: backfilled.clone(),
             ..own.clone()
         };
@@ -149,7 +150,7 @@ impl EntityReplay {
             probe(None, &own.measures[0]),
             probe(own.filter.clone(), &own.measures[self.measure]),
         ];
-        let plan = Plan { views, sources: self.plan.sources_as_under(in_force), ..(*self.plan).clone() };
+        let plan = Plan { views: views.into(), sources: self.plan.sources_as_under(in_force), ..(*self.plan).clone() };
         RecordDecoder::new(Arc::new(plan), partition, start.into())
     }
 

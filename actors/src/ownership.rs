@@ -7,6 +7,7 @@
 //! Per range, [`RangeClaim`] acquires ownership, [`ManifestCommit`] writes a snapshot or releases the range,
 //! [`transfer`] hands it over, and [`RangeOwnership`] runs one of these at a time. [`RangeRestore`] reads a snapshot
 //! back. The positions of idle ranges are stored in the lease, so fencing freezes them (traces C4 to C6).
+//! `lease_survey` finds the open leases, and `lease_collector` deletes old ones.
 
 pub mod claim;
 pub mod commit;
@@ -14,7 +15,9 @@ pub mod control;
 mod effect;
 pub mod engine;
 pub mod garbage;
+mod lease_collector;
 mod lease_holder;
+mod lease_survey;
 mod message;
 mod observer;
 pub mod placement;
@@ -29,6 +32,7 @@ pub use claim::RangeClaim;
 pub use commit::{CommitError, EncodedSnapshot, ManifestCommit, VersionedManifest};
 pub use effect::{OwnershipEffect, ProposalOutcome};
 pub use lease_holder::{LeaseHolder, LeaseLoss, ProgressSource};
+pub use lease_survey::EndedLeases;
 pub use message::OwnershipMessage;
 pub use observer::LeaseObserver;
 pub use range_ownership::{RangeOwnership, RangeRole, TransferError};

@@ -219,6 +219,16 @@ pub enum StoreReply {
 }
 
 impl StoreReply {
+    /// Whether this is the result of a read or a listing that the store has answered.
+    #[must_use]
+    pub fn is_completed_read(&self) -> bool {
+        matches!(
+            self,
+            Self::Get { outcome: GetOutcome::Found(_) | GetOutcome::Absent, .. }
+                | Self::List { outcome: ListOutcome::Objects(_), .. }
+        )
+    }
+
     #[must_use]
     pub fn id(&self) -> RequestId {
         match self {

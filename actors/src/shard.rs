@@ -27,6 +27,7 @@ mod frame_batch;
 mod frontier;
 mod inspect;
 mod install;
+mod known_plans;
 mod layout;
 mod loading;
 mod lookahead;
@@ -45,7 +46,6 @@ mod table;
 mod translate;
 mod scan;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use answers::{AnswerTable, PackedAnswers, ViewAnswer};
@@ -60,6 +60,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::shared::SharedList;
 pub use featuregrid_protocol::snapshot::RowCounts;
 
 pub use frame_batch::{FrameBatch, FrameShare};
@@ -81,6 +82,7 @@ pub use self::apply::AppliedFrame;
 use self::eviction::EvictionState;
 use self::expiry::SweepCursor;
 use self::frontier::FrontierTable;
+use self::known_plans::KnownPlans;
 use self::layout::{PlanLayout, ViewBoundsCache};
 use self::range::{PageEntry, RangeState};
 use self::router::{RangeLookup, RangeLookupTable};
@@ -94,8 +96,7 @@ use crate::window::{LadderBounds, WindowResults};
 #[derive(Debug)]
 pub struct Shard {
     layout: Arc<PlanLayout>,
-    /// All known plans. Rows from before an activation arrive under the older plan.
-    plans: BTreeMap<ControlIndex, Arc<Plan>>,
+    plans: KnownPlans,
     /// In ascending order of prefix.
     ranges: Vec<RangeState>,
     /// Index over [`Shard::ranges`], rebuilt lazily after they change.
@@ -143,9 +144,11 @@ impl Shard {
     /// A shard without ranges; ranges are added under `plan`.
     #[must_use]
     pub fn new(plan: Arc<Plan>) -> Self {
+        let mut plans = KnownPlans::default();
+        plans.add(Arc::clone(&plan));
         let layout = Arc::new(PlanLayout::new(plan));
         Self {
-            plans: BTreeMap::from([(layout.plan.index, Arc::clone(&layout.plan))]),
+            plans,
             layout,
             ranges: Vec::new(),
             router: None,
@@ -161,7 +164,12 @@ impl Shard {
 
     /// Registers an older plan, for frames from before an activation.
     pub fn register_plan(&mut self, plan: Arc<Plan>) {
-        self.plans.insert(plan.index, plan);
+        self.plans.add(plan);
+    }
+
+    /// Registers all plans of the control log, oldest first, in constant time.
+    pub fn register_history(&mut self, plans: SharedList<Arc<Plan>>) {
+        self.plans.add_history(plans);
     }
 
     /// Adds an empty range at `positions` under the newest plan, replacing any existing one.

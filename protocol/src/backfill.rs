@@ -1,6 +1,7 @@
 //! Stored formats of backfills in the control log (PROTOCOLS G).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,8 @@ use crate::time::Timestamp;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackfillRequest {
     /// Text of the definitions that answer after the switch.
-    pub definitions: String,
+    #[serde(with = "crate::shared::text")]
+    pub definitions: Arc<str>,
     /// The views that keep none of their state.
     pub rebuild: BTreeSet<String>,
     pub sources: BTreeMap<SourceId, SourceBackfill>,

@@ -2,6 +2,7 @@
 //! is written once.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -181,6 +182,31 @@ impl ControlChange {
         | Self::Erase { definitions, .. }
         | Self::Amendment { definitions }) = self;
         definitions
+    }
+
+    pub fn definitions_mut(&mut self) -> &mut String {
+        let (Self::Genesis { definitions, .. }
+        | Self::GenesisAt { definitions, .. }
+        | Self::TruncatedGenesis { definitions, .. }
+        | Self::Definitions { definitions, .. }
+        | Self::Backfill { definitions, .. }
+        | Self::EndBackfill { definitions, .. }
+        | Self::Split { definitions, .. }
+        | Self::Import { definitions, .. }
+        | Self::Fill { definitions, .. }
+        | Self::Erase { definitions, .. }
+        | Self::Amendment { definitions }) = self;
+        definitions
+    }
+
+    /// The text of the definitions that answer after the backfill that this change starts, if any.
+    pub fn target_definitions_mut(&mut self) -> Option<&mut Arc<str>> {
+        match self {
+            Self::Backfill { request, .. } | Self::Import { request, .. } | Self::Fill { request, .. } => {
+                Some(&mut request.definitions)
+            }
+            _ => None,
+        }
     }
 
     /// Start offsets of the partitions that this entry introduces.

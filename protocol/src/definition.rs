@@ -3,7 +3,8 @@
 //! The stages are `document` (a YAML tree), `draft` (syntax checks, using `shape`) and `compile` (names, types,
 //! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
 //! compares two plans, with `side_effects`. `running` checks a change for a running cluster, and `activation` follows
-//! the control log. `written` finds the text of a feature, and `meaning` one that stands for its values.
+//! the control log, with the caches of `log_compiler`.
+//! `written` finds the text of a feature, and `meaning` one that stands for its values.
 //!
 //! People hand in a `set` of files, which `merge` and `variables` turn into the one text that `entry` compiles. `owned`
 //! replaces the `objects` of one owner, and `rights` limits who may change them. `metadata` reads owners and
@@ -15,6 +16,7 @@ mod compile;
 mod document;
 mod draft;
 mod entry;
+mod log_compiler;
 mod meaning;
 mod merge;
 mod metadata;
@@ -34,6 +36,7 @@ pub use self::activation::next_plan;
 pub use self::change::{ChangeEffect, ChangeKind, LostCoverage, PlanChange, changes, lost_coverage};
 use self::entry::EntryCompiler;
 pub use self::entry::{amended, is_amendment};
+pub use self::log_compiler::ControlLogCompiler;
 pub use self::meaning::result_meaning;
 pub use self::merge::DefinitionFile;
 pub use self::redefinition::{redefined_results, redefined_services, removed_owners};

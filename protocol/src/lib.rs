@@ -60,6 +60,7 @@ pub mod range;
 pub mod request;
 pub mod row;
 pub mod schema;
+pub mod shared;
 pub mod sinks;
 pub mod snapshot;
 pub mod store_copy;

@@ -65,6 +65,8 @@ mutations! {
     B9WithoutPrevious => "b9_without_previous",
     /// The format level is raised although a node has not confirmed that it reads the new level.
     B10UnconfirmedNode => "b10_unconfirmed_node",
+    /// The manifests from before the hold are trusted although a node has ended since they were read.
+    B11TrustsOldManifests => "b11_trusts_old_manifests",
     /// A release with an unknown outcome is treated as failed if the old nonce is read back.
     C1UnknownRelease => "c1_unknown_release",
     /// A commit with an unknown outcome treats its part as garbage.
@@ -89,6 +91,8 @@ mutations! {
     C11IgnoresQuestion => "c11_ignores_question",
     /// A successor applies the rules of an earlier format level, whatever the version of the lease.
     C12RulesOfOwnLevel => "c12_rules_of_own_level",
+    /// An ended lease is deleted although a manifest names its holder.
+    C13DeletesNamedLease => "c13_deletes_named_lease",
     /// A replica answers reads before it has caught up.
     ReadWhileCatchingUp => "read_while_catching_up",
     /// A new owner has effects before its replica is restored.

@@ -79,6 +79,7 @@ use crate::ids::{ControlIndex, PartitionId, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
 pub use crate::path::{PathStep, folded_name};
+use crate::shared::SharedVec;
 pub use crate::time::epoch::TimeUnit;
 use crate::time::{Span, Timestamp};
 
@@ -95,15 +96,15 @@ pub struct Plan {
     /// Indexed by [`SourceId`]. Sources of the previous plan keep their index.
     pub sources: Vec<SourcePlan>,
     /// In order of name.
-    pub views: Vec<ViewPlan>,
+    pub views: SharedVec<ViewPlan>,
     /// One for each declared source with `row_key`. No read can name them.
     #[serde(skip)]
     pub row_views: Vec<ViewPlan>,
     /// In order of name. No state depends on them.
     #[serde(skip)]
-    pub joined_views: Vec<JoinedViewPlan>,
+    pub joined_views: SharedVec<JoinedViewPlan>,
     /// Named ordered lists of features.
-    pub services: Vec<ServicePlan>,
+    pub services: SharedVec<ServicePlan>,
     /// What the columns lack that began at an activation, where it is known: see [`Plan::activated_at`].
     #[serde(default)]
     pub coverage: Vec<CoverageStart>,
@@ -214,7 +215,7 @@ pub struct SourcePlan {
     pub topic: String,
     pub format: RecordFormat,
     /// The declared fields with a path. Computed fields are inlined into the expressions that use them.
-    pub fields: Vec<FieldPlan>,
+    pub fields: SharedVec<FieldPlan>,
     pub reading: ReadingVersion,
     pub event_timestamp: FieldPlan,
     /// Among records of one partition with the same id, only the first is applied.
@@ -375,13 +376,13 @@ pub struct ViewPlan {
     #[serde(default)]
     pub missing: MissingPolicy,
     /// Shared by features; index 0 is always the view's rows (no filter, no value).
-    pub measures: Vec<Measure>,
+    pub measures: SharedVec<Measure>,
     /// Never empty; a view whose windows were extended after activation has several.
     pub ladders: Vec<LadderPlan>,
     /// In order of definition.
-    pub features: Vec<FeaturePlan>,
+    pub features: SharedVec<FeaturePlan>,
     /// In order of definition, but each after those it uses.
-    pub derived: Vec<DerivedFeature>,
+    pub derived: SharedVec<DerivedFeature>,
     /// The request values that a read may send per entity, in order of definition.
     pub request: Vec<RequestValue>,
     /// `None` unless a backfill has built some of its ladders.

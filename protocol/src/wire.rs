@@ -41,6 +41,33 @@ pub mod peer {
 /// Encoded descriptors, for server reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/featuregrid.bin"));
 
+impl v1::GetDefinitionsRequest {
+    /// A node of an earlier release returns all versions, so use the last one of the reply.
+    pub const LATEST: Self = Self { selection: Some(v1::get_definitions_request::Selection::Latest(true)) };
+
+    #[must_use]
+    pub fn version(index: u64) -> Self {
+        Self { selection: Some(v1::get_definitions_request::Selection::ControlIndex(index)) }
+    }
+
+    #[must_use]
+    pub fn page_from(index: u64) -> Self {
+        Self { selection: Some(v1::get_definitions_request::Selection::PageFrom(index)) }
+    }
+}
+
+impl v1::GetDefinitionsResponse {
+    /// The versions, each with its text, which a page omits where it repeats.
+    pub fn into_versions(self) -> impl Iterator<Item = v1::Definitions> {
+        self.versions.into_iter().scan(String::new(), |text, version| {
+            if !version.text.is_empty() {
+                text.clone_from(&version.text);
+            }
+            Some(v1::Definitions { text: text.clone(), ..version })
+        })
+    }
+}
+
 impl v1::Range {
     /// Whether the owner differs from the node that placement selects.
     #[must_use]

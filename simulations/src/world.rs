@@ -46,6 +46,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, NodeId, PartitionId, TopicId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::sinks::{SinkDeadLetter, SinkDeadLetters};
@@ -650,6 +651,13 @@ impl<'p, 't> SimWorld<'p, 't> {
 
     /// Reports a deletion to the observers.
     fn on_removed(&mut self, key: &ObjectKey) {
+        if let ObjectKey::Lease(holder) = key {
+            self.observer.mark("leases_removed");
+            let mut moved = self.durable.write_record(*holder, NodeRecord::default());
+            moved.retain(|range| !self.durable.is_replaced(*range));
+            moved.iter().for_each(|range| self.report_durable(*range));
+            return;
+        }
         self.observer.mark("parts_removed");
         let ObjectKey::Part(range, part) = key else { return };
         let current = |range| self.store.object(&ObjectKey::Manifest(range)).map(|object| &object.etag);

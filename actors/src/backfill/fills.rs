@@ -87,7 +87,7 @@ fn differs_from_history(served: &Plan, target: &Plan, view: &ViewPlan) -> bool {
     let source = target.source_of(view);
     let has_other_ids = served.source(view.source).is_some_and(|before| before.event_id != source.event_id);
     let lacks_past = |since| {
-        !served.backfills.switched.contains(&since)
+        !served.backfills.has_switched(since)
             && target.newest_missing(view.source, since) > source.newest_missing(Timestamp::MIN)
     };
     let mut starts = view.ladders.iter().flat_map(|ladder| &ladder.columns).map(|column| column.since);

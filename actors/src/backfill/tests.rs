@@ -57,7 +57,7 @@ impl NodeRig {
     fn new(added: &str) -> Self {
         let read = PartitionBackfill { start: LogCursor::start(0), history_end: 40, log_start: 60 };
         let request = BackfillRequest {
-            definitions: [DEFINITIONS, added].concat(),
+            definitions: [DEFINITIONS, added].concat().into(),
             rebuild: ["hourly".to_owned()].into(),
             partitions: [(PARTITION, read)].into(),
             ..BackfillRequest::default()

@@ -135,7 +135,7 @@ impl LookupEvaluator {
         let mut starts = view.features_behind(result).map(|it| view.ladders[it.ladder].columns[it.column].since);
         let found = LookedUpResult {
             input: at,
-            lacks_history: self.is_live && starts.any(|since| !self.readable.backfills.switched.contains(&since)),
+            lacks_history: self.is_live && starts.any(|since| !self.readable.backfills.has_switched(since)),
             without_events: feature.map_or(Value::Null, |it| AnswerSpec::of(view, it).without_events().value),
             whole_from: self.definitions.input_whole_from(&self.derived, input),
             outdated,

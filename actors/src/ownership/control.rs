@@ -3,7 +3,7 @@
 //! An entry `n` takes effect on all nodes at one offset vector A, or on none:
 //!
 //! ```text
-//! coordinator: reads manifests -> creates n -> lists leases -> waits for reports -> reads manifests -> creates n.decision
+//! coordinator: reads leases and manifests -> creates n -> lists leases -> waits for reports -> creates n.decision
 //! every node:  reads n -> holds at its frontier, reports it -> reads n.decision -> switches at A, or resumes
 //!                                    after 2 s: creates n.decision ABORTED, and follows whichever decision exists
 //! ```
@@ -17,5 +17,7 @@ pub mod stored_log;
 
 pub use coordinator::{ControlCoordinator, ControlProposal, LevelUpgrade};
 pub use history::{ActivationHistory, PlanActivation};
-pub use participant::ControlParticipant;
-pub use stored_log::{ControlLogDamage, SnapshotLoss, StoredControlLog, StoredManifests};
+pub use participant::{ControlParticipant, ControlPosition};
+pub use stored_log::{
+    ActiveEntry, ControlLogDamage, ControlLogReplay, SnapshotLoss, StoredControlLog, StoredManifests,
+};

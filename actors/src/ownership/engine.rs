@@ -21,12 +21,15 @@ use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::time::Span;
 pub use idle_ranges::IdleAdvanceError;
 pub use start::{BootPlan, BootProgress, BootStep};
 use thiserror::Error;
 
-use super::control::{ControlCoordinator, ControlParticipant, LevelUpgrade};
+use super::control::{ControlCoordinator, ControlParticipant, ControlPosition, LevelUpgrade};
 use super::garbage::{GarbageCollector, GarbageSettings};
+use super::lease_collector::LeaseCollector;
+use super::lease_survey::{EndedLeases, LeaseListing};
 use super::{OwnershipEffect, OwnershipMessage};
 use crate::ownership::{
     CommitError, EncodedSnapshot, FencedNodes, LeaseHolder, LeaseLoss, LeaseTakeover, ProgressSource, RangeOwnership,
@@ -40,6 +43,8 @@ use crate::ports::{MonotonicTime, NonceGenerator, RequestIdAllocator, StoreReply
 const RANGE_MACHINE_IDS: u32 = 1 << 16;
 /// See [`RANGE_MACHINE_IDS`].
 const OTHER_MACHINE_IDS: u32 = 1 << 17;
+/// The leases that are fenced at a time. A crash loop leaves thousands, whose requests would time out together.
+const TAKEOVERS_MAX: usize = 256;
 
 /// Why a proposal was refused. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -58,10 +63,17 @@ pub struct OwnershipEngine {
     nonces: NonceGenerator,
     last_machine_id: u32,
     genesis: Option<ControlChange>,
+    /// The end of the control log as the caller has read it.
+    known_log: Option<ControlPosition>,
     step: BootStep,
     boot_progress: BootProgress,
     /// The pending read of the leases of earlier incarnations.
     previous_leases: Option<(BatchGet, RequestIdAllocator)>,
+    /// The pending check that the node has no later incarnation, whose start could have let this lease be deleted.
+    later_leases: Option<(LeaseListing, RequestIdAllocator)>,
+    ended_leases: EndedLeases,
+    /// The furthest positions that this incarnation has tried to make durable.
+    committed: ActivationPoint,
     /// Earlier incarnations to fence once this one is running.
     predecessors: Vec<Incarnation>,
     lease: Option<LeaseHolder>,
@@ -74,7 +86,9 @@ pub struct OwnershipEngine {
     ownerships: Vec<RangeOwnership>,
     /// The index under which all of them were found at rest, if none has had an input since.
     ranges_at_rest: Option<ControlIndex>,
-    /// That of the first of them.
+    /// The number of replies to ranges after which all ranges are advanced again.
+    replies_until_sweep: usize,
+    /// The id of the state machine of the first range.
     first_range_machine_id: u32,
     v0: OffsetVector,
     takeovers: BTreeMap<Incarnation, LeaseTakeover>,
@@ -86,6 +100,8 @@ pub struct OwnershipEngine {
     garbage_settings: GarbageSettings,
     /// Created once the incarnation is running.
     collector: Option<GarbageCollector>,
+    /// Exists while the first range is owned here.
+    lease_collector: Option<LeaseCollector>,
     lease_loss: Option<LeaseLoss>,
     /// The effects of a call that returned an error; the next call returns them.
     deferred_effects: Vec<OwnershipEffect>,
@@ -99,6 +115,27 @@ struct PendingProposal {
     overridden: bool,
     upgrade: Option<LevelUpgrade>,
     due: MonotonicTime,
+    /// The most manifests that an attempt has found ready.
+    ready_ranges: usize,
+    /// When `ready_ranges` last rose.
+    progressed: MonotonicTime,
+    /// When the store last answered a read of an attempt.
+    last_read: MonotonicTime,
+}
+
+impl PendingProposal {
+    fn new(now: MonotonicTime, change: ControlChange, after: ControlIndex) -> Self {
+        Self {
+            change,
+            after,
+            overridden: false,
+            upgrade: None,
+            due: now,
+            ready_ranges: 0,
+            progressed: now,
+            last_read: now,
+        }
+    }
 }
 
 impl OwnershipEngine {
@@ -112,9 +149,13 @@ impl OwnershipEngine {
             nonces: NonceGenerator::new(seed),
             last_machine_id: OTHER_MACHINE_IDS,
             genesis,
+            known_log: None,
             step: BootStep::FindBoot,
             boot_progress: BootProgress::default(),
             previous_leases: None,
+            later_leases: None,
+            ended_leases: EndedLeases::default(),
+            committed: ActivationPoint::default(),
             predecessors: Vec::new(),
             lease: None,
             participant: None,
@@ -123,6 +164,7 @@ impl OwnershipEngine {
             unreported: Vec::new(),
             ownerships: Vec::new(),
             ranges_at_rest: None,
+            replies_until_sweep: 0,
             first_range_machine_id: RANGE_MACHINE_IDS,
             v0: OffsetVector::default(),
             takeovers: BTreeMap::new(),
@@ -131,6 +173,7 @@ impl OwnershipEngine {
             restores: BTreeMap::new(),
             garbage_settings: GarbageSettings::default(),
             collector: None,
+            lease_collector: None,
             lease_loss: None,
             deferred_effects: Vec::new(),
         };
@@ -141,6 +184,13 @@ impl OwnershipEngine {
     #[must_use]
     pub fn with_garbage_settings(mut self, garbage_settings: GarbageSettings) -> Self {
         self.garbage_settings = garbage_settings;
+        self
+    }
+
+    /// Continues the control log from `position`. The engine emits no effects for the entries before it.
+    #[must_use]
+    pub fn with_known_log(mut self, position: Option<ControlPosition>) -> Self {
+        self.known_log = position;
         self
     }
 
@@ -232,9 +282,19 @@ impl OwnershipEngine {
         self.proposal.is_some()
     }
 
-    /// The incarnations that made this node abort an entry, and will do so again until their leases are fenced.
-    pub fn blocking_proposals(&self) -> impl Iterator<Item = Incarnation> {
-        self.unreported.iter().filter(|incarnation| !self.fenced.contains_key(incarnation)).copied()
+    /// How long the proposal has made no progress; `None` without one. An attempt makes progress while the store
+    /// answers its reads, and a series of attempts while more ranges become ready.
+    #[must_use]
+    pub fn proposal_stalled_for(&self, now: MonotonicTime) -> Option<Span> {
+        let proposal = self.proposal.as_ref()?;
+        Some(now - if self.coordinator.is_some() { proposal.last_read } else { proposal.progressed })
+    }
+
+    /// The next incarnations to fence unless they are live members: those that made this node abort an entry, and
+    /// those whose old leases cannot be deleted otherwise.
+    pub fn abandoned_leases(&self) -> impl Iterator<Item = Incarnation> {
+        let all = self.unreported.iter().chain(self.lease_collector.iter().flat_map(LeaseCollector::abandoned));
+        all.filter(|incarnation| !self.fenced.contains_key(incarnation)).take(TAKEOVERS_MAX).copied()
     }
 
     /// Whether no range is being claimed, written or transferred.
@@ -263,7 +323,8 @@ impl OwnershipEngine {
     }
 
     pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply) -> Vec<OwnershipEffect> {
-        self.dispatch(now, |engine, out| {
+        let sweep = self.sweep_after(reply);
+        self.dispatch_with(now, sweep, |engine, out| {
             if reply.id().engine_id == engine.engine_id {
                 engine.route(now, reply, out);
             }
@@ -296,8 +357,10 @@ impl OwnershipEngine {
         &mut self,
         now: MonotonicTime,
         index: ControlIndex,
-        frontier: ActivationPoint,
+        mut frontier: ActivationPoint,
     ) -> Vec<OwnershipEffect> {
+        // The report stands for the manifests of this node, but a log reader that has restarted may be behind them.
+        frontier.raise(&self.committed);
         self.dispatch(now, |engine, out| {
             if let Some(participant) = &mut engine.participant {
                 participant.on_held(now, index, frontier, out);
@@ -313,10 +376,7 @@ impl OwnershipEngine {
         change: ControlChange,
         overridden: bool,
     ) -> Result<Vec<OwnershipEffect>, ProposeError> {
-        self.begin_proposal(
-            now,
-            PendingProposal { change, after: self.revision(), overridden, upgrade: None, due: now },
-        )
+        self.begin_proposal(now, PendingProposal { overridden, ..PendingProposal::new(now, change, self.revision()) })
     }
 
     /// Proposes a higher format level, with an entry that repeats the `definitions` in force. It is not retried after
@@ -329,10 +389,7 @@ impl OwnershipEngine {
     ) -> Result<Vec<OwnershipEffect>, ProposeError> {
         let change = ControlChange::Definitions { definitions, start_offsets: OffsetVector::default() };
         let upgrade = Some(upgrade);
-        self.begin_proposal(
-            now,
-            PendingProposal { change, after: self.revision(), overridden: false, upgrade, due: now },
-        )
+        self.begin_proposal(now, PendingProposal { upgrade, ..PendingProposal::new(now, change, self.revision()) })
     }
 
     /// The latest entry that is active or an amendment. A proposal is based on it.
@@ -403,6 +460,7 @@ impl OwnershipEngine {
         range: RangeId,
         snapshot: EncodedSnapshot,
     ) -> Result<Vec<OwnershipEffect>, CommitError> {
+        self.committed.raise(&ActivationPoint::furthest(&snapshot.positions));
         self.commit_by(now, range, |ownership, context, out| ownership.commit(context, snapshot, out))
     }
 
@@ -413,6 +471,7 @@ impl OwnershipEngine {
         range: RangeId,
         snapshot: EncodedSnapshot,
     ) -> Result<Vec<OwnershipEffect>, CommitError> {
+        self.committed.raise(&ActivationPoint::furthest(&snapshot.positions));
         self.commit_by(now, range, |ownership, context, out| ownership.commit_and_release(context, snapshot, out))
     }
 

@@ -38,6 +38,9 @@ pub struct GarbageSettings {
 }
 
 impl GarbageSettings {
+    /// Collects nothing.
+    pub const NEVER: Self = Self { every: Span(i64::MAX), age: GARBAGE_AGE };
+
     /// A short age would have little effect without a short interval.
     #[must_use]
     pub fn with_age(age: Span) -> Self {

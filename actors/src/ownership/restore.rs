@@ -23,6 +23,8 @@ pub struct RangeRestore {
     phase: RestorePhase,
     /// The part that the last attempt could not read.
     missing: Option<ObjectKey>,
+    /// The lease that the last attempt did not find.
+    missing_lease: Option<ObjectKey>,
 }
 
 #[derive(Clone, Debug)]
@@ -42,7 +44,7 @@ impl RangeRestore {
     #[must_use]
     pub fn new(range: RangeId, requests: RequestIdAllocator, manifest: Option<Manifest>) -> Self {
         let phase = manifest.map_or(RestorePhase::Due(MonotonicTime::MIN), parts_of);
-        Self { range, parent: None, requests, phase, missing: None }
+        Self { range, parent: None, requests, phase, missing: None, missing_lease: None }
     }
 
     /// Sets the range from which this one was split.
@@ -111,6 +113,10 @@ impl RangeRestore {
                         return Some(RestorePhase::Due(now + RECONCILE_EVERY));
                     };
                     record.raise(&mut manifest);
+                } else if self.missing_lease.as_ref() != Some(key) {
+                    // A lease is deleted after a claim has moved its positions to a newer manifest.
+                    self.missing_lease = Some(key.clone());
+                    return Some(read_manifest(range));
                 }
                 Some(parts_of(manifest.for_child(range)))
             }

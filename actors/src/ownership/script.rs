@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::codec::{self, StoredRecord};
-use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
+use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce, PartitionId};
+use featuregrid_protocol::lease::{Lease, LeaseState};
+use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 
@@ -23,6 +25,20 @@ pub(crate) fn incarnation(node: u32, boot: u64) -> Incarnation {
 
 pub(crate) fn v(offsets: &[(u32, u64)]) -> OffsetVector {
     OffsetVector(offsets.iter().map(|(partition, next)| (PartitionId(*partition), *next)).collect())
+}
+
+pub(crate) fn lease(holder: Incarnation, state: LeaseState) -> (ObjectKey, Lease) {
+    (
+        ObjectKey::Lease(holder),
+        Lease {
+            holder,
+            sequence: 1,
+            state,
+            nonce: Nonce(1),
+            record: NodeRecord::default(),
+            renewal: Default::default(),
+        },
+    )
 }
 
 pub(crate) fn bytes<T: StoredRecord>(record: &T) -> Arc<[u8]> {

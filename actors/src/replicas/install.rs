@@ -33,7 +33,7 @@ impl InstallRequest {
     pub fn loader(&self) -> Result<RangeLoader, RebuildError> {
         let Self { range, manifest, parts, history, starts } = self;
         let mut empty = Shard::new(Arc::clone(&history.latest().plan));
-        history.iter().for_each(|activation| empty.register_plan(Arc::clone(&activation.plan)));
+        empty.register_history(history.plans().clone());
         let reached = manifest.as_ref().map(|manifest| all_offsets(&manifest.positions)).unwrap_or_default();
         empty.check_backfills(*range, &reached)?;
         let mut positions = starts.clone();

@@ -146,7 +146,7 @@ impl Shard {
                     rows +=
                         usize::from(apply_row(state, &mut self.slab, &mut self.scratch, frame.partition, &row, hint));
                 }
-            } else if let Some(plan) = self.plans.get(&frame.chunk.index) {
+            } else if let Some(plan) = self.plans.get(frame.chunk.index) {
                 rows += usize::from(apply_older(plan, state, &mut self.slab, &mut self.scratch, frame, &row));
             } else {
                 // Continuing would lose these rows. After a panic the shard is rebuilt from the log.
@@ -239,7 +239,7 @@ fn apply_older(
     let Some((old, source)) = plan.view_of_rows(usize::from(row.head.view)) else { return false };
     let is_served = usize::from(row.head.view) < plan.views.len();
     let is_prepared = plan.backfill().is_some_and(|backfill| usize::from(row.head.view) >= backfill.first_view);
-    if is_prepared && !state.layout.plan.backfills.switched.contains(&plan.index) {
+    if is_prepared && !state.layout.plan.backfills.has_switched(plan.index) {
         return false;
     }
     let key = (plan.index, state.layout.plan.index);

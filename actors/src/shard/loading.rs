@@ -3,10 +3,8 @@
 //! A [`RangeAssembler`] runs outside the shard: it validates and converts the pages. Until the last slice, the range is
 //! *loading*: its entities may be evicted, but it counts as absent.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::SLICE_WORDS;
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -16,6 +14,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
 
 use super::install::decode_page;
+use super::known_plans::KnownPlans;
 use super::layout::PlanLayout;
 use super::mark::PageMark;
 use super::range::{PageEntry, PageTable, RangeState, spread};
@@ -44,7 +43,7 @@ impl DecodedPage {
 struct RangeStart {
     state: RangeState,
     positions: PartitionPositions,
-    plans: BTreeMap<ControlIndex, Arc<Plan>>,
+    plans: KnownPlans,
 }
 
 /// Whole entities of about [`SLICE_WORDS`] words.
@@ -199,7 +198,7 @@ impl Shard {
         if let Some(start) = start {
             let RangeStart { state, positions, plans } = *start;
             self.remove_range(range);
-            self.plans.extend(plans);
+            self.plans.merge(plans);
             let layout = self.layout_of(Arc::clone(&state.layout.plan));
             let state = RangeState { layout, frontier: self.frontiers.join(positions), is_loading: true, ..state };
             self.insert_range(state);

@@ -124,7 +124,7 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     state.hot_keys = HotKeyTracker::default();
     state.tails.clear();
     let backfill = old.plan.backfill();
-    if let Some(backfill) = backfill.filter(|it| !new.plan.backfills.switched.contains(&it.index)) {
+    if let Some(backfill) = backfill.filter(|it| !new.plan.backfills.has_switched(it.index)) {
         backfill.views.iter().for_each(|view| state.ids.remove_view(view.id));
     }
     // If pages change, the caller has reloaded all evicted entities.
@@ -167,7 +167,7 @@ pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove
     let mut moves = Vec::new();
     for (at, (before, places)) in old.plan.all_views().zip(&old.views).enumerate() {
         let id = match old.plan.backfill().filter(|backfill| at >= backfill.first_view) {
-            Some(backfill) if new.plan.backfills.switched.contains(&backfill.index) => backfill.served_id(before),
+            Some(backfill) if new.plan.backfills.has_switched(backfill.index) => backfill.served_id(before),
             Some(_) => continue,
             None => before.id,
         };

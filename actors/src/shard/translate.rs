@@ -125,10 +125,10 @@ mod tests {
             measures: measures.iter().map(measure).collect(),
             max_age: None,
             missing: featuregrid_protocol::plan::MissingPolicy::NotFound,
-            derived: Vec::new(),
+            derived: Vec::new().into(),
             request: Vec::new(),
             ladders: vec![LadderPlan { levels: Vec::new(), lifetime: true, exact: false, quarters: None, columns }],
-            features: Vec::new(),
+            features: Vec::new().into(),
             backfilled: None,
             table: None,
         }

@@ -99,9 +99,7 @@ impl PositionStore {
         {
             self.last_write = now;
             self.is_urgent = false;
-            self.known
-                .0
-                .retain(|(name, since), _| *since > plan.index || plan.sink(name).is_some_and(|it| it.since == *since));
+            self.known.retain_sinks_of(plan);
             match codec::encode(&self.known) {
                 Ok(body) => {
                     let write =

@@ -46,7 +46,7 @@ pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<Table
         (stage, Some(staging)) => stage.is_some_and(|stage| stage.index == staging.index),
         // A prepared view has no dead letters, so rejected rows are loaded again.
         (Some(stage), None) => {
-            plan.backfills.switched.contains(&stage.index) && ledger.report.is_none_or(|report| report.rejected == 0)
+            plan.backfills.has_switched(stage.index) && ledger.report.is_none_or(|report| report.rejected == 0)
         }
         (None, None) => true,
     }
@@ -58,7 +58,7 @@ pub(super) fn enter(ledger: &mut TableLedger, plan: &Plan, staging: Option<Table
     let index = staging.map(|staging| staging.index);
     if let Some(ended) = ledger.stage.take_if(|stage| Some(stage.index) != index) {
         let served = std::mem::take(&mut ledger.served_files);
-        if !plan.backfills.switched.contains(&ended.index) {
+        if !plan.backfills.has_switched(ended.index) {
             ledger.files = served;
         }
     }

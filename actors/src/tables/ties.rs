@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::Timestamp;
 
 use super::spool::SpooledRecord;
@@ -29,7 +30,7 @@ struct CreatedTimes {
 impl TieBreaker {
     pub(super) fn new(source: &SourcePlan) -> Self {
         let created = source.files().and_then(|files| files.created_timestamp.clone()).map(|event_timestamp| {
-            let source = SourcePlan { fields: Vec::new(), event_timestamp, ..source.clone() };
+            let source = SourcePlan { fields: SharedVec::default(), event_timestamp, ..source.clone() };
             CreatedTimes { extractor: FieldExtractor::new(&source, PartitionId::default()), source }
         });
         Self { created, hiding: BTreeSet::new(), by_order: BTreeMap::new() }

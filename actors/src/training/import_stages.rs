@@ -51,7 +51,7 @@ impl ImportStages {
         for (before, activation) in history.iter().zip(history.iter().skip(1)) {
             let Some(import) = import_of(&activation.plan, source) else { continue };
             let was_running = before.plan.running_import().is_some_and(|imported| imported.name == source);
-            if was_running && activation.plan.backfills.switched.contains(&before.index) {
+            if was_running && activation.plan.backfills.has_switched(before.index) {
                 let is_addition = before.plan.backfill().is_some_and(BackfillPlan::is_addition);
                 stages.changes.push(ImportStep { index: activation.index, rows: import.rows(), is_addition });
                 let id = activation.plan.source_id(source);

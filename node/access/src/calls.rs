@@ -146,6 +146,7 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         }),
         "Admin/GetDigest" | "Admin/Upgrade" => plain(OPERATE_ALL),
         "Admin/GetActor" => inspected(OPERATE, |message| about(v1::GetActorRequest::decode(message)?.view)),
+        "Admin/ForgetMember" => inspected(OPERATE_ALL, |message| about(v1::ForgetMemberRequest::decode(message)?.node)),
         "Admin/MoveRange" => inspected(OPERATE_ALL, |message| {
             let v1::MoveRangeRequest { range, node } = Message::decode(message)?;
             about(format!("{range} to {node}"))

@@ -204,8 +204,9 @@ impl NodeCalls {
         Ok(within(CALL_TIMEOUT, client.get_ranges(v1::GetRangesRequest { busy, sizes: false })).await?.ranges)
     }
 
-    pub(crate) async fn definitions(&self) -> Result<v1::GetDefinitionsResponse, PageError> {
-        Ok(within(CALL_TIMEOUT, self.admin("read")?.get_definitions(v1::GetDefinitionsRequest {})).await?)
+    pub(crate) async fn definitions(&self, version: Option<u64>) -> Result<v1::GetDefinitionsResponse, PageError> {
+        let request = version.map_or(v1::GetDefinitionsRequest::LATEST, v1::GetDefinitionsRequest::version);
+        Ok(within(CALL_TIMEOUT, self.admin("read")?.get_definitions(request)).await?)
     }
 
     pub(crate) async fn health(&self, view: &str, feature: &str) -> Result<v1::GetFeatureHealthResponse, PageError> {

@@ -28,7 +28,7 @@ pub(crate) struct CurrentDefinitions {
 
 impl CurrentDefinitions {
     pub(crate) async fn fetch(calls: &NodeCalls) -> Result<Self, PageError> {
-        let (mut reply, description) = tokio::try_join!(calls.definitions(), calls.description())?;
+        let (mut reply, description) = tokio::try_join!(calls.definitions(None), calls.description())?;
         let text = reply.versions.pop().unwrap_or_default().text;
         let description = description.cloned();
         // Large definitions take long enough to delay the reads on a worker thread.

@@ -20,7 +20,7 @@ use featuregrid_protocol::plan::BackfillPlan;
 use parking_lot::Mutex;
 
 use crate::cluster::peers::PeerCalls;
-use crate::services::{ACTIVATION_TIMEOUT, NodeServices, REPLY_TIMEOUT};
+use crate::services::{DEFAULT_ACTIVATION, NodeServices, REPLY_TIMEOUT};
 
 /// Lets ingest continue between two attempts to end a backfill, each of which may pause it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -78,11 +78,11 @@ impl NodeBackfills {
     /// Tries one time, and then pauses.
     async fn propose_end(&self, backfill: &BackfillPlan, end: BackfillEnd) {
         let definitions = match end {
-            BackfillEnd::Switched => backfill.request.definitions.clone(),
+            BackfillEnd::Switched => backfill.request.definitions.to_string(),
             BackfillEnd::Cancelled | BackfillEnd::Failed(_) => self.services.plans.text(backfill.index).to_string(),
         };
         let change = ControlChange::EndBackfill { definitions, end };
-        if let Err(error) = self.services.activate(&change, backfill.index, Instant::now() + ACTIVATION_TIMEOUT).await {
+        if let Err(error) = self.services.activate(&change, backfill.index, DEFAULT_ACTIVATION).await {
             tracing::warn!(%error, "cannot end the backfill; trying again");
         }
         tokio::time::sleep(RETRY_INTERVAL).await;

@@ -16,6 +16,7 @@ mod explain;
 mod feast;
 mod health;
 
+mod forget;
 mod import;
 
 mod members;
@@ -38,6 +39,7 @@ mod requested;
 mod tables;
 mod upgrade;
 mod usage;
+mod versions;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

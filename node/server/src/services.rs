@@ -25,7 +25,7 @@ use featuregrid_tables::sources::TableSources;
 use tokio::runtime::Handle;
 
 pub(crate) use self::members::{LiveMember, MemberReply, REPLY_TIMEOUT};
-use crate::cluster::ownership::{AppliedDefinitions, ApplyError, OwnershipHandle, RequestedChange};
+use crate::cluster::ownership::{ActivationDeadline, AppliedDefinitions, ApplyError, OwnershipHandle, RequestedChange};
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::snapshots::offsets::durable;
 use crate::ingest::table_logs::TableLogs;
@@ -36,8 +36,9 @@ use crate::state::progress::IngestProgress;
 use crate::state::visibility::VisibleState;
 use crate::telemetry::NodeMetrics;
 
-/// How long a control entry may take to become active, unless a caller has a deadline.
+/// How long a control entry may make no progress towards its activation, unless the caller chooses otherwise.
 pub const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(30);
+pub const DEFAULT_ACTIVATION: ActivationDeadline = ActivationDeadline::after_stall(ACTIVATION_TIMEOUT);
 /// The share of the memory budget from which backfills and large loads wait, so that they never pause live ingest.
 const MEMORY_PERCENT: usize = 90;
 
@@ -81,13 +82,14 @@ impl NodeServices {
         &self,
         change: &ControlChange,
         after: ControlIndex,
-        deadline: Instant,
+        deadline: ActivationDeadline,
     ) -> Result<AppliedDefinitions, ApplyError> {
+        let busy_until = Instant::now() + deadline.remaining();
         let mut backoff = RetryPolicy::TRANSITION.backoff();
         loop {
             let request = RequestedChange::Entry { change: change.clone(), after };
-            match self.ownership.apply(request, deadline.saturating_duration_since(Instant::now())).await {
-                Err(ApplyError::Refused(ProposeError::Busy)) if backoff.pause_before(deadline).await => {}
+            match self.ownership.apply(request, deadline).await {
+                Err(ApplyError::Refused(ProposeError::Busy)) if backoff.pause_before(busy_until).await => {}
                 result => return result,
             }
         }

@@ -13,13 +13,15 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_server::client;
 use featuregrid_server::client::NodeChannel;
-use featuregrid_server::services::ACTIVATION_TIMEOUT;
 use serde_json::json;
 
 use super::backfill::{ChangeArguments, WaitArguments, offsets_json, show_changes};
 use super::confirm::ConfirmArguments;
 use super::output::{OutputFormat, print_warnings};
 use super::variables::OwnerArguments;
+
+/// The node gives up when a change stalls. Without any deadline, a node before release 0.4.0 would do so after 5 s.
+const NO_DEADLINE: Duration = Duration::from_secs(86_400);
 
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]
@@ -75,7 +77,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     let definitions = (!cancel).then(|| owner.input(definitions).load_and_warn()).transpose()?;
     let mut client = client::admin(&address, Duration::ZERO).await?;
     let level = client
-        .get_definitions(GetDefinitionsRequest {})
+        .get_definitions(GetDefinitionsRequest::LATEST)
         .await
         .map_err(ClassifiedError::from)?
         .into_inner()
@@ -109,6 +111,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         backfills = planned.backfills;
         shown = planned.warnings;
     }
+    let request = ApplyRequest { stall_timeout_millis: waiting.stall_timeout_millis(), ..request };
     let begun = begin(&mut client, request, backfills, waiting.wait).await?;
     if output == OutputFormat::Table || begun.needs_confirmation {
         print_warnings(&begun.warnings.iter().filter(|it| !shown.contains(it)).cloned().collect::<Vec<_>>());
@@ -129,9 +132,9 @@ async fn begin(
     let began = Instant::now();
     loop {
         let mut call = tonic::Request::new(request.clone());
-        // With a backfill, --wait counts from its beginning.
+        // The start of a backfill ends only if it stalls, and --wait counts again from there.
         if !backfills {
-            call.set_timeout(wait.unwrap_or(ACTIVATION_TIMEOUT));
+            call.set_timeout(wait.unwrap_or(NO_DEADLINE));
         }
         match client.apply(call).await {
             Err(status)
@@ -151,14 +154,21 @@ async fn is_importing(client: &mut AdminClient<NodeChannel>) -> bool {
 
 pub(super) async fn definitions(arguments: DefinitionsArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-    let versions =
-        client.get_definitions(GetDefinitionsRequest {}).await.map_err(ClassifiedError::from)?.into_inner().versions;
-    match arguments.output {
-        OutputFormat::Json => versions.iter().for_each(|it| {
-            let at = offsets_json(&it.at);
-            say!("{}", json!({ "control_index": it.control_index, "at": at, "definitions": it.text }));
-        }),
-        OutputFormat::Table => versions.last().into_iter().for_each(|it| say!("{}", it.text.trim_end())),
+    if arguments.output == OutputFormat::Table {
+        let reply = client.get_definitions(GetDefinitionsRequest::LATEST).await.map_err(ClassifiedError::from)?;
+        reply.get_ref().versions.last().into_iter().for_each(|latest| say!("{}", latest.text.trim_end()));
+        return Ok(ExitCode::SUCCESS);
+    }
+
+    let mut next_page = Some(0);
+    while let Some(first) = next_page {
+        let reply = client.get_definitions(GetDefinitionsRequest::page_from(first)).await;
+        let page = reply.map_err(ClassifiedError::from)?.into_inner();
+        next_page = page.next_page;
+        for version in page.into_versions() {
+            let at = offsets_json(&version.at);
+            say!("{}", json!({ "control_index": version.control_index, "at": at, "definitions": version.text }));
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

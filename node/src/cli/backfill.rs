@@ -18,6 +18,7 @@ use featuregrid_protocol::wire::v1::{
     PartialFeature,
 };
 use featuregrid_server::client::NodeChannel;
+use featuregrid_server::services::ACTIVATION_TIMEOUT;
 use serde_json::{Value, json};
 
 use self::repair::RepairOutcome;
@@ -82,6 +83,11 @@ pub(super) struct WaitArguments {
 }
 
 impl WaitArguments {
+    /// How long the node keeps trying to begin the change. A short --wait still lets a backfill begin.
+    pub(super) fn stall_timeout_millis(&self) -> u64 {
+        self.wait.unwrap_or_default().max(ACTIVATION_TIMEOUT).as_millis() as u64
+    }
+
     /// Follows the backfill that `begun` reports, if any, and prints the result with the members of `report`.
     pub(super) async fn finish(
         &self,

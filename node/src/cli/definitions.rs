@@ -16,11 +16,10 @@ use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
-use featuregrid_protocol::wire::v1::{Description, GetDefinitionsRequest};
+use featuregrid_protocol::wire::v1::Description;
 use featuregrid_server::client;
 use serde_json::json;
 
-use super::errors::at;
 use super::output::{OutputFormat, table};
 use super::variables::OwnerArguments;
 
@@ -81,7 +80,7 @@ pub(super) async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)
 
 async fn served(address: &str) -> anyhow::Result<ServedDefinitions> {
     let mut client = client::admin(address, Duration::ZERO).await?;
-    ServedDefinitions::of(client.get_definitions(GetDefinitionsRequest {}).await.map_err(at(address))?.get_ref())
+    ServedDefinitions::fetch(&mut client).await.map_err(|error| error.context(address.to_owned()))
 }
 
 fn print_errors(mistakes: &DefinitionErrors, result_key: &str, output: OutputFormat) -> ExitCode {

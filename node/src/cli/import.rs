@@ -100,6 +100,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
         from_micros: (from > Timestamp::MIN).then_some(from.0),
         append: arguments.append,
         last_erasure: 0,
+        stall_timeout_millis: arguments.waiting.stall_timeout_millis(),
     };
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let checked = client.import(request.clone()).await.map_err(ClassifiedError::from)?.into_inner();

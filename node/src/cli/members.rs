@@ -9,8 +9,8 @@ use featuregrid_base::retry::RetryPolicy;
 use featuregrid_base::say;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{
-    BusyKey, DrainRequest, GetMembersRequest, GetRangesRequest, GetStatusRequest, Member, MoveRangeRequest, Range,
-    SplitRangesRequest, SplitRangesResponse,
+    BusyKey, DrainRequest, ForgetMemberRequest, GetMembersRequest, GetRangesRequest, GetStatusRequest, Member,
+    MoveRangeRequest, Range, SplitRangesRequest, SplitRangesResponse,
 };
 use featuregrid_server::client::NodeChannel;
 use featuregrid_server::client::{self, all_ranges};
@@ -36,7 +36,10 @@ struct QueryArguments {
 
 /// `featuregrid members`
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(super) struct MembersArguments {
+    #[command(subcommand)]
+    command: Option<MembersCommand>,
     #[command(flatten)]
     query: QueryArguments,
     /// Wait until this many nodes answer reads and every range has an owner.
@@ -45,6 +48,23 @@ pub(super) struct MembersArguments {
     /// Timeout of --wait-for.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum MembersCommand {
+    /// Deletes the records of nodes that are gone for good, so that erasures no longer list them as absent.
+    Forget(ForgetArguments),
+}
+
+/// `featuregrid members forget`
+#[derive(Debug, clap::Args)]
+struct ForgetArguments {
+    /// Names of the nodes. Delete their data folders first, which may contain erased records.
+    #[arg(required = true)]
+    nodes: Vec<String>,
+    /// Address of any node of the cluster.
+    #[arg(long, default_value = super::ADDRESS)]
+    address: String,
 }
 
 /// `featuregrid ranges`
@@ -117,7 +137,24 @@ async fn all_members(client: &mut AdminClient<NodeChannel>) -> anyhow::Result<Ve
     Ok(client.get_members(GetMembersRequest {}).await.map_err(ClassifiedError::from)?.into_inner().members)
 }
 
+async fn forget(ForgetArguments { nodes, address }: ForgetArguments) -> anyhow::Result<ExitCode> {
+    let mut client = client::admin(&address, Duration::ZERO).await?;
+    for node in nodes {
+        let reply = client.forget_member(ForgetMemberRequest { node: node.clone() }).await;
+        if reply.map_err(super::errors::needing("`members forget`"))?.into_inner().kept_sink_positions {
+            say!("{node} is forgotten, but its sink positions are still needed; repeat this later to delete them");
+        } else {
+            say!("{node} is forgotten");
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
 pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitCode> {
+    if let Some(MembersCommand::Forget(arguments)) = arguments.command {
+        return forget(arguments).await;
+    }
+
     let deadline = Instant::now() + arguments.wait;
     let connect_timeout = if arguments.wait_for.is_some() { arguments.wait } else { Duration::ZERO };
     let mut client = client::admin(&arguments.query.address, connect_timeout).await?;

@@ -9,6 +9,7 @@ use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_base::memory;
 use featuregrid_files::definition_file::DefinitionInput;
 use featuregrid_files::schemas::RegistryClient;
+use featuregrid_files::stored::control_log::read_definitions_in_force;
 use featuregrid_kafka::{KafkaCluster, KafkaLog, check_topics, probe_brokers, unknown_topics, wait_for_topics};
 use featuregrid_lab::chaos::node_faults::NodeFaults;
 use featuregrid_object_store::crashing::CrashingStore;
@@ -20,7 +21,7 @@ use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_server::cluster::gossip::ClusterKeyring;
-use featuregrid_server::cluster::joining::{has_cluster, stored_definitions};
+use featuregrid_server::cluster::joining::has_cluster;
 use featuregrid_server::cluster::peers::ClusterMembers;
 use featuregrid_server::config::{DiskBudget, EffectiveSettings, FlagGroup, FlagValue, NodeConfig, effective};
 use featuregrid_server::disk::DataDir;
@@ -230,7 +231,7 @@ impl StartDefinitions {
     async fn new(files: DefinitionSet, store: &StoreSettings) -> anyhow::Result<Self> {
         // The objects of one owner are applied after the start.
         let stored = match files.owner().is_some() && may_exist(store) {
-            true => stored_definitions(&*open(store).await?).await?,
+            true => read_definitions_in_force(&*open(store).await?).await?,
             false => None,
         };
         let plan = stored
@@ -296,7 +297,7 @@ async fn usable_definitions(
     if members.joined_seed().await.is_none() {
         return read;
     }
-    let stored = stored_definitions(&*open(store).await?).await?;
+    let stored = read_definitions_in_force(&*open(store).await?).await?;
     let Some(text) = stored.filter(|stored| !read.as_ref().is_ok_and(|read| read.files.is_in(stored))) else {
         return read;
     };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::compile::prepared_id;
+use super::entry::EntryCompiler;
 use super::owned::CLUSTER_FILE;
 use crate::backfill::{BackfillEnd, BackfillRequest, PartitionBackfill};
 use crate::control::{ActivationPoint, ControlChange, ControlEntry};
@@ -17,6 +18,7 @@ use crate::plan::{
     ViewPlan,
 };
 use crate::position::LogCursor;
+use crate::shared::SharedVec;
 use crate::time::Timestamp;
 
 /// The plan from `entry` on, which was activated at `at` and `level`.
@@ -29,17 +31,30 @@ pub fn next_plan(
     level: FormatLevel,
     at: &ActivationPoint,
 ) -> Result<Plan, DefinitionErrors> {
+    next_plan_with(previous, entry, level, at, |compiler, text| compiler.compile(text, CLUSTER_FILE))
+}
+
+/// Like [`next_plan`]. If the entry needs a text compiled, it calls `compile`.
+pub(super) fn next_plan_with(
+    previous: Option<&Plan>,
+    entry: &ControlEntry,
+    level: FormatLevel,
+    at: &ActivationPoint,
+    compile: impl FnOnce(EntryCompiler<'_>, &str) -> Result<Plan, DefinitionErrors>,
+) -> Result<Plan, DefinitionErrors> {
     let index = entry.index;
     let at = &previous.map_or_else(|| at.clone(), |previous| previous.aligned(at));
     let mut plan = match (&entry.change, previous) {
         (change, Some(served)) if let Some(request) = change.backfill_request() => {
-            begin(served, request, index, level, at)?
+            let compiler = EntryCompiler { backfill: Some(&request), ..EntryCompiler::new(previous, index) };
+            let target = super::backfill_target(&request, served, index, || compile(compiler, &request.definitions))?;
+            begin(served, request, target, level, at)
         }
         (ControlChange::EndBackfill { end, .. }, Some(served)) => match served.backfill() {
             Some(backfill) if *end == BackfillEnd::Switched => switch(served, backfill, index, at),
             _ => Plan { index, backfills: served.backfills.after_end(false), ..served.clone() },
         },
-        (change, _) => super::compile(change.definitions(), CLUSTER_FILE, previous, index)?,
+        (change, _) => compile(EntryCompiler::new(previous, index), change.definitions())?,
     };
     if let Some(request) = entry.change.erasure().cloned() {
         plan.add_erasure(Erasure { index, request, at: at.offsets.clone(), sources: plan.sources.len() });
@@ -63,14 +78,8 @@ pub fn next_plan(
 }
 
 /// The served plan with prepared views, and with the new sources that they need.
-fn begin(
-    served: &Plan,
-    request: BackfillRequest,
-    index: ControlIndex,
-    level: FormatLevel,
-    at: &ActivationPoint,
-) -> Result<Plan, DefinitionErrors> {
-    let mut target = super::compile_backfill(&request, CLUSTER_FILE, served, index)?;
+fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: FormatLevel, at: &ActivationPoint) -> Plan {
+    let index = target.index;
     target.sources.iter_mut().for_each(|source| source.level = level);
     if let Some(import) = request.import.as_ref().filter(|_| level >= FormatLevel::FOUR) {
         let past = &mut target.sources[usize::from(import.source.0)].past;
@@ -145,7 +154,7 @@ fn begin(
         first_view: plan.served_views().count(),
         partitions,
     }));
-    Ok(plan)
+    plan
 }
 
 /// Lets the derived sources that have no loader yet begin where their parents are. Returns `at` with their partitions.
@@ -175,11 +184,15 @@ fn prepared(
         |feature: &FeaturePlan| Some(FeaturePlan { ladder: feature.ladder.checked_sub(existing)?, ..feature.clone() });
     let own = partitions.iter().filter(|(partition, _)| partition.source() == view.source);
     let intervals = own.map(|(partition, it)| (*partition, it.start.next..Offset::MAX)).collect();
+    let features = match existing {
+        0 => view.features.clone(),
+        _ => view.features.iter().filter_map(moved).collect(),
+    };
     ViewPlan {
         id,
         ladders: view.ladders[existing..].to_vec(),
-        features: view.features.iter().filter_map(moved).collect(),
-        derived: Vec::new(),
+        features,
+        derived: SharedVec::default(),
         backfilled: Some(ViewBackfill { since: index, ids: id, intervals }),
         ..view.clone()
     }

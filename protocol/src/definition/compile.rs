@@ -40,6 +40,7 @@ use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
 use crate::plan::{ObjectKind, Plan, RowKeyPlan, SourcePast, SourcePlan, TablePlan, ViewPlan};
+use crate::shared::SharedVec;
 use crate::time::Span;
 
 /// Returns `None` if a required part is missing. Errors are added to `errors`.
@@ -120,9 +121,9 @@ pub(super) fn plan(
         row_views: row_views.collect(),
         project,
         sources,
-        views,
-        joined_views,
-        services: Vec::new(),
+        views: views.into(),
+        joined_views: joined_views.into(),
+        services: SharedVec::default(),
         coverage,
         sinks: Vec::new(),
         backfills,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::{Erasure, ErasureKey, ErasureRequest, ErasureSalt, KeyDigest};
 use crate::ids::ControlIndex;
 use crate::position::OffsetVector;
+use crate::shared::SharedList;
 use crate::time::Timestamp;
 
 /// So many runs of equally many erasures become one.
@@ -16,7 +17,7 @@ const MERGED_RUNS: usize = 8;
 /// runs instead, which are merged as in a log-structured tree.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErasureList {
-    erasures: Vec<Arc<Erasure>>,
+    erasures: SharedList<Arc<Erasure>>,
     join_keys: BTreeSet<String>,
     /// Oldest first.
     runs: Vec<Arc<Vec<ListedDigest>>>,
@@ -36,7 +37,7 @@ impl ErasureList {
 
     /// Oldest first.
     #[must_use]
-    pub fn all(&self) -> &[Arc<Erasure>] {
+    pub fn all(&self) -> &SharedList<Arc<Erasure>> {
         &self.erasures
     }
 

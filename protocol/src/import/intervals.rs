@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{ImportId, SourceImport};
 use crate::ids::{Offset, PartitionId, SourceId};
 use crate::position::{ActivationPoint, OffsetVector};
+use crate::shared::SharedList;
 use crate::time::{Span, Timestamp};
 
 /// A shorter time without events is an ordinary pause, such as a night.
@@ -27,7 +28,7 @@ pub const HOLE_MIN: Span = Span::seconds(86_400);
 #[serde(from = "OwnedPast", into = "OwnedPast")]
 pub struct ImportedPast {
     /// Shared, because a node keeps the plan of every control entry, and each append adds two.
-    intervals: Arc<[Arc<ImportInterval>]>,
+    intervals: SharedList<Arc<ImportInterval>>,
     /// The time of its oldest event, unless it was imported below format level 4.
     pub oldest: Option<Timestamp>,
     /// The time of the newest event that may precede its rows; [`Timestamp::MIN`] if none does.
@@ -240,14 +241,17 @@ impl ImportedPast {
     /// Gives a cutover to the intervals that have none.
     #[must_use]
     pub fn cut_over(&self, cutover: &LogCutover) -> Self {
-        if self.intervals().all(|interval| interval.cutover.is_some()) {
+        let Some(first) = self.intervals().position(|interval| interval.cutover.is_none()) else {
             return self.clone();
-        }
+        };
         let with_cutover = |interval: &Arc<ImportInterval>| match interval.cutover {
             Some(_) => Arc::clone(interval),
             None => Arc::new(ImportInterval { cutover: Some(cutover.clone()), ..ImportInterval::clone(interval) }),
         };
-        Self { intervals: self.intervals.iter().map(with_cutover).collect(), ..*self }
+        let mut intervals = self.intervals.clone();
+        intervals.truncate(first);
+        intervals.extend(self.intervals.iter_from(first).map(with_cutover));
+        Self { intervals, ..*self }
     }
 }
 
@@ -295,13 +299,14 @@ impl ImportChange {
         let Self { id, until, newest, missing_before, .. } = *self;
         let from = self.from(earlier);
         let earlier = earlier.filter(|_| self.scope != ImportScope::All);
-        let intervals = earlier.map_or(&[][..], |earlier| &earlier.intervals[..]);
+        let old = earlier.map(|earlier| earlier.intervals.clone()).unwrap_or_default();
+        let unchanged = old.partition_point(|interval| interval.from < from && interval.until <= from.min(until));
         let end = earlier.map_or(0, ImportedPast::rows);
         let (replaced, newest_before) = match &self.scope {
             ImportScope::Interval { rows, newest_before, .. } => (rows.clone(), *newest_before),
             ImportScope::All | ImportScope::Addition => (end..end, Timestamp::MAX),
         };
-        let before = intervals.iter().filter(|it| it.from < from).map(|it| match it.until <= from {
+        let before = old.iter_from(unchanged).filter(|it| it.from < from).map(|it| match it.until <= from {
             true => Arc::clone(it),
             false => Arc::new(ImportInterval {
                 until: from,
@@ -314,7 +319,7 @@ impl ImportChange {
         let first_row = replaced.start;
         let gap = self.gap.clone();
         let own = ImportInterval { id, from, until, first_row, stored: 0..self.rows, newest, gap, cutover: None };
-        let after = intervals.iter().filter(|it| it.until > until).map(|it| {
+        let after = old.iter_from(unchanged).filter(|it| it.until > until).map(|it| {
             Arc::new(ImportInterval {
                 from: it.from.max(until),
                 first_row: first_row + self.rows + it.first_row.saturating_sub(replaced.end),
@@ -324,8 +329,10 @@ impl ImportChange {
             })
         });
         let oldest = earlier.filter(|_| first_row > 0).map_or(self.oldest, |earlier| earlier.oldest);
-        let past =
-            ImportedPast { intervals: before.chain([Arc::new(own)]).chain(after).collect(), oldest, missing_before };
+        let mut intervals = old.clone();
+        intervals.truncate(unchanged);
+        intervals.extend(before.chain([Arc::new(own)]).chain(after));
+        let past = ImportedPast { intervals, oldest, missing_before };
         match self.scope {
             ImportScope::Interval { .. } => ImportedPast { missing_before: past.unfilled_before(from), ..past },
             ImportScope::All | ImportScope::Addition => past,

@@ -4,7 +4,7 @@
 //! distance o from its start in the [backfill partition](PartitionId::backfill). The last offset of the interval means
 //! that the range has no more to read. So these offsets never fall.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use crate::ids::{ControlIndex, Offset, PartitionId, SourceId, ViewId};
 use crate::import::ImportScope;
 use crate::mutations::{Mutation, enabled};
 use crate::position::{LogCursor, OffsetVector, PartitionPosition, PartitionPositions};
+use crate::shared::{SharedList, SharedVec};
 
 /// The offsets of each backfill at format level 3, which allow 4,095 of them.
 const FIXED_OFFSETS: Offset = 1 << 51;
@@ -32,8 +33,8 @@ pub struct BackfillLog {
     pub count: u64,
     /// Where the offsets of the latest one end.
     next_offset: Offset,
-    /// The entries that began those that were switched to.
-    pub switched: BTreeSet<ControlIndex>,
+    /// The entries that began those that were switched to, in ascending order.
+    pub switched: SharedList<ControlIndex>,
     /// A range that has not reached these offsets lacks rows of those backfills.
     pub required: OffsetVector,
     /// The last offsets of all that have ended, also without a switch.
@@ -41,6 +42,12 @@ pub struct BackfillLog {
 }
 
 impl BackfillLog {
+    /// Whether the backfill that began at this entry was switched to.
+    #[must_use]
+    pub fn has_switched(&self, began: ControlIndex) -> bool {
+        self.switched.find_sorted(&began, |index| *index).is_some()
+    }
+
     /// Whether there are offsets for another one.
     #[must_use]
     pub fn has_room(&self) -> bool {
@@ -73,7 +80,7 @@ impl BackfillLog {
         log.ended.raise(&last);
         if has_switched {
             log.required.raise(&last);
-            log.switched.insert(backfill.index);
+            log.switched.push(backfill.index);
         }
         log
     }
@@ -191,12 +198,12 @@ impl BackfillPlan {
             index: self.index,
             project: self.target.project.clone(),
             sources: self.target.sources_as_under(in_force),
-            views: self.views.clone(),
+            views: self.views.clone().into(),
             row_views: Vec::new(),
-            services: Vec::new(),
+            services: SharedVec::default(),
             coverage: Vec::new(),
             sinks: Vec::new(),
-            joined_views: Vec::new(),
+            joined_views: SharedVec::default(),
             backfills: BackfillLog::default(),
             erasures: if enabled(Mutation::X4ReadsErased) { in_force } else { &self.target }.erasures.clone(),
             metadata: Arc::default(),

@@ -97,7 +97,7 @@ impl<'p> ReadableView<'p> {
     /// The result names in reply order.
     pub fn results(self) -> impl Iterator<Item = &'p str> {
         let (features, derived, row) = match self {
-            Self::Stored(view) => (view.features.as_slice(), &view.derived, view.table.as_ref()),
+            Self::Stored(view) => (view.features.as_slice(), &*view.derived, view.table.as_ref()),
             Self::Joined(view) => (&[][..], &view.derived, None),
         };
         let features = features.iter().map(|feature| feature.name.as_str());

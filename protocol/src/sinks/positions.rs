@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::ids::{ControlIndex, Epoch, NodeId, PartitionId};
 use crate::key::KeyHash;
 use crate::mutations::{Mutation, enabled};
+use crate::plan::Plan;
 use crate::position::LogCursor;
 use crate::range::RangeId;
 use crate::time::Timestamp;
@@ -67,6 +68,21 @@ impl PositionTable {
 }
 
 impl SinkPositions {
+    /// Drops the positions of the sinks that were removed up to `plan`.
+    pub fn retain_sinks_of(&mut self, plan: &Plan) {
+        self.0
+            .retain(|(name, since), _| *since > plan.index || plan.sink(name).is_some_and(|sink| sink.since == *since));
+    }
+
+    /// Whether `other` contains no newer position.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        other.0.iter().all(|(sink, table)| {
+            let own_version = |range: &RangeId| Some(self.0.get(sink)?.0.get(range)?.0);
+            table.0.iter().all(|(range, (version, _))| own_version(range) >= Some(*version))
+        })
+    }
+
     pub fn merge(&mut self, other: Self) {
         other.0.into_iter().for_each(|(sink, table)| self.0.entry(sink).or_default().merge(table));
     }
@@ -91,5 +107,22 @@ impl<'de> Deserialize<'de> for PositionTable {
             table.extend(ranges.into_iter().map(|(range, version)| (range, (version, Arc::clone(&position)))));
         }
         Ok(Self(table))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at_epoch(epoch: u64) -> SinkPositions {
+        let version = PositionVersion { epoch: Epoch(epoch), sequence: 0, writer: NodeId(1) };
+        let table = PositionTable([(RangeId::WHOLE, (version, Arc::default()))].into());
+        SinkPositions([(("scores".to_owned(), ControlIndex(0)), table)].into())
+    }
+
+    #[test]
+    fn positions_cover_only_equal_and_older_ones() {
+        assert_eq!([1, 2, 3].map(|epoch| at_epoch(2).covers(&at_epoch(epoch))), [true, true, false]);
+        assert!(!SinkPositions::default().covers(&at_epoch(1)));
     }
 }

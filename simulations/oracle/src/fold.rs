@@ -196,7 +196,7 @@ fn switched_backfills(
     control: &BTreeMap<ControlIndex, Activation>,
 ) -> impl Iterator<Item = (&Plan, &BackfillPlan, &OffsetVector)> {
     control.values().zip(control.values().skip(1)).filter_map(|(began, next)| {
-        let backfill = began.plan.backfill().filter(|it| next.plan.backfills.switched.contains(&it.index))?;
+        let backfill = began.plan.backfill().filter(|it| next.plan.backfills.has_switched(it.index))?;
         Some((&*began.plan, backfill, &next.at))
     })
 }

@@ -19,7 +19,7 @@ impl OrderWorld {
         // After an erasure, the views of other entities read its records too (trace X8).
         let rebuilt = self.plan.views.iter().filter(|_| !self.plan.erasures.is_empty());
         let request = BackfillRequest {
-            definitions: parts.select(DEFINITIONS),
+            definitions: parts.select(DEFINITIONS).into(),
             sources: [(ORDERS, SourceBackfill::at(self.replicas[0].position(ORDERS).max))].into(),
             rebuild: rebuilt.map(|view| view.name.clone()).collect(),
             ..BackfillRequest::default()

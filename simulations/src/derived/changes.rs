@@ -111,7 +111,7 @@ impl DerivedWorld {
         let served = self.plan();
         let clock = |source| SourceBackfill::at(position::t_max(self.nodes[self.owner].positions(), source));
         request.sources = (0..served.sources.len() as u16).map(SourceId).map(|it| (it, clock(it))).collect();
-        request.definitions = text(&parts);
+        request.definitions = text(&parts).into();
         let target = loop {
             let target = compile_backfill(&request, "derived.yaml", &served, ControlIndex(served.index.0 + 1));
             let target = target.unwrap_or_else(|errors| unreachable!("{errors}"));
@@ -133,7 +133,7 @@ impl DerivedWorld {
             ))
         } else {
             self.control.served = parts;
-            self.activate(ControlChange::Definitions { definitions: request.definitions, start_offsets })
+            self.activate(ControlChange::Definitions { definitions: request.definitions.to_string(), start_offsets })
         }
     }
 

@@ -12,7 +12,6 @@ use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreReply, StoreReque
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
-use featuregrid_protocol::limits::GARBAGE_AGE;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Span;
@@ -71,7 +70,7 @@ impl ModelProcess {
     pub(super) fn new(node: NodeId, seed: u64, level: FormatLevel) -> Self {
         let genesis = ControlChange::genesis(level, 1, at(0), String::new());
         // Disable garbage collection: the time since its last run would distinguish states.
-        let never = GarbageSettings { every: Span(i64::MAX), age: GARBAGE_AGE };
+        let never = GarbageSettings::NEVER;
         Self {
             node,
             engine: OwnershipEngine::new(node, seed, Some(genesis)).with_garbage_settings(never),

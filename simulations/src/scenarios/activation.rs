@@ -2,9 +2,10 @@
 
 use featuregrid_protocol::mutations::Mutation;
 
+use super::script::ALWAYS;
 use super::{RunPlanBuilder, Scenario};
 use crate::environment::net::{MessageClass, NetRuleAction};
-use crate::environment::store::{StoreRuleAction, WriteClass};
+use crate::environment::store::{StoreRule, StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
 
 /// At least one scenario per trace.
@@ -68,6 +69,12 @@ pub(super) const ALL: &[Scenario] = &[
         about: "a node of the previous release starts during an upgrade, which is repeated after it has gone",
         mutations: &[Mutation::B10UnconfirmedNode],
         expand: b10,
+    },
+    Scenario {
+        name: "b11_owner_between_reads",
+        about: "after the coordinator has read the manifests, a node receives a range, commits it and dies",
+        mutations: &[Mutation::B11TrustsOldManifests],
+        expand: b11,
     },
     Scenario {
         name: "upgrade_with_crash",
@@ -209,6 +216,26 @@ fn b10(seed: u64) -> RunPlan {
     draft.at(10_000, SimFaultKind::Crash { node: old, for_ms: 16_000 });
     draft.at(18_000, SimFaultKind::Upgrade { node: 2 });
     draft.at(21_000, SimFaultKind::Apply { node: 0 });
+    draft.finish()
+}
+
+/// The entry cannot be written for a long time. Meanwhile node 1 becomes an owner, and the rest is as in [`b5`].
+fn b11(seed: u64) -> RunPlan {
+    let mut draft = RunPlanBuilder::script("b11_owner_between_reads", seed, [0, 0, 0, 0], [1, 1]);
+    draft.plan().cluster.standbys = 2;
+    draft.plan().cluster.snapshot_ms = 1_500;
+    let joiner = draft.spare();
+    let rule =
+        StoreRule { node: None, class: WriteClass::Entry, skip: 0, count: ALWAYS, treat: StoreRuleAction::Conflict };
+    draft.at(5_900, SimFaultKind::Write { rule, for_ms: 10_600 });
+    draft.at(6_000, SimFaultKind::Apply { node: 0 });
+    starve(&mut draft, 7_000, 12_500);
+    for range in 0..4 {
+        draft.at(7_000 + 500 * range, SimFaultKind::Move { range, to: 1 });
+    }
+    let crash = draft.jittered(10_000, "crash");
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 20_000 });
+    draft.at(17_700, SimFaultKind::Join { node: joiner });
     draft.finish()
 }
 

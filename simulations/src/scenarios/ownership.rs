@@ -5,7 +5,7 @@ use featuregrid_protocol::mutations::Mutation;
 use super::script::ALWAYS;
 use super::{RunPlanBuilder, Scenario};
 use crate::environment::net::{MessageClass, NetRuleAction};
-use crate::environment::store::{StoreRuleAction, WriteClass};
+use crate::environment::store::{StoreRule, StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
 
 /// One scenario per trace.
@@ -81,6 +81,12 @@ pub(super) const ALL: &[Scenario] = &[
         about: "an owner is suspected before and after the upgrade that ends the rewriting of its lease",
         mutations: &[Mutation::C12RulesOfOwnLevel],
         expand: c12,
+    },
+    Scenario {
+        name: "c13_lease_still_named",
+        about: "an owner of idle ranges restarts, and old leases are collected before its ranges are claimed",
+        mutations: &[Mutation::C13DeletesNamedLease],
+        expand: c13,
     },
     Scenario {
         name: "rival_claims",
@@ -255,5 +261,17 @@ fn takeover(seed: u64) -> RunPlan {
     let at = draft.jittered(7_000, "silence");
     draft.from(at, 8_000, MessageClass::Heartbeat, 1, NetRuleAction::Drop);
     draft.write(at + 2_000, Some(1), WriteClass::Lease, 20, StoreRuleAction::UnknownLost);
+    draft.finish()
+}
+
+/// Node 0 owns the first range, and so collects the leases. The claims of node 1's ranges are lost for a long time.
+fn c13(seed: u64) -> RunPlan {
+    let mut draft = quiet("c13_lease_still_named", seed);
+    draft.at(100, SimFaultKind::Move { range: 0, to: 0 });
+    let crash = draft.jittered(11_000, "crash");
+    let rule =
+        StoreRule { node: None, class: WriteClass::Claim, skip: 0, count: ALWAYS, treat: StoreRuleAction::UnknownLost };
+    draft.at(crash, SimFaultKind::Write { rule, for_ms: 10_000 });
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 500 });
     draft.finish()
 }

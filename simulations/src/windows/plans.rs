@@ -19,6 +19,7 @@ use featuregrid_protocol::plan::{
     FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure, Operator, Plan, ReadingVersion,
     ResultType, SessionWindow, SourcePlan, UndatedPolicy, ViewPlan, Window, WindowShift,
 };
+use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use self::measures::{filter, fits, of_fields, operators};
@@ -46,13 +47,13 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
             source: SourceId(at.min(sources.len() - 1) as u16),
             keys: keys.into_iter().map(|(name, key)| (name.to_owned(), key)).collect(),
             filter: filter(random),
-            measures: vec![measures::ALL_ROWS],
+            measures: vec![measures::ALL_ROWS].into(),
             max_age: None,
             missing: MissingPolicy::NotFound,
-            derived: Vec::new(),
+            derived: SharedVec::default(),
             request: Vec::new(),
             ladders: Vec::new(),
-            features: Vec::new(),
+            features: SharedVec::default(),
             backfilled: None,
             table: None,
         });
@@ -61,11 +62,11 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
         index: ControlIndex(0),
         project: "p".into(),
         sources,
-        views,
-        services: Vec::new(),
+        views: views.into(),
+        services: SharedVec::default(),
         coverage: Vec::new(),
         sinks: Vec::new(),
-        joined_views: Vec::new(),
+        joined_views: SharedVec::default(),
         row_views: Vec::new(),
         backfills: Default::default(),
         erasures: ErasureList::default(),
@@ -115,7 +116,8 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
             FieldPlan::plain("kind", &["kind"], None),
             FieldPlan::plain("vip", &["payload", "vip"], Some(FieldKind::Bool)),
             FieldPlan::plain("shop", &["payload", "shop"], None),
-        ],
+        ]
+        .into(),
         reading: ReadingVersion::One,
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: random.chance(800).then(|| FieldPlan::plain("event_id", &["id"], None)),

@@ -103,7 +103,7 @@ impl SimWorld<'_, '_> {
 
     /// Reads all that the log has. The maximum event time at its start is known, as it is from an event history.
     fn backfill_request(&mut self, definitions: String) -> Option<BackfillRequest> {
-        let mut request = BackfillRequest { definitions, ..BackfillRequest::default() };
+        let mut request = BackfillRequest { definitions: definitions.into(), ..BackfillRequest::default() };
         let mut newest_missing = Timestamp::MIN;
         for (partition, log) in self.log.partitions() {
             let next = log.earliest();
@@ -138,7 +138,7 @@ impl SimWorld<'_, '_> {
             BackfillProgress { is_complete, ..progress }
         };
         let members: Vec<_> = node.gossip.living().map(|member| progress(member.node())).collect();
-        let definitions = backfill.request.definitions.clone();
+        let definitions = backfill.request.definitions.to_string();
         may_switch(backfill.index, &members, self.ranges as usize)
             .then_some(ControlChange::EndBackfill { definitions, end: BackfillEnd::Switched })
     }

@@ -11,7 +11,7 @@ pytestmark = pytest.mark.quick
 
 # Situations that the scenarios must reach.
 MARKS = """nacks stale_generation_frames misrouted_reads owner_changes activations recorded parts_removed unknown_applied
-unknown_lost drops shard_restarts"""
+unknown_lost drops shard_restarts leases_removed"""
 # Mutations that random scenarios must find, too.
 FOUND_AT_RANDOM = """a2_included_from a3_old_generation a6_stale_map b3_zombie_index b5_dead_owner_ahead c1_unknown_release
 c7_v_regresses max_offset_dedup"""

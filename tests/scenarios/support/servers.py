@@ -13,7 +13,6 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
-import warnings
 from pathlib import Path
 from typing import TYPE_CHECKING
 from unittest import mock
@@ -35,8 +34,6 @@ PATIENCE_SECONDS = 300
 WAIT = ["--wait", f"{PATIENCE_SECONDS}s"]
 READ_DEADLINE_SECONDS = 30
 DEADLINE = ["--deadline", f"{READ_DEADLINE_SECONDS}s"]
-# A change with a backfill has a fixed time to begin, whatever --wait says. Its error asks to repeat the command.
-LATE_OFFSETS = "not activated in time: a node did not report its offsets in time"
 
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 # Runs side by side begin at different ports.
@@ -77,14 +74,7 @@ def run(*command, check=True, env=None, **options):
 
 def featuregrid(*arguments, program=PROGRAM, **options):
     reads = arguments[0] in ("get", "demo", "load") or arguments[:2] == ("selftest", "tls")
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while True:
-        try:
-            return run(program, *arguments, *(DEADLINE if reads and program == PROGRAM else []), **options)
-        except AssertionError as error:
-            if LATE_OFFSETS not in str(error) or time.monotonic() > deadline:
-                raise
-            warnings.warn(f"repeated: {error}", stacklevel=2)
+    return run(program, *arguments, *(DEADLINE if reads and program == PROGRAM else []), **options)
 
 
 def json_lines(text):

@@ -80,6 +80,7 @@ WHOLE_CLUSTER = {
     "VerifyErasure": {},
     "MoveRange": {"range": "0/1", "node": "none"},
     "SplitRanges": {"ranges": 4},
+    "ForgetMember": {"node": "none"},
     "Drain": {"undo": True},
     "GetRanges": {"busy": True},
     "SetHealthReference": {"clear": True},

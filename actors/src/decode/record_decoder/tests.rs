@@ -5,6 +5,7 @@ use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
     MeasureType, MissingPolicy, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan,
 };
+use featuregrid_protocol::shared::SharedVec;
 use proptest::prelude::*;
 
 use featuregrid_protocol::expression::{Expression, ValueType, read};
@@ -35,10 +36,11 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
                 exact_up_to: None,
                 marks: None,
             },
-        ],
+        ]
+        .into(),
         max_age: None,
         missing: MissingPolicy::NotFound,
-        derived: Vec::new(),
+        derived: SharedVec::default(),
         request: Vec::new(),
         ladders: vec![LadderPlan {
             levels: vec![LadderLevel { hop: Span::seconds(1), span: Span::seconds(60) }],
@@ -47,7 +49,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
             quarters: None,
             columns: vec![ColumnPlan { measure: 0, accumulators: AccumulatorSet::ALL, since: ControlIndex(0) }],
         }],
-        features: vec![],
+        features: SharedVec::default(),
         backfilled: None,
         table: None,
     }
@@ -66,7 +68,7 @@ fn plan() -> Arc<Plan> {
             name: "s".to_owned(),
             topic: "s".to_owned(),
             format: Default::default(),
-            fields: ["user", "shop", "amount", "kind"].map(field).to_vec(),
+            fields: ["user", "shop", "amount", "kind"].map(field).to_vec().into(),
             reading: ReadingVersion::One,
             event_timestamp: FieldPlan::plain("event_timestamp", &["t"], None),
             event_id: None,
@@ -83,12 +85,12 @@ fn plan() -> Arc<Plan> {
             table: None,
             derived: None,
         }],
-        views: vec![view("user", 1, None, 0), view("shop", 2, Some(buys), 1)],
-        services: vec![],
+        views: vec![view("user", 1, None, 0), view("shop", 2, Some(buys), 1)].into(),
+        services: SharedVec::default(),
         coverage: Vec::new(),
         sinks: Vec::new(),
         row_views: Vec::new(),
-        joined_views: Vec::new(),
+        joined_views: SharedVec::default(),
         backfills: Default::default(),
         erasures: ErasureList::default(),
         metadata: Default::default(),

@@ -30,7 +30,7 @@ struct PlannedFills {
 
 fn planned(edit: impl FnOnce(&mut BackfillRequest)) -> PlannedFills {
     let served = plan(&chain());
-    let mut request = BackfillRequest { definitions: chain(), ..BackfillRequest::default() };
+    let mut request = BackfillRequest { definitions: chain().into(), ..BackfillRequest::default() };
     edit(&mut request);
     let target = loop {
         let target = compile_backfill(&request, "d.yaml", &served, ControlIndex(1)).unwrap();
@@ -76,12 +76,13 @@ fn import(scope: ImportScope) -> ImportChange {
 #[test]
 fn a_view_of_the_parent_alone_needs_no_fill() {
     let view = "  counts: { entity: user, source: payments, features: { n: { count: true, window: 1d } } }\n";
-    assert!(planned(|request| request.definitions += view).fills.is_empty());
+    assert!(planned(|request| request.definitions = (chain() + view).into()).fills.is_empty());
 }
 
 #[test]
 fn a_changed_expression_recomputes_only_the_lookups_of_its_views() {
-    let planned = planned(|request| request.definitions = chain().replace("amount > before", "amount >= before"));
+    let planned =
+        planned(|request| request.definitions = chain().replace("amount > before", "amount >= before").into());
     assert_eq!(planned.fills["enriched"], FillPlan::default());
     assert_eq!(planned.recomputed, for_all_time(&["seen"]));
 }
@@ -89,7 +90,7 @@ fn a_changed_expression_recomputes_only_the_lookups_of_its_views() {
 #[test]
 fn a_changed_lookup_is_computed_for_all_events_and_can_be_read_meanwhile() {
     let waiting = chain().replace("merchant: merchants", "merchant: { view: merchants, wait: 5s }");
-    let planned = planned(|request| request.definitions = waiting);
+    let planned = planned(|request| request.definitions = waiting.into());
     assert_eq!(planned.recomputed, for_all_time(&["merchant"]));
     assert!(planned.fills["enriched"].outdated.is_empty());
 }

@@ -15,7 +15,7 @@ use super::*;
 
 /// Entry 1 begins a repair of `by_user` at offset 10, and entry 2 ends it at 20.
 fn after_repair(end: BackfillEnd) -> ActivationHistory {
-    let mut request = BackfillRequest { definitions: SHOP.to_owned(), ..BackfillRequest::default() };
+    let mut request = BackfillRequest { definitions: SHOP.into(), ..BackfillRequest::default() };
     request.rebuild.insert("by_user".to_owned());
     request.fill.repair.insert("enriched".to_owned());
     let begin = ControlChange::backfill(FormatLevel::NEWEST, SHOP.to_owned(), OffsetVector::default(), request);

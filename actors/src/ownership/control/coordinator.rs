@@ -4,23 +4,29 @@
 //! Invariant: no node with the right to write has sent or applied an offset at or after A under the old index. Reports
 //! cover live nodes; manifests cover the durable state of failed nodes (trace B5). An owner that neither reported nor
 //! started during the hold could still commit more, so in that case the entry is aborted.
+//!
+//! Leases and manifests are read before the hold, so that its length does not depend on their number. A report covers
+//! all that its node has committed since, so a manifest is read again only if another node may have written it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, PartitionId};
-use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::limits::HOLD_MAX;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::RangeId;
 
 use super::participant::{decode_or_report, encode_or_report};
-use crate::ownership::{OwnershipEffect, OwnershipMessage, ProposalOutcome};
+use crate::ownership::lease_survey::{LeaseListing, LeaseSurvey, ListedLeases};
+use crate::ownership::{EndedLeases, OwnershipEffect, OwnershipMessage, ProposalOutcome};
 use crate::ports::batch_get::{BatchGet, FetchedObjects};
 use crate::ports::write::{ConditionalWrite, WriteVerdict};
-use crate::ports::{MonotonicTime, ObjectKey, ObjectPrefix, PutCondition, RequestIdAllocator, StoreReply};
+use crate::ports::{MonotonicTime, ObjectKey, PutCondition, RequestIdAllocator, StoreReply};
+
+/// This many manifests can be read well within a hold.
+const MANIFESTS_IN_HOLD_MAX: usize = 512;
 
 #[derive(Clone, Debug)]
 pub struct ControlProposal {
@@ -37,6 +43,8 @@ pub struct ControlProposal {
     pub have_parents: bool,
     /// Operator override: accept manifests with an older index, for example because a partition is halted.
     pub overridden: bool,
+    /// The leases that need not be read.
+    pub ended_leases: EndedLeases,
 }
 
 /// Raises the format level with an entry. Only its decision names the new level, so an aborted attempt leaves nothing
@@ -54,6 +62,15 @@ pub struct ControlCoordinator {
     proposal: ControlProposal,
     requests: RequestIdAllocator,
     phase: CoordinatorPhase,
+    /// Incarnations with a lease, in any state, before the manifests were read.
+    surveyed: BTreeSet<Incarnation>,
+    /// The subset of `surveyed` that could still write then.
+    writers: BTreeSet<Incarnation>,
+    /// The owner of each range that had one when its manifest was last read.
+    owners: BTreeMap<RangeId, Incarnation>,
+    /// The furthest positions in those manifests.
+    durable: ActivationPoint,
+    ready_ranges: usize,
     /// Incarnations with a lease, in any state, in the listing made after the entry was created.
     listed: BTreeSet<Incarnation>,
     /// The subset of `listed` that must report.
@@ -63,26 +80,27 @@ pub struct ControlCoordinator {
 
 #[derive(Clone, Debug)]
 enum CoordinatorPhase {
+    /// Finds the nodes that may write manifests.
+    Surveying(LeaseSurvey),
+    /// With many ranges, waits until fenced nodes have stopped. Otherwise all manifests would have to be read again.
+    Expiring,
     /// Checks that all manifests store the active index.
     Checking(BatchGet),
     /// Creates the entry.
     Creating(ConditionalWrite),
     /// Lists the nodes that must report. The entry already exists, so an unlisted node reads it at startup (B4).
     Listing {
-        leases: BatchGet,
+        leases: LeaseSurvey,
         since: MonotonicTime,
     },
     /// Waits for the reports.
     Collecting {
         since: MonotonicTime,
     },
-    /// Reads the manifests, which cover the nodes that do not report.
+    /// Reads the manifests that the reports do not cover.
     Reading(BatchGet),
     /// Finds nodes that joined meanwhile. Runs after the manifests were read, so that every owner in them is listed.
-    Relisting {
-        manifests: BTreeMap<RangeId, Manifest>,
-        leases: BatchGet,
-    },
+    Relisting(LeaseListing),
     /// Writes the decision, or adopts an existing one.
     Deciding {
         write: ConditionalWrite,
@@ -94,11 +112,15 @@ enum CoordinatorPhase {
 impl ControlCoordinator {
     #[must_use]
     pub fn new(proposal: ControlProposal, requests: RequestIdAllocator) -> Self {
-        let manifests = BatchGet::keys(proposal.ranges.iter().copied().map(ObjectKey::Manifest));
         Self {
             proposal,
             requests,
-            phase: CoordinatorPhase::Checking(manifests),
+            phase: CoordinatorPhase::Surveying(LeaseSurvey::new()),
+            surveyed: BTreeSet::new(),
+            writers: BTreeSet::new(),
+            owners: BTreeMap::new(),
+            durable: ActivationPoint::default(),
+            ready_ranges: 0,
             listed: BTreeSet::new(),
             expected: BTreeSet::new(),
             reports: BTreeMap::new(),
@@ -116,6 +138,17 @@ impl ControlCoordinator {
             CoordinatorPhase::Concluded(conclusion) => Some(conclusion),
             _ => None,
         }
+    }
+
+    /// The number of manifests that were found to store the active index.
+    #[must_use]
+    pub fn ready_ranges(&self) -> usize {
+        self.ready_ranges
+    }
+
+    #[must_use]
+    pub fn into_ended_leases(self) -> EndedLeases {
+        self.proposal.ended_leases
     }
 
     /// The incarnations with an active lease that have not reported.
@@ -145,10 +178,9 @@ impl ControlCoordinator {
         let awaited = match &mut self.phase {
             CoordinatorPhase::Creating(write) | CoordinatorPhase::Deciding { write, .. } => write.accept(now, reply),
             CoordinatorPhase::Checking(gather) | CoordinatorPhase::Reading(gather) => gather.accept(now, reply),
-            CoordinatorPhase::Listing { leases, .. } | CoordinatorPhase::Relisting { leases, .. } => {
-                leases.accept(now, reply)
-            }
-            CoordinatorPhase::Collecting { .. } | CoordinatorPhase::Concluded(_) => false,
+            CoordinatorPhase::Surveying(leases) | CoordinatorPhase::Listing { leases, .. } => leases.accept(now, reply),
+            CoordinatorPhase::Relisting(leases) => leases.accept(now, reply),
+            CoordinatorPhase::Expiring | CoordinatorPhase::Collecting { .. } | CoordinatorPhase::Concluded(_) => false,
         };
         if awaited {
             self.advance(now, out);
@@ -168,34 +200,48 @@ impl ControlCoordinator {
             CoordinatorPhase::Checking(gather) | CoordinatorPhase::Reading(gather) => {
                 out.extend(gather.poll(now, requests).into_iter().map(OwnershipEffect::Store));
             }
-            CoordinatorPhase::Listing { leases, .. } | CoordinatorPhase::Relisting { leases, .. } => {
+            CoordinatorPhase::Surveying(leases) | CoordinatorPhase::Listing { leases, .. } => {
                 out.extend(leases.poll(now, requests).into_iter().map(OwnershipEffect::Store));
             }
-            CoordinatorPhase::Collecting { .. } | CoordinatorPhase::Concluded(_) => {}
+            CoordinatorPhase::Relisting(leases) => out.extend(leases.poll(now, requests).map(OwnershipEffect::Store)),
+            CoordinatorPhase::Expiring | CoordinatorPhase::Collecting { .. } | CoordinatorPhase::Concluded(_) => {}
         }
     }
 
     /// The next phase, if the current one is complete.
     fn step(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
-        match &self.phase {
-            CoordinatorPhase::Checking(manifests) => self.check_manifests(manifests.done()?, out),
-            CoordinatorPhase::Creating(write) => match write.verdict()? {
-                WriteVerdict::Done { .. } => {
-                    Some(CoordinatorPhase::Listing { leases: BatchGet::prefix(ObjectPrefix::Leases), since: now })
+        let index = self.index();
+        match &mut self.phase {
+            CoordinatorPhase::Surveying(leases) => {
+                self.surveyed = leases.finish(now, &mut self.proposal.ended_leases, out)?.into_keys().collect();
+                Some(CoordinatorPhase::Expiring)
+            }
+            CoordinatorPhase::Expiring => {
+                let ended = &self.proposal.ended_leases;
+                if self.has_many_ranges() && !ended.have_all_stopped(now) {
+                    return None;
                 }
+                self.writers =
+                    self.surveyed.iter().copied().filter(|holder| !ended.has_stopped(now, *holder)).collect();
+                Some(CoordinatorPhase::Checking(read_manifests(&self.proposal.ranges)))
+            }
+            CoordinatorPhase::Checking(manifests) => {
+                let manifests = manifests_of(manifests.done()?, out);
+                self.check_manifests(manifests, out)
+            }
+            CoordinatorPhase::Creating(write) => match write.verdict()? {
+                WriteVerdict::Done { .. } => Some(CoordinatorPhase::Listing { leases: LeaseSurvey::new(), since: now }),
                 WriteVerdict::Lost { .. } => Some(CoordinatorPhase::Concluded(ProposalOutcome::Superseded)),
             },
             CoordinatorPhase::Listing { leases, since } => {
                 let since = *since;
-                let leases = leases.done()?.clone();
+                let leases = leases.finish(now, &mut self.proposal.ended_leases, out)?;
                 self.listed(since, &leases, out)
             }
             CoordinatorPhase::Collecting { .. }
                 if self.expected.iter().all(|incarnation| self.reports.contains_key(incarnation)) =>
             {
-                Some(CoordinatorPhase::Reading(BatchGet::keys(
-                    self.proposal.ranges.iter().copied().map(ObjectKey::Manifest),
-                )))
+                Some(CoordinatorPhase::Reading(read_manifests(&self.uncovered_ranges())))
             }
             // The missing nodes are down or unreachable. Any node may abort now.
             CoordinatorPhase::Collecting { since } if now - *since >= HOLD_MAX => {
@@ -206,21 +252,23 @@ impl ControlCoordinator {
                 let manifests = manifests_of(manifests.done()?, out);
                 match manifests {
                     Some(manifests) => {
-                        Some(CoordinatorPhase::Relisting { manifests, leases: BatchGet::prefix(ObjectPrefix::Leases) })
+                        self.record_manifests(&manifests);
+                        Some(CoordinatorPhase::Relisting(LeaseListing::all()))
                     }
                     None => self.decide(ControlDecision::Aborted, out),
                 }
             }
-            CoordinatorPhase::Relisting { manifests, leases } => {
-                let joined = holders(leases.done()?).filter(|incarnation| !self.listed.contains(incarnation)).collect();
-                self.decide(self.decision(manifests, &joined), out)
+            CoordinatorPhase::Relisting(leases) => {
+                let joined =
+                    leases.done()?.keys().copied().filter(|incarnation| !self.listed.contains(incarnation)).collect();
+                self.decide(self.decision(&joined), out)
             }
             CoordinatorPhase::Deciding { write, decision } => {
                 let decision = match write.verdict()? {
                     WriteVerdict::Done { .. } => decision.clone(),
                     // Another node decided first; the stored decision is final.
                     WriteVerdict::Lost { found } => {
-                        decode_or_report(&ObjectKey::Decision(self.index()), found.as_ref()?, out)?
+                        decode_or_report(&ObjectKey::Decision(index), found.as_ref()?, out)?
                     }
                 };
                 self.notify_participants(out);
@@ -232,8 +280,16 @@ impl ControlCoordinator {
 
     /// Creates the entry only if all manifests store the active index: no range may fall more than one activation
     /// behind.
-    fn check_manifests(&self, manifests: &FetchedObjects, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
-        let manifests = manifests_of(manifests, out);
+    fn check_manifests(
+        &mut self,
+        manifests: Option<BTreeMap<RangeId, Manifest>>,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Option<CoordinatorPhase> {
+        if let Some(manifests) = &manifests {
+            self.record_manifests(manifests);
+            self.ready_ranges = manifests.values().filter(|manifest| manifest.index >= self.proposal.active.0).count();
+        }
+
         // A missing manifest stands for that of the parent, which no further entry may rely on (PROTOCOLS H4).
         let is_missing = |range: &&RangeId| match manifests.as_ref().and_then(|manifests| manifests.get(range)) {
             Some(manifest) => self.is_split() && manifest.owner.is_none(),
@@ -253,6 +309,40 @@ impl ControlCoordinator {
         Some(CoordinatorPhase::Creating(ConditionalWrite::new(key, body, PutCondition::Absent)))
     }
 
+    fn record_manifests(&mut self, manifests: &BTreeMap<RangeId, Manifest>) {
+        let positions = manifests.values().flat_map(|manifest| &manifest.positions);
+        self.durable.raise(&ActivationPoint::furthest(positions));
+        for (range, manifest) in manifests {
+            match manifest.owner {
+                Some(owner) => self.owners.insert(*range, owner),
+                None => self.owners.remove(range),
+            };
+        }
+    }
+
+    /// The ranges whose manifests may have advanced beyond all reports since they were read.
+    fn uncovered_ranges(&self) -> Vec<RangeId> {
+        // A node that does not report may have received any range meanwhile, and committed it (trace B11).
+        let have_all_reported = self.listed.is_subset(&self.surveyed)
+            && self.writers.iter().all(|writer| self.reports.contains_key(writer));
+        // After a restart of its log readers, a node before release 0.4.0 may report less than it has committed.
+        let are_reports_trusted = self.proposal.level >= FormatLevel::FIVE || self.has_many_ranges();
+
+        let mut ranges = self.proposal.ranges.clone();
+        if are_reports_trusted && (have_all_reported || enabled(Mutation::B11TrustsOldManifests)) {
+            ranges.retain(|range| !self.has_owner_reported(range));
+        }
+        ranges
+    }
+
+    fn has_owner_reported(&self, range: &RangeId) -> bool {
+        self.owners.get(range).is_some_and(|owner| self.reports.contains_key(owner))
+    }
+
+    fn has_many_ranges(&self) -> bool {
+        self.proposal.ranges.len() > MANIFESTS_IN_HOLD_MAX
+    }
+
     fn is_split(&self) -> bool {
         matches!(self.proposal.entry.change, ControlChange::Split { .. })
     }
@@ -260,18 +350,11 @@ impl ControlCoordinator {
     fn listed(
         &mut self,
         since: MonotonicTime,
-        leases: &FetchedObjects,
+        leases: &ListedLeases,
         out: &mut Vec<OwnershipEffect>,
     ) -> Option<CoordinatorPhase> {
-        for (key, object) in leases {
-            let ObjectKey::Lease(incarnation) = key else { continue };
-            self.listed.insert(*incarnation);
-            let lease: Option<Lease> = object.as_ref().and_then(|object| decode_or_report(key, object, out));
-            // An undecodable lease may be active. Wait for its report, and abort on timeout.
-            if lease.is_none_or(|lease| lease.state.is_open()) {
-                self.expected.insert(*incarnation);
-            }
-        }
+        self.listed = leases.keys().copied().collect();
+        self.expected = leases.keys().copied().filter(|holder| !self.proposal.ended_leases.contains(*holder)).collect();
         self.notify_participants(out);
         Some(match self.proposal.entry.change.is_amendment() {
             true => CoordinatorPhase::Concluded(ProposalOutcome::Amended),
@@ -279,14 +362,12 @@ impl ControlCoordinator {
         })
     }
 
-    fn decision(&self, manifests: &BTreeMap<RangeId, Manifest>, joined: &BTreeSet<Incarnation>) -> ControlDecision {
+    fn decision(&self, joined: &BTreeSet<Incarnation>) -> ControlDecision {
         let held = |incarnation: &Incarnation| self.reports.contains_key(incarnation) || joined.contains(incarnation);
-        if !manifests.values().filter_map(|manifest| manifest.owner).all(|owner| held(&owner)) {
+        if !self.owners.values().all(held) {
             return ControlDecision::Aborted;
         }
-        let is_frozen =
-            |range| manifests.get(range).and_then(|it| it.owner).is_some_and(|it| self.reports.contains_key(&it));
-        if self.is_split() && !self.proposal.ranges.iter().all(is_frozen) {
+        if self.is_split() && !self.proposal.ranges.iter().all(|range| self.has_owner_reported(range)) {
             return ControlDecision::Aborted;
         }
         let mut level = self.proposal.level;
@@ -301,7 +382,7 @@ impl ControlCoordinator {
         let mut at = ActivationPoint::default();
         self.reports.values().for_each(|frontier| at.raise(frontier));
         if !enabled(Mutation::B5DeadOwnerAhead) {
-            manifests.values().for_each(|manifest| at.raise(&ActivationPoint::furthest(&manifest.positions)));
+            at.raise(&self.durable);
         }
         if !enabled(Mutation::B9WithoutPrevious) {
             at.raise(&self.proposal.active.1);
@@ -342,8 +423,8 @@ fn manifests_of(gathered: &FetchedObjects, out: &mut Vec<OwnershipEffect>) -> Op
     Some(manifests)
 }
 
-fn holders(leases: &FetchedObjects) -> impl Iterator<Item = Incarnation> {
-    leases.keys().filter_map(|key| if let ObjectKey::Lease(incarnation) = key { Some(*incarnation) } else { None })
+fn read_manifests(ranges: &[RangeId]) -> BatchGet {
+    BatchGet::keys(ranges.iter().copied().map(ObjectKey::Manifest))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{EarlierFormat, Plan};
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::shared::SharedList;
 
 /// An activated control entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +23,9 @@ pub struct PlanActivation {
 /// All activations known to a node, genesis first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActivationHistory {
-    activations: Vec<PlanActivation>,
+    activations: SharedList<Arc<PlanActivation>>,
+    /// The plans of `activations`, without later amendments.
+    plans: SharedList<Arc<Plan>>,
 }
 
 impl ActivationHistory {
@@ -30,7 +33,8 @@ impl ActivationHistory {
     #[must_use]
     pub fn new(genesis: Arc<Plan>) -> Self {
         let index = ControlIndex(0);
-        Self { activations: vec![PlanActivation { index, at: OffsetVector::default(), plan: genesis }] }
+        let activation = PlanActivation { index, at: OffsetVector::default(), plan: Arc::clone(&genesis) };
+        Self { activations: SharedList::from_iter([Arc::new(activation)]), plans: SharedList::from_iter([genesis]) }
     }
 
     /// Records the activation of entry `index`, unless it is at or before the latest one. Aborted entries are never
@@ -54,14 +58,16 @@ impl ActivationHistory {
             at,
             latest.at
         );
-        self.activations.push(PlanActivation { index, at, plan });
+        self.plans.push(Arc::clone(&plan));
+        self.activations.push(Arc::new(PlanActivation { index, at, plan }));
     }
 
     /// Gives the latest plan the metadata of an amendment.
     pub fn amend(&mut self, index: ControlIndex, definitions: &str) {
-        if let Some(latest) = self.activations.last_mut() {
-            latest.plan = Arc::new(definition::amended(&latest.plan, definitions, index));
-        }
+        let mut latest = self.latest().clone();
+        latest.plan = Arc::new(definition::amended(&latest.plan, definitions, index));
+        self.activations.truncate(self.activations.len() - 1);
+        self.activations.push(Arc::new(latest));
     }
 
     /// The index in force for the record at `offset`.
@@ -102,7 +108,7 @@ impl ActivationHistory {
     /// The first offset after `offset` from which another index is in force, and that index.
     #[must_use]
     pub fn next_switch(&self, partition: PartitionId, offset: Offset) -> Option<(Offset, ControlIndex)> {
-        let switch = self.activations.iter().map(|a| a.at.get(partition)).filter(|at| *at > offset).min()?;
+        let switch = self.activations.get(self.count_up_to(partition, offset))?.at.get(partition);
         Some((switch, self.index_at(partition, switch)))
     }
 
@@ -124,18 +130,36 @@ impl ActivationHistory {
     /// The plan of an entry, unless it was aborted or is not known here.
     #[must_use]
     pub fn plan(&self, index: ControlIndex) -> Option<&Arc<Plan>> {
-        let at = self.activations.binary_search_by_key(&index, |a| a.index).ok()?;
-        Some(&self.activations[at].plan)
+        self.activations.find_sorted(&index, |activation| activation.index).map(|activation| &activation.plan)
+    }
+
+    /// The plans as they were activated, oldest first.
+    #[must_use]
+    pub fn plans(&self) -> &SharedList<Arc<Plan>> {
+        &self.plans
     }
 
     /// Every activation, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &PlanActivation> {
-        self.activations.iter()
+        self.since(ControlIndex(0))
+    }
+
+    /// The activations from entry `first` on, oldest first.
+    pub fn since(&self, first: ControlIndex) -> impl DoubleEndedIterator<Item = &PlanActivation> {
+        let before = self.activations.partition_point(|activation| activation.index < first);
+        self.activations.iter_from(before).map(|activation| &**activation)
     }
 
     fn at(&self, partition: PartitionId, offset: Offset) -> &PlanActivation {
-        let newest = self.activations.iter().rev().find(|a| a.at.get(partition) <= offset);
-        newest.unwrap_or(&self.activations[0])
+        &self.activations[self.count_up_to(partition, offset) - 1]
+    }
+
+    /// The number of activations at or before `offset`, which includes genesis.
+    fn count_up_to(&self, partition: PartitionId, offset: Offset) -> usize {
+        if self.latest().at.get(partition) <= offset {
+            return self.activations.len();
+        }
+        self.activations.partition_point(|activation| activation.at.get(partition) <= offset)
     }
 }
 

@@ -29,6 +29,19 @@ pub struct RangeLayout {
     pub v0: OffsetVector,
 }
 
+/// The result of following the control log up to an entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ControlPosition {
+    /// The first entry without a known decision.
+    pub next: ControlIndex,
+    /// The latest active entry and its activation offsets.
+    pub active: (ControlIndex, ActivationPoint),
+    /// The latest entry that is active or an amendment.
+    pub revision: ControlIndex,
+    pub level: FormatLevel,
+    pub layout: RangeLayout,
+}
+
 /// One incarnation's view of the control log.
 #[derive(Clone, Debug)]
 pub struct ControlParticipant {
@@ -102,6 +115,14 @@ impl ControlParticipant {
             reading: None,
             due: MonotonicTime::MIN,
         }
+    }
+
+    /// Continues after the entries that the caller has read. Decided entries never change, so the caller may have read
+    /// them before the lease existed.
+    #[must_use]
+    pub fn resume(me: Incarnation, requests: RequestIdAllocator, position: ControlPosition) -> Self {
+        let ControlPosition { next, active, revision, level, layout } = position;
+        Self { next, active: Some(active), revision, level, layout: Some(layout), ..Self::new(me, requests, None) }
     }
 
     /// Whether the end of the log or an undecided entry has been reached. From then on the node may run.

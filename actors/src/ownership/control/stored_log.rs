@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
-use featuregrid_protocol::definition;
+use featuregrid_protocol::definition::ControlLogCompiler;
+use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
@@ -15,7 +17,8 @@ use featuregrid_protocol::position::all_offsets;
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 
-use super::ActivationHistory;
+use super::participant::RangeLayout;
+use super::{ActivationHistory, ControlPosition};
 use crate::ports::ObjectKey;
 
 const GENESIS: ControlIndex = ControlIndex(0);
@@ -79,6 +82,45 @@ pub struct StoredManifests {
     pub without_lease: BTreeSet<Incarnation>,
 }
 
+/// A control entry that was activated.
+#[derive(Debug)]
+pub struct ActiveEntry {
+    /// The definitions text of the entry is empty; it has moved to `text`.
+    pub entry: ControlEntry,
+    /// Shared by all entries with the same definitions.
+    pub text: Arc<str>,
+    pub decision: ControlDecision,
+}
+
+impl ActiveEntry {
+    /// Compiles an entry that was activated after `previous`.
+    ///
+    /// # Errors
+    /// Its text does not compile.
+    pub fn compile(
+        compiler: &mut ControlLogCompiler,
+        previous: Option<&Plan>,
+        mut entry: ControlEntry,
+        level: FormatLevel,
+        at: &ActivationPoint,
+    ) -> Result<(Self, Arc<Plan>), DefinitionErrors> {
+        if let Some(target) = entry.change.target_definitions_mut() {
+            *target = compiler.intern(target);
+        }
+        let plan = Arc::new(compiler.next_plan(previous, &entry, level, at)?);
+        let text = compiler.intern(&std::mem::take(entry.change.definitions_mut()));
+        Ok((Self { entry, text, decision: ControlDecision::active(level, at.clone()) }, plan))
+    }
+
+    /// The entry as it is stored.
+    #[must_use]
+    pub fn with_text(&self) -> ControlEntry {
+        let mut entry = self.entry.clone();
+        *entry.change.definitions_mut() = self.text.to_string();
+        entry
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct StoredControlLog {
     /// The nonce of the first entry, which identifies the cluster.
@@ -86,6 +128,14 @@ pub struct StoredControlLog {
     pub history: ActivationHistory,
     /// The number of ranges.
     pub ranges: u32,
+    pub entries: BTreeMap<ControlIndex, Arc<ActiveEntry>>,
+    /// The texts of the active entries and of the amendments.
+    pub texts: BTreeMap<ControlIndex, Arc<str>>,
+    /// Compiles the entries that follow.
+    pub compiler: ControlLogCompiler,
+    /// The level and the offsets in the decision of the latest active entry.
+    level: FormatLevel,
+    active_at: ActivationPoint,
     split: Option<LastSplit>,
     /// The first entry without a decision.
     undecided: ControlIndex,
@@ -99,41 +149,59 @@ struct LastSplit {
     parent_bits: u8,
 }
 
-impl StoredControlLog {
-    /// Activates the entries in their order. Returns `None` if the store has neither entries nor manifests.
-    ///
-    /// `manifests` must have been read before `objects`, so that a running cluster cannot be ahead in them.
+/// Builds a [`StoredControlLog`] from batches of objects, so that only one batch needs to be in memory.
+#[derive(Debug, Default)]
+pub struct ControlLogReplay {
+    log: Option<StoredControlLog>,
+}
+
+impl ControlLogReplay {
+    /// Activates the next entries in their order. An entry and its decision must be in the same batch.
     ///
     /// # Errors
-    /// An object is damaged, the log has a gap, or a manifest is ahead of it.
-    pub fn replay(objects: &ControlObjects, manifests: &StoredManifests) -> Result<Option<Self>, ControlLogDamage> {
+    /// An object is damaged, or the log has a gap.
+    pub fn add(&mut self, objects: &ControlObjects) -> Result<(), ControlLogDamage> {
         let key = ObjectKey::Control(GENESIS);
-        let Some(genesis) = decode::<ControlEntry>(objects, &key)? else {
-            let of_manifest = manifests.readable.keys().next().map(|range| ObjectKey::Manifest(*range));
-            let witness = objects.keys().next().cloned().or(of_manifest);
-            return witness.map_or(Ok(None), |witness| Err(ControlLogDamage::Missing { key, witness }));
-        };
-        let mut log = Self::begin(&genesis)?;
-        while let Some(entry) = decode::<ControlEntry>(objects, &log.next_object)? {
-            if entry.change.is_amendment() {
-                log.history.amend(log.undecided, entry.change.definitions());
-                log.pass_entry();
-                continue;
-            }
-            log.next_object = ObjectKey::Decision(log.undecided);
-            let Some(decision) = decode(objects, &log.next_object)? else { break };
-            log.decide(&entry, &decision)?;
+        if let Some(genesis) = decode(objects, &key)? {
+            self.log = Some(StoredControlLog::begin(genesis)?);
         }
-        let is_later = |key: &&ObjectKey| match key {
-            ObjectKey::Control(index) => *index > log.undecided,
-            ObjectKey::Decision(index) => *index >= log.undecided,
-            _ => false,
-        };
-        if let Some(later) = objects.keys().find(is_later) {
-            return Err(log.ends_before(later));
+        match (&mut self.log, objects.keys().next()) {
+            (Some(log), _) => log.follow(objects),
+            (None, Some(witness)) => Err(ControlLogDamage::Missing { key, witness: witness.clone() }),
+            (None, None) => Ok(()),
         }
-        manifests.readable.values().try_for_each(|manifest| log.check_manifest(manifest))?;
-        Ok(Some(log))
+    }
+
+    /// Returns `None` if the store has neither entries nor manifests.
+    ///
+    /// `manifests` must have been read before the log, so that a running cluster cannot be ahead in them.
+    ///
+    /// # Errors
+    /// A manifest is ahead of the log.
+    pub fn finish(self, manifests: &StoredManifests) -> Result<Option<StoredControlLog>, ControlLogDamage> {
+        for manifest in manifests.readable.values() {
+            let Some(log) = &self.log else {
+                let witness = ObjectKey::Manifest(manifest.range);
+                return Err(ControlLogDamage::Missing { key: ObjectKey::Control(GENESIS), witness });
+            };
+            log.check_manifest(manifest)?;
+        }
+        Ok(self.log)
+    }
+}
+
+impl StoredControlLog {
+    /// Where a participant continues after this log.
+    #[must_use]
+    pub fn position(&self) -> ControlPosition {
+        let v0 = self.entries[&GENESIS].entry.change.start_offsets().clone();
+        ControlPosition {
+            next: self.undecided,
+            active: (self.history.latest().index, self.active_at.clone()),
+            revision: self.served().revision(),
+            level: self.level,
+            layout: RangeLayout { ranges: self.ranges, parent_bits: self.split.map(|split| split.parent_bits), v0 },
+        }
     }
 
     /// The plan in force.
@@ -165,34 +233,72 @@ impl StoredControlLog {
         RangeId::split_evenly(self.ranges).into_iter().filter_map(|range| self.loss(range, manifests)).collect()
     }
 
-    fn begin(genesis: &ControlEntry) -> Result<Self, ControlLogDamage> {
+    fn follow(&mut self, objects: &ControlObjects) -> Result<(), ControlLogDamage> {
+        while let Some(entry) = decode::<ControlEntry>(objects, &ObjectKey::Control(self.undecided))? {
+            if entry.change.is_amendment() {
+                self.history.amend(self.undecided, entry.change.definitions());
+                self.texts.insert(self.undecided, self.compiler.intern(entry.change.definitions()));
+                self.pass_entry();
+                continue;
+            }
+            self.next_object = ObjectKey::Decision(self.undecided);
+            let Some(decision) = decode(objects, &self.next_object)? else { break };
+            self.decide(entry, &decision)?;
+        }
+
+        let is_later = |key: &&ObjectKey| match key {
+            ObjectKey::Control(index) => *index > self.undecided,
+            ObjectKey::Decision(index) => *index >= self.undecided,
+            _ => false,
+        };
+        objects.keys().find(is_later).map_or(Ok(()), |later| Err(self.ends_before(later)))
+    }
+
+    fn begin(genesis: ControlEntry) -> Result<Self, ControlLogDamage> {
         let (ControlChange::Genesis { ranges, v0, .. }
         | ControlChange::GenesisAt { ranges, v0, .. }
         | ControlChange::TruncatedGenesis { ranges, v0, .. }) = &genesis.change
         else {
             return Err(invalid(GENESIS, &"it does not begin a cluster"));
         };
-        let plan = definition::next_plan(None, genesis, genesis.change.level(), &ActivationPoint::start(v0.clone()));
+        let ranges = *ranges;
+        let level = genesis.change.level();
+        let active_at = ActivationPoint::start(v0.clone());
+        let mut compiler = ControlLogCompiler::default();
+        let compiled = ActiveEntry::compile(&mut compiler, None, genesis, level, &active_at);
+        let (active, plan) = compiled.map_err(|errors| invalid(GENESIS, &errors))?;
+
         let undecided = ControlIndex(1);
         Ok(Self {
-            cluster: genesis.nonce,
-            history: ActivationHistory::new(Arc::new(plan.map_err(|errors| invalid(GENESIS, &errors))?)),
-            ranges: *ranges,
+            cluster: active.entry.nonce,
+            history: ActivationHistory::new(plan),
+            ranges,
+            texts: [(GENESIS, Arc::clone(&active.text))].into(),
+            entries: [(GENESIS, Arc::new(active))].into(),
+            compiler,
+            level,
+            active_at,
             split: None,
             undecided,
             next_object: ObjectKey::Control(undecided),
         })
     }
 
-    fn decide(&mut self, entry: &ControlEntry, decision: &ControlDecision) -> Result<(), ControlLogDamage> {
+    fn decide(&mut self, entry: ControlEntry, decision: &ControlDecision) -> Result<(), ControlLogDamage> {
         let index = self.undecided;
         if let Some((level, at)) = decision.activation() {
-            let plan = definition::next_plan(Some(self.served()), entry, level, &at);
-            self.history.activate(index, at.offsets, Arc::new(plan.map_err(|errors| invalid(index, &errors))?));
-            if let ControlChange::Split { ranges, .. } = entry.change {
+            let previous = Some(&*self.history.latest().plan);
+            let compiled = ActiveEntry::compile(&mut self.compiler, previous, entry, level, &at);
+            let (active, plan) = compiled.map_err(|errors| invalid(index, &errors))?;
+            self.history.activate(index, at.offsets.clone(), plan);
+            if let ControlChange::Split { ranges, .. } = active.entry.change {
                 self.split = Some(LastSplit { index, parent_bits: RangeId::bits_of(self.ranges as usize) });
                 self.ranges = ranges;
             }
+            self.level = level;
+            self.active_at = at;
+            self.texts.insert(index, Arc::clone(&active.text));
+            self.entries.insert(index, Arc::new(active));
         }
         self.pass_entry();
         Ok(())

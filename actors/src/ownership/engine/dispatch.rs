@@ -9,9 +9,13 @@ use featuregrid_protocol::limits::{PROPOSE_RETRY_AFTER, RECONCILING_RANGES_MAX};
 use featuregrid_protocol::range::RangeId;
 
 use super::part_references::RangeOwnerships;
-use super::{BootPlan, BootStep, OTHER_MACHINE_IDS, OwnershipEngine, PendingProposal, RANGE_MACHINE_IDS};
+use super::{
+    BootPlan, BootStep, OTHER_MACHINE_IDS, OwnershipEngine, PendingProposal, RANGE_MACHINE_IDS, TAKEOVERS_MAX,
+};
 use crate::ownership::control::{ControlCoordinator, ControlParticipant, ControlProposal};
-use crate::ownership::garbage::GarbageCollector;
+use crate::ownership::garbage::{GarbageCollector, GarbageSettings};
+use crate::ownership::lease_collector::LeaseCollector;
+use crate::ownership::lease_survey::LeaseListing;
 use crate::ownership::range_ownership::OwnershipContext;
 use crate::ownership::{
     CommitError, LeaseHolder, LeaseLoss, LeaseTakeover, OwnershipEffect, OwnershipMessage, ProposalOutcome,
@@ -20,6 +24,13 @@ use crate::ownership::{
 use crate::ports::batch_get::BatchGet;
 use crate::ports::{MonotonicTime, NonceGenerator, ObjectPrefix, RequestIdAllocator, StoreReply};
 
+/// Whether an input advances the state machines of all ranges, or only the one that it is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RangeSweep {
+    Now,
+    Later,
+}
+
 impl OwnershipEngine {
     /// Processes an input and returns the resulting effects. Inputs are ignored once the lease is lost.
     pub(super) fn dispatch(
@@ -27,16 +38,37 @@ impl OwnershipEngine {
         now: MonotonicTime,
         input: impl FnOnce(&mut Self, &mut Vec<OwnershipEffect>),
     ) -> Vec<OwnershipEffect> {
+        self.dispatch_with(now, RangeSweep::Now, input)
+    }
+
+    /// With thousands of ranges, advancing all of them after each reply would take quadratic time.
+    pub(super) fn sweep_after(&mut self, reply: &StoreReply) -> RangeSweep {
+        if self.ownerships.len() <= RECONCILING_RANGES_MAX {
+            return RangeSweep::Now;
+        }
+        if reply.id().machine_id >= OTHER_MACHINE_IDS {
+            return RangeSweep::Later;
+        }
+        self.replies_until_sweep = self.replies_until_sweep.saturating_sub(1);
+        if self.replies_until_sweep == 0 { RangeSweep::Now } else { RangeSweep::Later }
+    }
+
+    pub(super) fn dispatch_with(
+        &mut self,
+        now: MonotonicTime,
+        sweep: RangeSweep,
+        input: impl FnOnce(&mut Self, &mut Vec<OwnershipEffect>),
+    ) -> Vec<OwnershipEffect> {
         let mut out = std::mem::take(&mut self.deferred_effects);
         if self.lease_loss.is_some() {
             return out;
         }
         input(self, &mut out);
-        self.advance(now, &mut out);
+        self.advance(now, sweep, &mut out);
         while let Some(message) = self.take_local_message(&mut out) {
             let me = self.incarnation().unwrap_or_default();
             self.handle_message(now, me, &message, &mut out);
-            self.advance(now, &mut out);
+            self.advance(now, sweep, &mut out);
         }
         out
     }
@@ -167,10 +199,17 @@ impl OwnershipEngine {
             }
             return;
         }
+        if self.coordinator.as_mut().is_some_and(|coordinator| coordinator.reply(now, reply, out)) {
+            if let Some(proposal) = self.proposal.as_mut().filter(|_| reply.is_completed_read()) {
+                proposal.last_read = now;
+            }
+            return;
+        }
         let _ = self.previous_leases.as_mut().is_some_and(|(previous_leases, _)| previous_leases.accept(now, reply))
             || self.lease.as_mut().is_some_and(|lease| lease.reply(now, reply, out))
             || self.participant.as_mut().is_some_and(|participant| participant.reply(now, reply, out))
-            || self.coordinator.as_mut().is_some_and(|coordinator| coordinator.reply(now, reply, out))
+            || self.later_leases.as_mut().is_some_and(|(listing, _)| listing.accept(now, reply))
+            || self.lease_collector.as_mut().is_some_and(|collector| collector.reply(now, reply))
             || self.takeovers.values_mut().any(|takeover| takeover.reply(now, reply, out))
             || self.restores.values_mut().any(|restore| restore.reply(now, reply, out))
             || self
@@ -214,7 +253,7 @@ impl OwnershipEngine {
         }
     }
 
-    fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+    fn advance(&mut self, now: MonotonicTime, sweep: RangeSweep, out: &mut Vec<OwnershipEffect>) {
         self.advance_boot(now, out);
         if let Some(lease) = &mut self.lease {
             if self.participant.as_ref().is_some_and(|it| it.active().is_some() && it.level() >= FormatLevel::THREE) {
@@ -233,12 +272,14 @@ impl OwnershipEngine {
         if self.step == BootStep::Running {
             self.advance_takeovers(now, out);
             self.coordinate(now, out);
-            if !self.are_ranges_at_rest() {
+            if sweep == RangeSweep::Now && !self.are_ranges_at_rest() {
                 self.advance_ranges(now, out);
             }
             self.collect_garbage(now, out);
+            self.collect_leases(now, out);
         }
-        if !self.are_ranges_at_rest()
+        if sweep == RangeSweep::Now
+            && !self.are_ranges_at_rest()
             && self.ownerships.iter().any(RangeOwnership::has_duplicate_process)
             && let Some(lease) = &mut self.lease
         {
@@ -259,6 +300,8 @@ impl OwnershipEngine {
         if let Some(leases) = previous_leases {
             self.previous_leases = None;
             let plan = BootPlan::choose(self.node, &leases, out);
+            // The plan has reported the damaged ones.
+            self.ended_leases.add_read(now, &leases, &mut Vec::new());
             let requests = self.new_request_ids();
             let nonces = self.fork_nonces();
             self.predecessors = plan.predecessors;
@@ -267,21 +310,21 @@ impl OwnershipEngine {
                 None => LeaseHolder::new(plan.me, requests, nonces, out),
             });
         }
+        self.check_later_leases(now, out);
         self.boot_progress.chosen = self.lease.is_some();
         self.boot_progress.leased = self.lease.as_ref().is_some_and(LeaseHolder::is_held);
-        self.boot_progress.caught_up = self.participant.as_ref().is_some_and(ControlParticipant::is_caught_up);
+        self.boot_progress.caught_up =
+            self.later_leases.is_none() && self.participant.as_ref().is_some_and(ControlParticipant::is_caught_up);
         while let Some(step) = self.step.next(self.boot_progress) {
             self.step = step;
             match step {
                 BootStep::FindBoot | BootStep::Lease => {}
-                BootStep::ReadControl => self.read_control(out),
-                BootStep::RestoreManifests => out.push(OwnershipEffect::Restore),
-                BootStep::Running => {
-                    out.push(OwnershipEffect::Run);
-                    for incarnation in std::mem::take(&mut self.predecessors) {
-                        self.takeover(now, incarnation).into_iter().for_each(|takeover| takeover.replaced(now));
-                    }
+                BootStep::ReadControl => {
+                    self.read_control(out);
+                    self.check_later_leases(now, out);
                 }
+                BootStep::RestoreManifests => out.push(OwnershipEffect::Restore),
+                BootStep::Running => out.push(OwnershipEffect::Run),
             }
         }
     }
@@ -292,13 +335,37 @@ impl OwnershipEngine {
         let index = ControlIndex(0);
         let nonce = self.nonces.next_nonce();
         let genesis = self.genesis.take().map(|change| ControlEntry { index, change, coordinator: me, nonce });
-        self.participant = Some(ControlParticipant::new(me, self.new_request_ids(), genesis));
+        let requests = self.new_request_ids();
+        self.participant = Some(match self.known_log.take() {
+            Some(position) => ControlParticipant::resume(me, requests, position),
+            None => ControlParticipant::new(me, requests, genesis),
+        });
+        self.later_leases = Some((LeaseListing::of_node(me.node), self.new_request_ids()));
+    }
+
+    /// A delayed start can create the lease of an incarnation that has ended and was deleted (trace C14).
+    fn check_later_leases(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+        let (Some((listing, requests)), Some(lease)) = (&mut self.later_leases, &mut self.lease) else { return };
+        out.extend(listing.poll(now, requests).map(OwnershipEffect::Store));
+        let Some(listed) = listing.done() else { return };
+        if listed.keys().any(|holder| *holder > lease.holder()) {
+            lease.end(LeaseLoss::Fenced);
+        } else {
+            self.later_leases = None;
+        }
     }
 
     fn advance_takeovers(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+        while self.takeovers.len() < TAKEOVERS_MAX
+            && let Some(incarnation) = self.predecessors.pop()
+        {
+            self.takeover(now, incarnation).into_iter().for_each(|takeover| takeover.replaced(now));
+        }
         self.takeovers.values_mut().for_each(|takeover| takeover.advance(now, out));
-        let cleared = self.takeovers.iter().filter(|(_, takeover)| takeover.is_complete());
-        self.fenced.extend(cleared.map(|(incarnation, takeover)| (*incarnation, takeover.record())));
+        for (incarnation, takeover) in self.takeovers.iter().filter(|(_, takeover)| takeover.is_complete()) {
+            self.fenced.insert(*incarnation, takeover.record());
+            self.ended_leases.add_stopped(*incarnation);
+        }
         self.takeovers.retain(|_, takeover| !takeover.is_complete() && !takeover.is_alive() && !takeover.is_idle(now));
     }
 
@@ -323,6 +390,13 @@ impl OwnershipEngine {
         let Some(coordinator) = self.coordinator.take() else { return };
         let index = coordinator.index();
         self.unreported = coordinator.unreported();
+        if let Some(proposal) =
+            self.proposal.as_mut().filter(|proposal| proposal.ready_ranges < coordinator.ready_ranges())
+        {
+            proposal.ready_ranges = coordinator.ready_ranges();
+            proposal.progressed = now;
+        }
+        self.ended_leases.merge(coordinator.into_ended_leases());
         // Their callers must ask the nodes or the loaders again.
         let is_single_attempt =
             self.proposal.as_ref().is_some_and(|it| it.upgrade.is_some() || it.change.erasure().is_some());
@@ -350,6 +424,10 @@ impl OwnershipEngine {
         let entry = ControlEntry { index, change: proposed.change, coordinator, nonce: self.nonces.next_nonce() };
         let ranges = self.ranges();
         let overridden = proposed.overridden;
+        // A delayed write may have created a deleted lease again, whose holder would be awaited for ever.
+        for incarnation in self.fenced.keys() {
+            self.ended_leases.add_stopped(*incarnation);
+        }
         self.coordinator = Some(ControlCoordinator::new(
             ControlProposal {
                 entry,
@@ -359,6 +437,7 @@ impl OwnershipEngine {
                 ranges,
                 have_parents: participant.layout().is_some_and(|layout| layout.parent_bits.is_some()),
                 overridden,
+                ended_leases: self.ended_leases.clone(),
             },
             self.new_request_ids(),
         ));
@@ -379,6 +458,7 @@ impl OwnershipEngine {
             reconciling += usize::from(ownership.is_reconciling(index));
             may_cut &= !delays(ownership);
         }
+        self.replies_until_sweep = reconciling / 2;
         let Some(me) = self.incarnation() else { return };
         self.ranges_at_rest = self.ownerships.iter().all(|it| it.is_at_rest(index)).then_some(index);
         let blocking: BTreeSet<Incarnation> = self.ownerships.iter().filter_map(RangeOwnership::blocked_by).collect();
@@ -398,6 +478,24 @@ impl OwnershipEngine {
         }
         if let Some(collector) = &mut self.collector {
             collector.advance(now, &RangeOwnerships(&self.ownerships), out);
+        }
+    }
+
+    fn collect_leases(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+        let owns_first_range = self.ownerships.first().and_then(RangeOwnership::manifest).is_some();
+        if !owns_first_range || self.garbage_settings == GarbageSettings::NEVER {
+            self.lease_collector = None;
+            return;
+        }
+        if !self.may_write(now) {
+            return;
+        }
+
+        if self.lease_collector.is_none() {
+            self.lease_collector = Some(LeaseCollector::new(self.garbage_settings, self.new_request_ids()));
+        }
+        if let Some(collector) = &mut self.lease_collector {
+            collector.advance(now, self.ownerships.len() as u32, &mut self.ended_leases, out);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Idle ranges advance their durable offsets in one batch, stored in the node record of the lease (PROTOCOLS C5). The
 //! caller determines which ranges are idle.
 
+use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, all_offsets, common};
 use featuregrid_protocol::range::RangeId;
@@ -67,6 +68,7 @@ impl OwnershipEngine {
         for range in &ranges {
             self.ownership_mut(*range).into_iter().for_each(|ownership| ownership.advance_idle(&positions));
         }
+        self.committed.raise(&ActivationPoint::furthest(&positions));
         self.pending_idle = Some(ranges);
         Ok(())
     }

@@ -1,11 +1,10 @@
 //! Tests of an engine that owns all ranges: idle ranges advance with the lease, and due effects survive a refused
 //! input.
-use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::lease::Lease;
+use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::RECONCILING_RANGES_MAX;
 use featuregrid_protocol::position::{PartitionPosition, PartitionPositions, offsets};
-use featuregrid_protocol::time::Span;
 
 use super::*;
 use crate::ownership::ProgressSource;
@@ -154,4 +153,47 @@ fn due_effects_survive_a_refused_input() {
         asked.iter().any(|request| matches!(request, StoreRequest::Put { key: ObjectKey::Lease(_), .. })),
         "{asked:?}"
     );
+}
+
+fn propose(script: &mut Script) {
+    let change = ControlChange::Definitions { definitions: String::new(), start_offsets: OffsetVector::default() };
+    let effects = script.engine.propose(script.now, change, false).unwrap();
+    script.serve(effects);
+}
+
+#[test]
+fn report_covers_what_the_node_has_made_durable() {
+    let mut script = Script::owning();
+    script.advance_idle(&[(0, &[(0, 20), (1, 9)])]).unwrap();
+    propose(&mut script);
+    let effects = script.engine.on_held(script.now, ControlIndex(1), ActivationPoint::default());
+    script.serve(effects);
+    let decision = script.store.read(&ObjectKey::Decision(ControlIndex(1)));
+    assert_eq!(decision, Some(ControlDecision::Active(v(&[(0, 20), (1, 9)]))));
+}
+
+#[test]
+fn repeated_aborts_are_no_progress() {
+    let mut script = Script::owning();
+    propose(&mut script);
+    let mut longest = None;
+    for _ in 0..200 {
+        script.tick();
+        longest = longest.max(script.engine.proposal_stalled_for(script.now));
+    }
+    assert!(longest > Some(Span::seconds(14)), "{longest:?}");
+}
+
+#[test]
+fn c14_delayed_start_ends_if_its_node_has_a_later_lease() {
+    let genesis = ControlChange::Genesis { ranges: 1, v0: v(&[]), definitions: String::new() };
+    let engine = OwnershipEngine::new(NodeId(1), 7, Some(genesis));
+    let mut script = Script { engine, store: ScriptedStore::default(), now: ms(0) };
+    let empty_listing = script.store.answer(&request(&script.engine.tick(ms(0))));
+    let (key, later) = lease(incarnation(1, 2), LeaseState::Active);
+    script.store.put(key, &later);
+
+    let effects = script.engine.reply(ms(0), &empty_listing);
+    assert!(!script.serve(effects).contains(&OwnershipEffect::Restore));
+    assert_eq!(script.engine.lease_loss(), Some(LeaseLoss::Fenced));
 }

@@ -96,7 +96,7 @@ impl Rebalancer {
             return Vec::new();
         }
         self.due = now + REBALANCE_EVERY;
-        let is_at_rest = engine.are_ranges_at_rest() && engine.blocking_proposals().next().is_none();
+        let is_at_rest = engine.are_ranges_at_rest() && engine.abandoned_leases().next().is_none();
         if self.settled.as_ref() == Some(claims)
             && self.members == members
             && is_at_rest
@@ -203,7 +203,7 @@ impl Rebalancer {
         }
         let blocking = engine.ranges().into_iter().filter_map(|range| engine.ownership(range)?.blocked_by());
         // A process that ended during its start has an active lease, although it never became a member.
-        let blocking = blocking.chain(engine.blocking_proposals());
+        let blocking = blocking.chain(engine.abandoned_leases());
         let blocking: Vec<Incarnation> =
             blocking.filter(|incarnation| incarnation.node != self.me && !self.is_alive(*incarnation)).collect();
         self.unknown_blockers.retain(|incarnation, _| blocking.contains(incarnation));

@@ -65,7 +65,7 @@ fn a_window_begins_after_its_event_and_ends_on_a_hop() {
         default: None,
         field: None,
     };
-    spend.features = vec![
+    *spend.features = vec![
         feature("count_5m", Operator::Count, 0, rolling(five)),
         feature("count_1h", Operator::Count, 0, rolling(HOUR)),
         feature("total_1h", Operator::Sum, 1, rolling(HOUR)),

@@ -8,6 +8,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::Timestamp;
 
 use super::activation::far;
@@ -39,7 +40,7 @@ fn ids_outlive_their_view() {
     let first = two_level_plan(0);
     let again = two_level_plan(2);
     let mut without = Plan::clone(&first);
-    (without.index, without.views) = (ControlIndex(1), Vec::new());
+    (without.index, without.views) = (ControlIndex(1), SharedVec::default());
     let without = Arc::new(without);
     let log = ShardTestLog::new(&[event(0, 0, 7), event(1, 1, 7), event(2, 2, 7), event(3, 3, 8), event(4, 4, 7)]);
     let mut ends: Vec<RangeSnapshot> = Vec::new();
@@ -73,7 +74,7 @@ feature_views: { spend: { entity: user, source: events, features: { events: { co
 sinks: { out: { trigger: event, features: [spend], kafka: { topic: out } } }";
     let sinks = compile(definitions, "test", None, ControlIndex(0)).unwrap().sinks;
     let [first, second] = [0, 1].map(|index| Plan { sinks: sinks.clone(), ..Plan::clone(&two_level_plan(index)) });
-    let without_view = Plan { views: Vec::new(), ..second.clone() };
+    let without_view = Plan { views: SharedVec::default(), ..second.clone() };
     let first = Arc::new(first);
     let log = ShardTestLog::new(&[event(0, 0, 7), event(1, 1, 7), event(2, 50, 8)]);
     let frame = log.frame(&first, 0, 0, 3);

@@ -45,10 +45,10 @@ fn groups() -> Arc<Plan> {
         let column = usize::from(operator != Operator::Count);
         FeaturePlan { name, operator, ladder, column, window, shift, default: None, field: None }
     };
-    view.features = features.map(feature).into();
+    *view.features = features.map(feature).into();
     let counts = [0, 8].map(|at| Expression::input(at, ValueType::Int));
     let formula = Expression::call(ExpressionFunction::Divide, counts.into(), ValueType::Float);
-    view.derived = vec![DerivedFeature { name: "share".into(), formula, default: None }];
+    *view.derived = vec![DerivedFeature { name: "share".into(), formula, default: None }];
     plan(0, source(seconds(10), seconds(5)), vec![view])
 }
 

@@ -29,7 +29,7 @@ fn sessions() -> Arc<Plan> {
         default: None,
         field: None,
     };
-    view.features = vec![
+    *view.features = vec![
         feature(Operator::Count, 0, false),
         feature(Operator::TimeSinceFirst, 0, false),
         feature(Operator::Sum, 1, false),

@@ -19,6 +19,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, RowPlace, TextBuffer, text_word};
+use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
 
@@ -74,7 +75,7 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         name: "events".into(),
         topic: "events".into(),
         format: Default::default(),
-        fields: Vec::new(),
+        fields: SharedVec::default(),
         reading: ReadingVersion::One,
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: None,
@@ -167,13 +168,13 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
         source: SourceId(0),
         keys: vec![("user_id".into(), JoinKey::Field(0))],
         filter: None,
-        measures,
+        measures: measures.into(),
         max_age: None,
         missing: MissingPolicy::NotFound,
-        derived: Vec::new(),
+        derived: SharedVec::default(),
         request: Vec::new(),
         ladders,
-        features,
+        features: features.into(),
         backfilled: None,
         table: None,
     }
@@ -318,12 +319,12 @@ pub(super) fn plan(index: u64, source: SourcePlan, views: Vec<ViewPlan>) -> Arc<
         index: ControlIndex(index),
         project: "test".into(),
         sources: vec![source],
-        views,
-        services: Vec::new(),
+        views: views.into(),
+        services: SharedVec::default(),
         coverage: Vec::new(),
         sinks: Vec::new(),
         row_views: Vec::new(),
-        joined_views: Vec::new(),
+        joined_views: SharedVec::default(),
         backfills: Default::default(),
         erasures: ErasureList::default(),
         metadata: Default::default(),

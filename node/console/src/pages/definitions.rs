@@ -12,13 +12,17 @@ use crate::view::parts::{card, choice, command, heading};
 use crate::view::table::paged;
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
-    let GetDefinitionsResponse { mut versions, is_partial, .. } = calls.definitions().await?;
-    versions.reverse();
-    let current = versions.first().map_or(0, |it| it.control_index);
-    let index = query.number("version")?.unwrap_or(current);
+    let requested = query.number("version")?;
+    let GetDefinitionsResponse { versions, is_partial, mut control_indexes, .. } = calls.definitions(requested).await?;
+    if control_indexes.is_empty() {
+        control_indexes.extend(versions.iter().map(|version| version.control_index));
+    }
+    control_indexes.reverse();
+    let current = control_indexes.first().copied().unwrap_or(0);
+    let index = requested.unwrap_or(current);
     let version = versions.iter().find(|it| it.control_index == index);
     let version = version.ok_or_else(|| PageError::unknown("version", &index.to_string(), []))?;
-    let (listed, pager) = paged(query, "versions", &versions);
+    let (listed, pager) = paged(query, "versions", &control_indexes);
     let lines = html! {
         pre.numbered {
             @for (number, line) in (1..).zip(version.text.lines()) {
@@ -30,9 +34,9 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         (heading("Definitions", if is_partial { "Only the objects that your rights cover" } else { "" }))
         p.choices {
             span { "Control index" }
-            @for it in listed {
-                @let number = it.control_index.to_string();
-                (choice(&link("definitions", &[("version", &number)]), it.control_index == index, &number))
+            @for other in listed {
+                @let number = other.to_string();
+                (choice(&link("definitions", &[("version", &number)]), *other == index, &number))
             }
         }
         (pager)

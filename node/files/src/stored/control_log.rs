@@ -1,20 +1,28 @@
 //! Reads the control log of a store and checks it, for a start, a verification, a copy and a training set. Nodes may run
 //! meanwhile. `StoredControlLog` has the rules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_actors::ownership::control::{ControlLogDamage, StoredControlLog, StoredManifests};
+use featuregrid_actors::ownership::control::stored_log::ControlObjects;
+use featuregrid_actors::ownership::control::{ControlLogDamage, ControlLogReplay, StoredControlLog, StoredManifests};
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{get_all, list};
+use featuregrid_object_store::read::{get, list};
 use featuregrid_object_store::record::{RecordError, get_stored};
+use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::store_copy::CopyRecord;
+use futures_util::future::try_join_all;
 use thiserror::Error;
 
 use super::manifests::read_manifests;
+
+/// The objects that are read at a time. Most are small, so the latency of the store decides how long the log takes.
+const BATCH_OBJECTS_MAX: usize = 128;
+/// Large entries come in smaller batches, so that each read meets its deadline.
+const BATCH_BYTES_MAX: u64 = 8 << 20;
 
 /// Why the plans of a store are not known. Nothing was written.
 #[derive(Debug, Error)]
@@ -49,22 +57,74 @@ pub async fn read_control_log(store: &dyn ObjectStore) -> Result<Option<StoredCl
     let ranges: Vec<RangeId> =
         list(store, ObjectPrefix::Manifests).await?.iter().filter_map(|it| it.key.range()).collect();
     let manifests = read_manifests(store, &ranges).await?;
-    let objects = get_all(store, control_keys(store).await?).await?;
-    let log = StoredControlLog::replay(&objects, &manifests)
-        .map_err(|damage| ControlLogError::Damaged { store: store.location(), damage: Box::new(damage) })?;
+
+    let damaged = |damage| ControlLogError::Damaged { store: store.location(), damage: Box::new(damage) };
+    let mut replay = ControlLogReplay::default();
+    for batch in batches(list_entries(store).await?) {
+        replay.add(&read_batch(store, batch).await?).map_err(damaged)?;
+    }
+    let log = replay.finish(&manifests).map_err(damaged)?;
     Ok(log.map(|log| StoredCluster { log, manifests }))
+}
+
+/// The text of the definitions in force, from the end of the log; `None` if the store has no cluster.
+///
+/// # Errors
+/// The store does not answer, or an entry is damaged.
+pub async fn read_definitions_in_force(store: &dyn ObjectStore) -> anyhow::Result<Option<String>> {
+    for index in list_entries(store).await?.into_keys().rev() {
+        let Some(entry) = get_stored::<ControlEntry>(store, &ObjectKey::Control(index)).await? else { continue };
+        let decision = get_stored::<ControlDecision>(store, &ObjectKey::Decision(index)).await?;
+        let is_active = decision.is_some_and(|decision| decision.activation().is_some());
+        if is_active || index.0 == 0 || entry.change.is_amendment() {
+            return Ok(Some(entry.change.definitions().to_owned()));
+        }
+    }
+    Ok(None)
+}
+
+/// The objects to read for one control index, and their listed size.
+#[derive(Default)]
+struct EntryObjects {
+    keys: BTreeSet<ObjectKey>,
+    bytes: u64,
 }
 
 /// A listing may lack an object that was created during it, and yet have a later one. So the predecessors of each listed
 /// object are read too, and only such a read shows that one is missing.
-async fn control_keys(store: &dyn ObjectStore) -> Result<Vec<ObjectKey>, StoreTimeoutError> {
-    let mut keys = BTreeSet::new();
+async fn list_entries(store: &dyn ObjectStore) -> Result<BTreeMap<ControlIndex, EntryObjects>, StoreTimeoutError> {
+    let mut entries: BTreeMap<ControlIndex, EntryObjects> = BTreeMap::new();
     for listed in list(store, ObjectPrefix::Control).await? {
-        if let ObjectKey::Control(index) | ObjectKey::Decision(index) = listed.key {
-            let before = ControlIndex(index.0.saturating_sub(1));
-            keys.extend([ObjectKey::Control(before), ObjectKey::Control(index), listed.key]);
-            keys.extend((before.0 > 0).then_some(ObjectKey::Decision(before)));
-        }
+        let (ObjectKey::Control(index) | ObjectKey::Decision(index)) = listed.key else { continue };
+        let entry = entries.entry(index).or_default();
+        entry.bytes += listed.bytes;
+        entry.keys.extend([ObjectKey::Control(index), listed.key]);
+
+        let before = ControlIndex(index.0.saturating_sub(1));
+        let predecessor = entries.entry(before).or_default();
+        predecessor.keys.insert(ObjectKey::Control(before));
+        predecessor.keys.extend((before.0 > 0).then_some(ObjectKey::Decision(before)));
     }
-    Ok(keys.into_iter().collect())
+    Ok(entries)
+}
+
+fn batches(entries: BTreeMap<ControlIndex, EntryObjects>) -> Vec<Vec<ObjectKey>> {
+    let mut batches = Vec::new();
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for entry in entries.into_values() {
+        if batch.len() + entry.keys.len() > BATCH_OBJECTS_MAX || bytes + entry.bytes > BATCH_BYTES_MAX {
+            batches.push(std::mem::take(&mut batch));
+            bytes = 0;
+        }
+        batch.extend(entry.keys);
+        bytes += entry.bytes;
+    }
+    batches.push(batch);
+    batches
+}
+
+async fn read_batch(store: &dyn ObjectStore, keys: Vec<ObjectKey>) -> Result<ControlObjects, StoreTimeoutError> {
+    let objects = try_join_all(keys.iter().map(|key| get(store, key, None))).await?;
+    Ok(keys.into_iter().zip(objects).filter_map(|(key, object)| Some((key, object?.bytes))).collect())
 }

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::client::AuthorizedChannel;
 use featuregrid_protocol::control::{ControlDecision, ControlEntry};
+use featuregrid_protocol::definition::ControlLogCompiler;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::plan::{CoverageStart, Plan};
@@ -17,6 +19,7 @@ use featuregrid_protocol::wire::v1::{
     self, ActivationOffset, Definitions, GetDefinitionsRequest, GetDefinitionsResponse,
 };
 use featuregrid_protocol::{codec, definition};
+use featuregrid_server::client::NodeChannel;
 use featuregrid_server::tls::NodeDialer;
 use tonic::transport::Endpoint;
 
@@ -34,13 +37,17 @@ pub struct ServedDefinitions {
 }
 
 impl ServedDefinitions {
-    pub fn of(reply: &GetDefinitionsResponse) -> anyhow::Result<Self> {
-        Ok(Self {
-            plan: Plan::clone(&history(reply)?.latest().plan),
-            text: reply.versions.last().map(|version| version.text.clone()).unwrap_or_default(),
-            level: FormatLevel(reply.format_level).max(FormatLevel::ONE),
-            is_partial: reply.is_partial,
-        })
+    pub async fn fetch(client: &mut AdminClient<NodeChannel>) -> anyhow::Result<Self> {
+        let mut versions = FetchedVersions::default();
+        let mut next_page = Some(0);
+        while let Some(first) = next_page {
+            let reply = client.get_definitions(GetDefinitionsRequest::page_from(first)).await;
+            next_page = versions.add(reply.map_err(ClassifiedError::from)?.into_inner())?;
+        }
+
+        let plan = Plan::clone(&versions.history()?.latest().plan);
+        let FetchedVersions { text, level, is_partial, .. } = versions;
+        Ok(Self { plan, text, level, is_partial })
     }
 }
 
@@ -48,10 +55,18 @@ impl ServedDefinitions {
 pub async fn fetch(dial: &NodeDialer, addresses: &[String]) -> anyhow::Result<ActivationHistory> {
     let mut why = String::new();
     for address in addresses {
-        match admin_client(dial, address, REQUEST_TIMEOUT)?.get_definitions(GetDefinitionsRequest {}).await {
-            Ok(reply) => return history(reply.get_ref()),
-            Err(status) => why = format!(": {address}: {}", status.message()),
-        }
+        let mut client = admin_client(dial, address, REQUEST_TIMEOUT)?;
+        let mut versions = FetchedVersions::default();
+        let mut first = 0;
+        why = loop {
+            match client.get_definitions(GetDefinitionsRequest::page_from(first)).await {
+                Ok(reply) => match versions.add(reply.into_inner())? {
+                    Some(next_page) => first = next_page,
+                    None => return versions.history().cloned(),
+                },
+                Err(status) => break format!(": {address}: {}", status.message()),
+            }
+        };
     }
     bail!("no node returns its definitions{why}")
 }
@@ -66,26 +81,47 @@ pub(super) fn admin_client(
     Ok(AdminClient::new(dial.authorized_lazy(&endpoint.connect_timeout(timeout).timeout(timeout))))
 }
 
-/// Compiles the versions as the nodes did.
-fn history(reply: &GetDefinitionsResponse) -> anyhow::Result<ActivationHistory> {
-    let mut history = None::<ActivationHistory>;
-    for version in &reply.versions {
-        let index = ControlIndex(version.control_index);
-        let previous = history.as_ref().map(|it| &*it.latest().plan);
-        let plan = Arc::new(if reply.is_partial {
-            definition::compile_part(&version.text)?
-        } else {
-            plan_of(version, previous)?
-        });
-        match &mut history {
-            Some(history) => history.activate(index, offsets(&plan, &version.at), plan),
-            None => history = Some(ActivationHistory::new(plan)),
-        }
-    }
-    history.context("the cluster has no definitions")
+/// Compiles pages of versions as the nodes did.
+#[derive(Default)]
+struct FetchedVersions {
+    compiler: ControlLogCompiler,
+    history: Option<ActivationHistory>,
+    /// The text of the last version.
+    text: String,
+    level: FormatLevel,
+    is_partial: bool,
 }
 
-fn plan_of(version: &Definitions, previous: Option<&Plan>) -> anyhow::Result<Plan> {
+impl FetchedVersions {
+    /// Returns where the next page begins, if there is one.
+    fn add(&mut self, page: GetDefinitionsResponse) -> anyhow::Result<Option<u64>> {
+        self.level = FormatLevel(page.format_level).max(FormatLevel::ONE);
+        self.is_partial = page.is_partial;
+        let next_page = page.next_page;
+        for version in page.into_versions() {
+            let previous = self.history.as_ref().map(|history| &*history.latest().plan);
+            let plan = Arc::new(if self.is_partial {
+                definition::compile_part(&version.text)?
+            } else {
+                plan_of(&mut self.compiler, &version, previous)?
+            });
+            match &mut self.history {
+                Some(history) => {
+                    history.activate(ControlIndex(version.control_index), offsets(&plan, &version.at), plan)
+                }
+                None => self.history = Some(ActivationHistory::new(plan)),
+            }
+            self.text = version.text;
+        }
+        Ok(next_page)
+    }
+
+    fn history(&self) -> anyhow::Result<&ActivationHistory> {
+        self.history.as_ref().context("the cluster has no definitions")
+    }
+}
+
+fn plan_of(compiler: &mut ControlLogCompiler, version: &Definitions, previous: Option<&Plan>) -> anyhow::Result<Plan> {
     // Earlier releases send only the text and the coverage.
     if version.entry.is_empty() {
         let index = ControlIndex(version.control_index);
@@ -95,8 +131,15 @@ fn plan_of(version: &Definitions, previous: Option<&Plan>) -> anyhow::Result<Pla
     }
     let (level, at) =
         codec::decode::<ControlDecision>(&version.decision)?.activation().context("a version is not active")?;
-    let entry: ControlEntry = codec::decode(&version.entry)?;
-    let plan = definition::next_plan(previous, &entry, level, &at)?;
+    let mut entry: ControlEntry = codec::decode(&version.entry)?;
+    if entry.change.definitions().is_empty() {
+        entry.change.definitions_mut().clone_from(&version.text);
+    }
+    if let Some(target) = entry.change.target_definitions_mut().filter(|target| target.is_empty()) {
+        *target = compiler.intern(&version.text);
+    }
+
+    let plan = compiler.next_plan(previous, &entry, level, &at)?;
     Ok(if entry.change.definitions() == version.text {
         plan
     } else {

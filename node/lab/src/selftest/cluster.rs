@@ -9,9 +9,7 @@ use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::wire::v1::{
-    EntityKey, GetDefinitionsRequest, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, Token,
-};
+use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, Token};
 use featuregrid_server::client::{self, all_ranges};
 
 use super::record::{key_of, record};
@@ -43,8 +41,7 @@ pub async fn run(
     if let Some(range) = ranges.iter().find(|range| range.owner.is_empty()) {
         bail!("range {} has no owner; `featuregrid ranges` lists all", range.range);
     }
-    let reply = admin.get_definitions(GetDefinitionsRequest {}).await.context("cannot read the definitions")?;
-    let served = ServedDefinitions::of(reply.get_ref())?;
+    let served = ServedDefinitions::fetch(&mut admin).await.context("cannot read the definitions")?;
     files.into_iter().try_for_each(|files| check_definitions(&served, files))?;
     let plan = served.plan;
     let probe = match push {

@@ -34,7 +34,7 @@ pub(super) async fn run(backfills: Arc<NodeBackfills>) {
         tokio::select! {
             () = work => {}
             later = plans.wait_for(ControlIndex(plan.index.0 + 1)) => {
-                if later.latest().plan.backfills.switched.contains(&plan.index) {
+                if later.latest().plan.backfills.has_switched(plan.index) {
                     tracing::info!(index = %plan.index, "the backfill is complete; the new definitions answer");
                     crash::at(CrashPoint::AfterSwitch);
                 }

@@ -160,7 +160,7 @@ impl ChangePlanner {
         let level = self.services.plans.format_level();
         level.require(FormatLevel::THREE, "a backfill")?;
         let request = BackfillRequest {
-            definitions: change.definitions.text().to_owned(),
+            definitions: change.definitions.text().into(),
             rebuild: change.rebuild.clone(),
             import: change.import.as_ref().map(|new| new.change.clone()),
             fill: change.fill.clone(),

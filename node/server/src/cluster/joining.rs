@@ -15,8 +15,7 @@ use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{get, try_get};
 use featuregrid_object_store::record::get_or_create;
-use featuregrid_protocol::codec::{self, StoredRecord};
-use featuregrid_protocol::control::{ControlDecision, ControlEntry};
+use featuregrid_protocol::codec;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::lease::NodeName;
@@ -141,29 +140,4 @@ async fn report_unreachable(members: Arc<ClusterMembers>, store: Arc<dyn ObjectS
 /// The store does not answer.
 pub async fn has_cluster(store: &dyn ObjectStore) -> Result<bool, StoreTimeoutError> {
     Ok(get(store, &GENESIS, None).await?.is_some())
-}
-
-/// The text of the definitions in force; `None` if the store has no cluster.
-///
-/// # Errors
-///
-/// The store does not answer, or an entry is damaged.
-pub async fn stored_definitions(store: &dyn ObjectStore) -> anyhow::Result<Option<String>> {
-    let mut text = None;
-    for index in (0..).map(ControlIndex) {
-        let Some(entry) = record::<ControlEntry>(store, ObjectKey::Control(index)).await? else { break };
-        let decision = record::<ControlDecision>(store, ObjectKey::Decision(index)).await?;
-        if index.0 == 0
-            || entry.change.is_amendment()
-            || decision.is_some_and(|decision| decision.activation().is_some())
-        {
-            text = Some(entry.change.definitions().to_owned());
-        }
-    }
-    Ok(text)
-}
-
-async fn record<T: StoredRecord>(store: &dyn ObjectStore, key: ObjectKey) -> anyhow::Result<Option<T>> {
-    let decoded = get(store, &key, None).await?.map(|object| codec::decode(&object.bytes)).transpose();
-    decoded.map_err(|error| anyhow::anyhow!("{key} in {}: {error}", store.location()))
 }

@@ -21,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use featuregrid_actors::ownership::control::StoredControlLog;
 use featuregrid_actors::ownership::engine::{IdleAdvanceError, ProposeError};
 use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::ownership::placement::Placement;
@@ -46,7 +47,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 pub use self::cluster_view::{ClusterView, SingleNode};
 use self::event_loop::OwnershipEventLoop;
 use self::pending_apply::PendingApply;
-pub use self::pending_apply::{AppliedDefinitions, ApplyError, RequestedChange};
+pub use self::pending_apply::{ActivationDeadline, AppliedDefinitions, ApplyError, RequestedChange};
 pub use self::start_file::LastStart;
 pub(crate) use self::start_file::apply_advice;
 use self::store_requests::StoreRequests;
@@ -57,7 +58,7 @@ use crate::state::replicas::PublishedReplicas;
 
 /// Capacity of the input queue: enough for the replies to all concurrent range requests. Senders block when it is full.
 pub const INPUTS_MAX: usize = 1 << 14;
-/// Startup timeout. Waiting for the previous process's lease takes 3 s, and claims take well below 10 s.
+/// A start ends after this long without progress. Waiting for the previous process's lease takes 3 s.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why an incarnation did not start. The store is unchanged, except for at most one new control log entry.
@@ -86,7 +87,7 @@ pub enum OwnershipTaskError {
     Propose(#[from] ProposeError),
     /// Startup timed out in the given step.
     #[error(
-        "the node did not start within a minute; last step: {0}; check the object store, and the disk for space and speed"
+        "the node did not start, and made no progress for a minute; last step: {0}; check the object store, and the disk for space and speed"
     )]
     Timeout(String),
     #[error("lease thread: {0}")]
@@ -115,8 +116,8 @@ pub struct OwnershipSettings {
     pub ranges: u32,
     /// Those of its files.
     pub definitions: DefinitionSet,
-    /// Whether the store has a cluster already.
-    pub has_cluster: bool,
+    /// The control log as the start has read it; `None` if the store has no cluster.
+    pub stored_log: Option<StoredControlLog>,
     pub last_start: Option<LastStart>,
     /// Set for a start without brokers. Until it has reached the log, the node claims no range.
     pub awaited_log: Option<Arc<IngestProgress>>,
@@ -387,9 +388,13 @@ impl OwnershipHandle {
     }
 
     /// Activates a change in the whole cluster and returns its activation offsets.
-    pub async fn apply(&self, change: RequestedChange, timeout: Duration) -> Result<AppliedDefinitions, ApplyError> {
+    pub async fn apply(
+        &self,
+        change: RequestedChange,
+        deadline: ActivationDeadline,
+    ) -> Result<AppliedDefinitions, ApplyError> {
         let (done, applied) = oneshot::channel();
-        self.inputs.send(TaskInput::Apply(PendingApply::new(change, timeout, done))).map_err(|_| ApplyError::Ended)?;
+        self.inputs.send(TaskInput::Apply(PendingApply::new(change, deadline, done))).map_err(|_| ApplyError::Ended)?;
         applied.await.unwrap_or(Err(ApplyError::Ended))
     }
 
@@ -442,7 +447,7 @@ pub async fn start(
     let store = StoreRequests::new(store, inputs, published.clone());
     settings.cluster_view.attach(ownership.clone());
     let thread = tasks::spawn_thread_once(TaskKind::Lease, move |_| {
-        let began = OwnershipEventLoop::start(store, received, published, &settings);
+        let began = OwnershipEventLoop::start(store, received, published, settings);
         let mut event_loop = match began {
             Ok((event_loop, started)) => {
                 // A caller that gave up has dropped the task, which also sends `Stop`.

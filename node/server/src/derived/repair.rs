@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use featuregrid_actors::lookups::{DueRepair, RepairSchedule};
 use featuregrid_actors::tables::LoadError;
@@ -18,7 +18,7 @@ use featuregrid_protocol::position::OffsetVector;
 
 use super::DerivedSources;
 use crate::changes::{ChangePlanner, ChangeRequest, PlannedChange};
-use crate::services::ACTIVATION_TIMEOUT;
+use crate::services::DEFAULT_ACTIVATION;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -87,7 +87,7 @@ async fn repair(
         }
         planned => planned,
     };
-    let begun = services.activate(&planned?.change, served.revision(), Instant::now() + ACTIVATION_TIMEOUT).await;
+    let begun = services.activate(&planned?.change, served.revision(), DEFAULT_ACTIVATION).await;
     let index = begun.map_err(ClassifiedError::unavailable)?.index;
     tracing::info!(source, %index, "a repair replaces approximate lookups");
     let history = services.plans.wait_for(ControlIndex(index.0 + 1)).await;

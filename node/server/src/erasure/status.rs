@@ -7,6 +7,7 @@ use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
+use featuregrid_protocol::shared::SharedList;
 use featuregrid_protocol::wire::v1;
 
 use super::{ErasureService, records};
@@ -28,7 +29,7 @@ impl ErasureService {
         Ok(v1::GetErasuresResponse { complete: erasures.iter().all(|it| it.complete), erasures, warnings, join_keys })
     }
 
-    async fn statuses(&self, all: &[Arc<Erasure>]) -> Result<Vec<v1::ErasureStatus>, ClassifiedError> {
+    async fn statuses(&self, all: &SharedList<Arc<Erasure>>) -> Result<Vec<v1::ErasureStatus>, ClassifiedError> {
         let services = &self.services;
         let live = records::live_incarnations(services);
         let settled = self.settled.lock().clone();

@@ -133,7 +133,7 @@ impl EventEncoder {
             applied_at: timestamp_builder(),
             admit: BooleanBuilder::new(),
             raw: RawColumns::new(),
-            declared: source.fields.clone(),
+            declared: source.fields.to_vec(),
             rows: 0,
             payload_bytes: 0,
             bytes: 0,

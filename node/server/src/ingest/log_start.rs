@@ -47,7 +47,7 @@ pub fn first_timestamps(
         return Ok(found);
     }
     let mut consumer = log.open(&open)?;
-    let deadline = Instant::now() + READ_TIMEOUT;
+    let mut deadline = Instant::now() + READ_TIMEOUT;
     while let Some((waiting, _)) = open.first() {
         if Instant::now() >= deadline {
             return Err(LogError::Unavailable {
@@ -65,6 +65,7 @@ pub fn first_timestamps(
         })?;
         if open.extract_if(.., |(partition, _)| found.contains_key(partition)).count() > 0 {
             consumer.assign(&open)?;
+            deadline = Instant::now() + READ_TIMEOUT;
         }
     }
     Ok(found)

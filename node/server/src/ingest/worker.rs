@@ -264,7 +264,7 @@ impl IngestWorker {
             return;
         }
         let known = self.plans.latest().index;
-        let new = || plans.iter().filter(|activation| activation.index > known);
+        let new = || plans.since(known).skip(1);
         self.shards.iter().flatten().for_each(|shard| send_activations(shard, new()));
         self.with_feeds(|feed, _, actions| feed.activate(now(), &plans, actions));
         for (partition, state) in self.feeds.iter().filter(|(_, state)| state.paced.is_empty()) {
@@ -501,7 +501,7 @@ impl IngestWorker {
     fn handle_command(&mut self, command: ReaderCommand) {
         match command {
             ReaderCommand::Restarted { at, handle } => {
-                send_activations(&handle, self.plans.iter());
+                send_activations(&handle, self.plans.since(self.context.plans.index_at_start()));
                 self.shards[at] = Some(handle);
             }
             ReaderCommand::Discovered(partition) => self.discovered(partition),
@@ -553,7 +553,8 @@ impl IngestWorker {
         let bits = self.attached.keys().take(1).chain(positions.keys().take(1)).map(|range| range.bits).max();
         [&mut self.attached, &mut positions].into_iter().for_each(|ranges| split_keys(ranges, bits.unwrap_or(0)));
         // Definitions may have changed during the restore.
-        self.shards.iter().flatten().for_each(|shard| send_activations(shard, self.plans.iter()));
+        let first = self.context.plans.index_at_start();
+        self.shards.iter().flatten().for_each(|shard| send_activations(shard, self.plans.since(first)));
         // A thread that has just begun has attached some ranges itself, and may have fed them since.
         let mut new = positions.clone();
         new.retain(|range, _| !self.attached.contains_key(range));

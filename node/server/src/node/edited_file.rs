@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
@@ -13,7 +13,7 @@ use featuregrid_protocol::plan::{ObjectScope, Plan};
 
 use crate::changes::{ChangePlanner, ChangeRequest};
 use crate::cluster::ownership::{ApplyError, LastStart, apply_advice};
-use crate::services::{ACTIVATION_TIMEOUT, NodeServices};
+use crate::services::{DEFAULT_ACTIVATION, NodeServices};
 
 /// After this time the node starts with the earlier definitions, and the backfill continues.
 const START_DELAY_MAX: Duration = Duration::from_secs(30);
@@ -72,16 +72,14 @@ async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Op
             ChangePlanner::new(services).plan(Arc::clone(&served), &request).await
         };
         let error = match planned.await {
-            Ok(planned) => {
-                match services.activate(&planned.change, served.revision(), Instant::now() + ACTIVATION_TIMEOUT).await {
-                    Ok(applied) => {
-                        planned.warnings.iter().chain(&planned.losses).for_each(|warning| tracing::warn!("{warning}"));
-                        return Ok(planned.change.starts_backfill().then_some(applied.index));
-                    }
-                    Err(ApplyError::Ended) => return Err(ApplyError::Ended),
-                    Err(error) => error.into(),
+            Ok(planned) => match services.activate(&planned.change, served.revision(), DEFAULT_ACTIVATION).await {
+                Ok(applied) => {
+                    planned.warnings.iter().chain(&planned.losses).for_each(|warning| tracing::warn!("{warning}"));
+                    return Ok(planned.change.starts_backfill().then_some(applied.index));
                 }
-            }
+                Err(ApplyError::Ended) => return Err(ApplyError::Ended),
+                Err(error) => error.into(),
+            },
             Err(error) => error,
         };
         // A split or an upgrade is no other change of the definitions.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use featuregrid_actors::ownership::control::StoredControlLog;
 use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::replicas::ReplicaCommand;
 use featuregrid_actors::shard::ShardAssignment;
@@ -82,7 +83,8 @@ impl Node {
     pub async fn start(mut settings: NodeSettings) -> Result<Self, NodeStartError> {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
-        let is_known = require_restorable(&objects).await?.is_some();
+        let stored_log = require_restorable(&objects).await?.map(|cluster| cluster.log);
+        let is_known = stored_log.is_some();
         let table_sources = table_sources(&settings);
         let table_logs = TableLogs::new(Arc::clone(&objects));
         settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&table_logs));
@@ -95,7 +97,7 @@ impl Node {
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
         let progress = Arc::new(IngestProgress::of_node(Arc::clone(&table_logs.first_loads), settings.outage.take()));
         let (started, ownership_task) =
-            acquire_lease(&settings, &objects, &barrier, &progress, command_sender, is_known).await?;
+            acquire_lease(&settings, &objects, &barrier, &progress, command_sender, stored_log).await?;
         if let Some(members) = &settings.cluster_members {
             tasks.push(joining::store_name(members, Arc::clone(&objects), Arc::clone(&started.plans)));
             first_tasks
@@ -287,16 +289,16 @@ fn object_store(settings: &NodeSettings) -> Result<Arc<dyn ObjectStore>, NodeSta
     Ok(Arc::new(MeteredStore::new(Arc::new(local), Arc::default())))
 }
 
-/// Starts the ownership task, which reads or creates the control log and acquires the lease. `is_known` says that
-/// the store has a cluster.
+/// Starts the ownership task, which acquires the lease, and continues or creates the control log.
 async fn acquire_lease(
     settings: &NodeSettings,
     objects: &Arc<dyn ObjectStore>,
     barrier: &Arc<ReaderBarrier>,
     progress: &Arc<IngestProgress>,
     replica_commands: mpsc::Sender<ReplicaCommand>,
-    is_known: bool,
+    stored_log: Option<StoredControlLog>,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
+    let is_known = stored_log.is_some();
     let cluster_members = settings.cluster_members.as_ref();
     let [open_log, open_new_log] = [&settings.log; 2].map(Arc::clone);
     let outage_policy = settings.outage_policy;
@@ -322,7 +324,7 @@ async fn acquire_lease(
         barrier: Arc::clone(barrier),
         ranges: settings.ranges,
         definitions: settings.definitions.clone(),
-        has_cluster: is_known,
+        stored_log,
         replica_commands,
         awaited_log: progress.outage().map(|_| Arc::clone(progress)),
         last_start: LastStart::load(&settings.data.definitions_hash()),

@@ -25,7 +25,7 @@ use super::reexamine::DeadLetterExaminer;
 use super::replay::{DeadLetterSelection, replay};
 use super::rights::{CallerRights, SEEING};
 use super::security::quotation_policy;
-use super::service::{deadline, event_micros, read_status};
+use super::service::{deadline, event_micros, read_status, unbounded_deadline};
 use super::{actor, apply, backfill, erase, explain, health, import, members, split, upgrade, usage};
 use crate::cluster::snapshots::SnapshotStats;
 use crate::history;
@@ -217,7 +217,7 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::GetDigestRequest>,
     ) -> Result<Response<v1::GetDigestResponse>, Status> {
-        let deadline = deadline(&request);
+        let deadline = unbounded_deadline(&request);
         if request.into_inner().at_log_end {
             let ends = self.node.all_log_ends().await.map_err(ClassifiedError::from)?;
             let reached = self.node.reaches(&ends, deadline).await;
@@ -242,7 +242,7 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::WaitDurableRequest>,
     ) -> Result<Response<v1::WaitDurableResponse>, Status> {
-        let deadline = deadline(&request);
+        let deadline = unbounded_deadline(&request);
         let ends = self.node.all_log_ends().await.map_err(ClassifiedError::from)?;
         // Wait until the offsets are applied: a range that is snapshotted earlier would need a second snapshot.
         let reached = self.node.reaches(&ends, deadline).await;
@@ -397,7 +397,14 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::SplitRangesRequest>,
     ) -> Result<Response<v1::SplitRangesResponse>, Status> {
-        split::split(&self.node, request.get_ref().ranges, deadline(&request)).await.map(Response::new)
+        split::split(&self.node, request.get_ref().ranges, unbounded_deadline(&request)).await.map(Response::new)
+    }
+
+    async fn forget_member(
+        &self,
+        request: Request<v1::ForgetMemberRequest>,
+    ) -> Result<Response<v1::ForgetMemberResponse>, Status> {
+        Ok(Response::new(super::forget::forget(&self.node, &request.get_ref().node).await?))
     }
 
     async fn move_range(
@@ -412,9 +419,7 @@ impl Admin for AdminService {
     }
 
     async fn apply(&self, request: Request<v1::ApplyRequest>) -> Result<Response<v1::ApplyResponse>, Status> {
-        // Planning a backfill takes longer than the default deadline.
-        let has_deadline = request.metadata().contains_key("grpc-timeout") || !request.get_ref().backfill;
-        let deadline = has_deadline.then(|| deadline(&request));
+        let deadline = apply::activation_deadline(&request);
         let (_, caller, request) = request.into_parts();
         Ok(Response::new(apply::apply(&self.node, CallerIdentity::of(&caller), request, deadline).await?))
     }
@@ -452,11 +457,11 @@ impl Admin for AdminService {
     }
 
     async fn upgrade(&self, request: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeResponse>, Status> {
-        upgrade::upgrade(&self.node, deadline(&request)).await.map(Response::new)
+        upgrade::upgrade(&self.node, unbounded_deadline(&request)).await.map(Response::new)
     }
 
     async fn erase(&self, request: Request<v1::EraseRequest>) -> Result<Response<v1::EraseResponse>, Status> {
-        let deadline = deadline(&request);
+        let deadline = unbounded_deadline(&request);
         Ok(Response::new(erase::erase(&self.node, request.into_inner(), deadline).await?))
     }
 
@@ -478,7 +483,8 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::GetDefinitionsRequest>,
     ) -> Result<Response<v1::GetDefinitionsResponse>, Status> {
-        Ok(Response::new(apply::definitions(&self.node, CallerIdentity::of(request.extensions()))))
+        let caller = CallerIdentity::of(request.extensions());
+        Ok(Response::new(super::versions::definitions(&self.node, caller, request.get_ref().selection)?))
     }
 
     async fn get_usage(&self, request: Request<v1::GetUsageRequest>) -> Result<Response<v1::GetUsageResponse>, Status> {

@@ -1,4 +1,4 @@
-//! The `Apply` and `GetDefinitions` calls. New definitions are validated here and activated by the ownership task.
+//! The `Apply` call. New definitions are validated here and activated by the ownership task.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,39 +6,46 @@ use std::time::{Duration, Instant};
 
 use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::erasure::lost_key_warning;
-use featuregrid_actors::ownership::control::PlanActivation;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::backfill::{BackfillEnd, FillRequest};
-use featuregrid_protocol::control::{ControlChange, ControlEntry};
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::definition;
 use featuregrid_protocol::definition::{ChangeRights, DefinitionFile, DefinitionSet, is_backfill_within};
-use featuregrid_protocol::erasure::ErasureSalt;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::sink::SinkDestination;
-use featuregrid_protocol::plan::{BackfillPlan, CoverageStart, ObjectKind, ObjectScope, Plan};
+use featuregrid_protocol::plan::{BackfillPlan, ObjectKind, ObjectScope, Plan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
-use featuregrid_protocol::{codec, definition};
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
 use super::rights::{CallerRights, SEEING};
-use super::service::event_micros;
+use super::service::unbounded_deadline;
 use crate::changes::{ChangePlanner, ChangeRequest, PlannedChange};
-use crate::cluster::ownership::AppliedDefinitions;
+use crate::cluster::ownership::{ActivationDeadline, AppliedDefinitions};
 use crate::node::Node;
-use crate::services::ACTIVATION_TIMEOUT;
+use crate::services::DEFAULT_ACTIVATION;
 
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// The entry that has won against a change may be aborted, and then nothing else ends the wait.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// Planning grows with the past, and an activation with the ranges. So only the caller limits their total time.
+pub(super) fn activation_deadline(request: &Request<v1::ApplyRequest>) -> ActivationDeadline {
+    let end = request.metadata().contains_key("grpc-timeout").then(|| unbounded_deadline(request));
+    match request.get_ref().stall_timeout_millis {
+        0 => end.map_or(DEFAULT_ACTIVATION, ActivationDeadline::from),
+        millis => ActivationDeadline { end, stall: Duration::from_millis(millis) },
+    }
+}
+
 pub(super) async fn apply(
     node: &Node,
     caller: &CallerIdentity,
     request: v1::ApplyRequest,
-    deadline: Option<Instant>,
+    deadline: ActivationDeadline,
 ) -> Result<v1::ApplyResponse, ClassifiedError> {
     let waited = tokio::time::timeout(LOG_TIMEOUT, node.progress.rebuild.begun()).await;
     waited.map_err(|_| {
@@ -51,7 +58,7 @@ pub(super) async fn apply(
         return Err(ClassifiedError::invalid("`refill`, `rebuild` and `allow_gap` need `backfill`"));
     }
     // The other half is for the last attempt.
-    let patience = deadline.map_or(ACTIVATION_TIMEOUT, |end| end.saturating_duration_since(Instant::now()) / 2);
+    let patience = deadline.remaining() / 2;
     let began = Instant::now();
     loop {
         let served = &node.plans.latest();
@@ -87,8 +94,7 @@ pub(super) async fn apply(
 pub(super) fn has_repaired_since(node: &Node, served: &Plan) -> bool {
     let history = node.plans.history();
     let latest = &history.latest().plan;
-    let mut backfills =
-        history.iter().filter(|it| it.index >= served.index).filter_map(|it| it.plan.backfill()).peekable();
+    let mut backfills = history.since(served.index).filter_map(|it| it.plan.backfill()).peekable();
     latest.index > served.index
         && node.plans.text(latest.index) == node.plans.text(served.index)
         && backfills.peek().is_some()
@@ -114,7 +120,7 @@ struct ApplyAttempt<'a> {
     request: &'a v1::ApplyRequest,
     served: &'a Arc<Plan>,
     text: &'a str,
-    deadline: Option<Instant>,
+    deadline: ActivationDeadline,
 }
 
 impl ApplyAttempt<'_> {
@@ -251,7 +257,7 @@ impl ApplyAttempt<'_> {
                 ..in_force(node, served, served)
             });
         };
-        let is_running = running.request.definitions == text
+        let is_running = *running.request.definitions == *text
             && change.rebuild.is_subset(&running.request.rebuild)
             && change.fill.refill.is_subset(&running.request.fill.refill);
         (is_running && (self.request.backfill || is_served))
@@ -265,7 +271,7 @@ pub(super) async fn carry_out(
     rights: &CallerRights<'_>,
     PlannedChange { served, target, change, mut warnings, mut losses }: PlannedChange,
     dry_run: bool,
-    deadline: Option<Instant>,
+    deadline: ActivationDeadline,
 ) -> Result<v1::ApplyResponse, ClassifiedError> {
     let backfills = change.starts_backfill();
     let v1::GetUsageResponse { usage, warnings: in_use } =
@@ -279,7 +285,6 @@ pub(super) async fn carry_out(
     if dry_run {
         return Ok(response);
     }
-    let deadline = deadline.unwrap_or_else(|| Instant::now() + ACTIVATION_TIMEOUT);
     let AppliedDefinitions { index, at, paused } = node.activate(&change, served.revision(), deadline).await?;
     Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: paused.0, ..response })
 }
@@ -294,53 +299,6 @@ pub(super) fn in_force(node: &Node, served: &Plan, target: &Plan) -> v1::ApplyRe
         changes: changes.iter().map(Into::into).collect(),
         partial_features: partial_features(target),
         ..v1::ApplyResponse::default()
-    }
-}
-
-/// `GetBackfill` has the whole reason of a failure, for those who may see it. With the digests of an erasure and their
-/// salt, a caller could test who was erased.
-fn public_entry(mut entry: ControlEntry) -> ControlEntry {
-    match &mut entry.change {
-        ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. } => *why = why.to_string().into(),
-        ControlChange::Erase { request, .. } => {
-            request.digests.clear();
-            request.salt = ErasureSalt::default();
-        }
-        _ => {}
-    }
-    entry
-}
-
-/// Every version, oldest first.
-pub(super) fn definitions(node: &Node, caller: &CallerIdentity) -> v1::GetDefinitionsResponse {
-    let format_level = node.plans.format_level().0;
-    if let Some(scope) = caller.scope(SEEING) {
-        let index = node.plans.latest().index;
-        let text = definition::visible_text(&node.plans.text(index), &scope);
-        let version = v1::Definitions { control_index: index.0, text, ..v1::Definitions::default() };
-        return v1::GetDefinitionsResponse { versions: vec![version], format_level, is_partial: true };
-    }
-    let stored = |it: &PlanActivation| node.plans.entry(it.index);
-    let version = |it: &PlanActivation| v1::Definitions {
-        entry: stored(it).and_then(|it| codec::encode(&public_entry(it.entry.clone())).ok()).unwrap_or_default(),
-        decision: stored(it).and_then(|it| codec::encode(&it.decision).ok()).unwrap_or_default(),
-        control_index: it.index.0,
-        text: node.plans.text(it.index).to_string(),
-        at: offsets(node, &it.at),
-        coverage: it.plan.coverage.iter().map(|start| coverage(&it.plan, start)).collect(),
-    };
-    v1::GetDefinitionsResponse {
-        versions: node.plans.history().iter().map(version).collect(),
-        format_level,
-        is_partial: false,
-    }
-}
-
-fn coverage(plan: &Plan, start: &CoverageStart) -> v1::CoverageStart {
-    v1::CoverageStart {
-        control_index: start.since.0,
-        source: plan.source(start.source).map_or_else(String::new, |source| source.name.clone()),
-        newest_missing_micros: event_micros(start.newest_missing),
     }
 }
 

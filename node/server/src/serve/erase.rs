@@ -173,14 +173,16 @@ async fn attempt(
     let ends = OffsetVector(ends.collect());
     reach(node, &ends, deadline).await?;
     let change = ControlChange::Erase { definitions: node.plans.text(plan.index).to_string(), request: request.into() };
-    node.activate(&change, plan.revision(), deadline).await.map(|applied| applied.index).map_err(|error| match error {
-        ApplyError::Superseded | ApplyError::Refused(_) => other_change().into(),
-        // Only an aborted entry ends the wait early.
-        ApplyError::Timeout(why) if Instant::now() < deadline => {
-            ClassifiedError::unavailable(format!("{why}; check `featuregrid members`, then try again")).into()
+    node.activate(&change, plan.revision(), deadline.into()).await.map(|applied| applied.index).map_err(|error| {
+        match error {
+            ApplyError::Superseded | ApplyError::Refused(_) => other_change().into(),
+            // Only an aborted entry ends the wait early.
+            ApplyError::Timeout(why) if Instant::now() < deadline => {
+                ClassifiedError::unavailable(format!("{why}; check `featuregrid members`, then try again")).into()
+            }
+            ApplyError::Timeout(why) => AttemptError::Undecided(why),
+            ApplyError::Ended => AttemptError::Undecided("the lease of this node has ended".to_owned()),
         }
-        ApplyError::Timeout(why) => AttemptError::Undecided(why),
-        ApplyError::Ended => AttemptError::Undecided("the lease of this node has ended".to_owned()),
     })
 }
 

@@ -4,6 +4,7 @@
 mod upload;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::backfill::ImportProposal;
@@ -25,7 +26,9 @@ use super::apply::{carry_out, has_repaired_since, in_force, redacted};
 use super::rights::{CallerRights, SEEING};
 use super::service::event_micros;
 use crate::changes::{ChangePlanner, PlannedImport};
+use crate::cluster::ownership::ActivationDeadline;
 use crate::node::Node;
+use crate::services::DEFAULT_ACTIVATION;
 
 pub(super) async fn import(
     node: &Node,
@@ -116,9 +119,13 @@ async fn check_or_begin(
     response.safe_until_micros = seam.safe_until().map(|time| time.0);
     response.last_hour_events = seam.last_hour_events;
     response.replaced_rows = replaced_rows;
+    let deadline = match request.stall_timeout_millis {
+        0 => DEFAULT_ACTIVATION,
+        millis => ActivationDeadline::after_stall(Duration::from_millis(millis)),
+    };
     match change {
         Err(error) if request.dry_run && error.is_permanent() => response.refusal = error.to_string(),
-        change => response.change = Some(carry_out(node, rights, change?, request.dry_run, None).await?),
+        change => response.change = Some(carry_out(node, rights, change?, request.dry_run, deadline).await?),
     }
     Ok(response)
 }

@@ -175,6 +175,12 @@ pub(super) fn deadline<T>(request: &Request<T>) -> Instant {
     Instant::now() + timeout - deadline_margin(timeout)
 }
 
+/// Like [`deadline`], but without an upper bound, for administrative work that grows with the cluster.
+pub(super) fn unbounded_deadline<T>(request: &Request<T>) -> Instant {
+    let timeout = grpc_timeout(request.metadata().as_ref()).unwrap_or(DEFAULT_DEADLINE);
+    Instant::now() + timeout - deadline_margin(timeout)
+}
+
 pub(super) fn call_timeout(headers: &HeaderMap) -> Duration {
     grpc_timeout(headers).unwrap_or(DEFAULT_DEADLINE).min(DEADLINE_MAX)
 }

@@ -34,7 +34,7 @@ pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result
         }
         let change = ControlChange::Split { definitions: node.plans.text(plan.index).to_string(), ranges };
         let change = RequestedChange::Entry { change, after: plan.revision() };
-        let applied = node.ownership.apply(change, deadline.saturating_duration_since(Instant::now())).await;
+        let applied = node.ownership.apply(change, deadline.into()).await;
         paused_micros = applied.map_err(refusal)?.paused.0;
     }
     let mut backoff = RetryPolicy::TRANSITION.backoff();

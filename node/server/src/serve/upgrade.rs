@@ -50,7 +50,7 @@ pub(super) async fn upgrade(node: &Node, deadline: Instant) -> Result<v1::Upgrad
         }
         let why = if unreachable.is_empty() {
             let change = RequestedChange::Level(LevelUpgrade { to, confirmed });
-            match node.ownership.apply(change, deadline.saturating_duration_since(Instant::now())).await {
+            match node.ownership.apply(change, deadline.into()).await {
                 Ok(_) => continue,
                 Err(ApplyError::Timeout(why)) => why,
                 Err(ApplyError::Superseded | ApplyError::Refused(_)) => "another change is in progress".to_owned(),

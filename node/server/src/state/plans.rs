@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
+use featuregrid_actors::ownership::control::{ActivationHistory, ActiveEntry, StoredControlLog};
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -19,13 +19,7 @@ pub struct PlanRegistry {
     texts: Mutex<BTreeMap<ControlIndex, Arc<str>>>,
     level: Mutex<FormatLevel>,
     entries: Mutex<BTreeMap<ControlIndex, Arc<ActiveEntry>>>,
-}
-
-/// A control entry that was activated.
-#[derive(Debug)]
-pub struct ActiveEntry {
-    pub entry: ControlEntry,
-    pub decision: ControlDecision,
+    index_at_start: ControlIndex,
 }
 
 impl PlanRegistry {
@@ -38,7 +32,24 @@ impl PlanRegistry {
             texts,
             level: Mutex::new(FormatLevel::NEWEST),
             entries: Mutex::default(),
+            index_at_start: ControlIndex(0),
         }
+    }
+
+    /// Starts with the log that a start has read.
+    pub(crate) fn of_log(log: &StoredControlLog) -> Self {
+        Self {
+            history: watch::Sender::new(Arc::new(log.history.clone())),
+            texts: Mutex::new(log.texts.clone()),
+            level: Mutex::new(log.position().level),
+            entries: Mutex::new(log.entries.clone()),
+            index_at_start: log.history.latest().index,
+        }
+    }
+
+    /// No range of this node is restored under an earlier plan, so none has to switch to one.
+    pub(crate) fn index_at_start(&self) -> ControlIndex {
+        self.index_at_start
     }
 
     /// Every activation, as of now.
@@ -109,8 +120,8 @@ impl PlanRegistry {
         let _ = self.history.subscribe().wait_for(|it| it.latest().plan.revision() > plan.revision()).await;
     }
 
-    pub(crate) fn amend(&self, index: ControlIndex, text: &str) {
-        self.texts.lock().insert(index, text.into());
+    pub(crate) fn amend(&self, index: ControlIndex, text: &Arc<str>) {
+        self.texts.lock().insert(index, Arc::clone(text));
         // Reads must not wait while the text is parsed.
         let mut history = ActivationHistory::clone(&self.history());
         history.amend(index, text);
@@ -118,7 +129,7 @@ impl PlanRegistry {
     }
 
     /// Records the activation of an entry at these offsets.
-    pub(crate) fn activate(&self, index: ControlIndex, at: OffsetVector, plan: Arc<Plan>, text: &str) {
+    pub(crate) fn activate(&self, index: ControlIndex, at: OffsetVector, plan: Arc<Plan>, text: impl Into<Arc<str>>) {
         self.texts.lock().insert(index, text.into());
         self.history.send_modify(|history| Arc::make_mut(history).activate(index, at, plan));
     }

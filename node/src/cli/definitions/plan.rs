@@ -105,7 +105,7 @@ fn target(files: &DefinitionSet, served: &ServedDefinitions, request: &ApplyRequ
         return from_now(&all, &served.plan, served.level);
     }
     let rebuild = request.rebuild.iter().cloned().collect();
-    let backfill = BackfillRequest { definitions: all.text().to_owned(), rebuild, ..BackfillRequest::default() };
+    let backfill = BackfillRequest { definitions: all.text().into(), rebuild, ..BackfillRequest::default() };
     all.plan_backfill(&backfill, &served.plan, FormatLevel::NEWEST)
 }
 

@@ -7,7 +7,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::say;
 use featuregrid_files::definition_file::{DefinitionInput, LoadedDefinitions};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::wire::v1::ApplyRequest;
+use featuregrid_protocol::wire::v1::{ApplyRequest, GetDefinitionsRequest};
 use featuregrid_server::client;
 use featuregrid_server::config::{NodeConfig, effective};
 use featuregrid_server::tls::TlsContext;
@@ -15,8 +15,9 @@ use featuregrid_server::tls::TlsContext;
 use crate::cli::backfill::{ChangeArguments, show_changes};
 use crate::cli::errors::is_refusal;
 
-/// Planning a backfill lists the event history.
+/// Planning a backfill can take long, so the check waits until the node leaves a probe unanswered for this long.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(45);
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Checks the settings of this process, and whether the cluster at `address` would refuse the file.
 pub(super) async fn run(input: &DefinitionInput, address: &str) -> anyhow::Result<()> {
@@ -31,8 +32,11 @@ pub(super) async fn run(input: &DefinitionInput, address: &str) -> anyhow::Resul
         Err(errors) if !input.is_only => return Err(errors.into()),
         compiled => compiled.err(),
     };
-    let asked = tokio::time::timeout(CLUSTER_TIMEOUT, refusal(&files, address)).await;
-    match asked.unwrap_or_else(|_| Err(anyhow!("no reply from {address}"))) {
+    let asked = tokio::select! {
+        asked = refusal(&files, address) => asked,
+        () = until_silent(address) => Err(anyhow!("no reply from {address}")),
+    };
+    match asked {
         Ok(Some(why)) => bail!("the running cluster refuses the definitions: {why}"),
         Ok(None) => say!("the settings and definitions are valid, and the cluster accepts them"),
         Err(error) if let Some(errors) = unchecked => say!(
@@ -41,6 +45,19 @@ pub(super) async fn run(input: &DefinitionInput, address: &str) -> anyhow::Resul
         Err(error) => say!("the settings and definitions are valid; the cluster was not asked: {error:#}"),
     }
     Ok(())
+}
+
+async fn until_silent(address: &str) {
+    let probe = async || {
+        let mut client = client::admin(address, Duration::ZERO).await?;
+        anyhow::Ok(client.get_definitions(GetDefinitionsRequest::LATEST).await)
+    };
+    loop {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        if !matches!(tokio::time::timeout(CLUSTER_TIMEOUT, probe()).await, Ok(Ok(_))) {
+            return;
+        }
+    }
 }
 
 /// An error means that the cluster has not decided.

@@ -85,6 +85,8 @@ fn show(erasures: &[ErasureStatus]) {
         it.problems.iter().for_each(|problem| say!("erasure {}: {}", it.control_index, escaped_line(problem)));
     }
     if erasures.iter().any(|it| !it.absent_nodes.is_empty()) {
-        say!("an absent node may still have the records; start it, or delete its data folder (it then stays listed)");
+        say!(
+            "an absent node may still have the records; start it, or delete its data folder and run `featuregrid members forget`"
+        );
     }
 }

@@ -40,7 +40,7 @@ _ACTIVATION_POLL_SECONDS = 0.01
 
 class Backend(Protocol):
     def fetch_catalog(self, context: CallContext) -> Steps[Catalog]: ...
-    def fetch_versions(self, context: CallContext) -> Steps[dict[int, str]]: ...
+    def fetch_definitions(self, index: int | None, context: CallContext) -> Steps[str]: ...
     def fetch_identity(self, context: CallContext) -> Steps[Identity]: ...
     def fetch_usage(self, view: str | None, context: CallContext) -> Steps[list[Usage]]: ...
     def fetch_records(self, source: str, limit: int, context: CallContext) -> Steps[list[RecentRecord]]: ...
@@ -94,12 +94,16 @@ class ClusterBackend:
             catalog = self._catalog = Catalog(reply.description, reply.control_index)
         return catalog
 
-    def fetch_versions(self, context: CallContext) -> Steps[dict[int, str]]:
-        """The text of all definitions that were ever active, by control index."""
-        reply = yield from ClusterCall(self._nodes, context, GET_DEFINITIONS, GET_DEFINITIONS.request()).run()
-        if not reply.versions:
+    def fetch_definitions(self, index: int | None, context: CallContext) -> Steps[str]:
+        """The text at a control index, or else the one in force. It is empty if that index was never active."""
+        selection = {"latest": True} if index is None else {"control_index": index}
+        request = GET_DEFINITIONS.request(**selection)
+        reply = yield from ClusterCall(self._nodes, context, GET_DEFINITIONS, request).run()
+        if index is None and not reply.versions:
             raise Unavailable("the node has no active definitions yet; retry when it has started")
-        return {version.control_index: version.text for version in reply.versions}
+        # A node of an earlier release returns all versions.
+        texts: list[str] = [version.text for version in reply.versions if index in (None, version.control_index)]
+        return texts[-1] if texts else ""
 
     def fetch_identity(self, context: CallContext) -> Steps[Identity]:
         reply = yield from ClusterCall(self._nodes, context, GET_IDENTITY, GET_IDENTITY.request()).run()

@@ -35,7 +35,10 @@ _DERIVED_LEVEL = 4
 # What the errors of a node call them.
 _ALL_FILES = "the definitions"
 _POLL_SECONDS = 0.2
-_ACTIVATION_SECONDS = 60
+# The node gives up when an activation has made no progress for this long.
+_STALL_SECONDS = 60
+# gRPC needs a finite timeout.
+_NO_DEADLINE_SECONDS = 86_400
 # Long enough for a node to restart.
 _SILENCE_SECONDS = 120
 
@@ -106,9 +109,11 @@ def _send_in_turn(nodes: NodePool, request: ApplyRequest, show: ShowProgress, co
 
 
 def _send(nodes: NodePool, request: ApplyRequest, context: CallContext, dry_run: bool) -> Steps[Message]:
-    call = CallContext(min(context.remaining(), _ACTIVATION_SECONDS), context.wake)
-    versions = yield from ClusterCall(nodes, call, GET_DEFINITIONS, GET_DEFINITIONS.request()).run()
+    call = CallContext(min(context.remaining(), _STALL_SECONDS), context.wake)
+    versions = yield from ClusterCall(nodes, call, GET_DEFINITIONS, GET_DEFINITIONS.request(latest=True)).run()
     message = request.message(versions.format_level, dry_run)
+    message.stall_timeout_millis = 1000 * _STALL_SECONDS
+    call = CallContext(min(context.remaining(), _NO_DEADLINE_SECONDS), context.wake)
     try:
         reply = yield from ClusterCall(nodes, call, APPLY, message, repeatable=False).run()
     except (InvalidRequest, Refused) as error:

@@ -4,6 +4,8 @@ import math
 import time
 from collections import Counter
 from collections.abc import Iterable
+from decimal import Decimal
+from numbers import Real
 from typing import Any
 
 from ._catalog import Features, Requested, requested
@@ -37,11 +39,11 @@ def wanted_features(features: Features | None, service: str | None) -> Requested
 
 def served_version(client: Client, rows_by_index: Iterable[tuple[Any, int]]) -> DefinitionSet | None:
     """The definitions that served most rows."""
-    versions = client._versions()
     by_text: Counter[str] = Counter()
     for index, rows in rows_by_index:
-        if index in versions:
-            by_text[versions[index]] += rows
+        is_index = isinstance(index, Real | Decimal) and 0 <= float(index) < 2**63
+        if is_index and (text := client._version(int(float(index)))):
+            by_text[text] += rows
     return of_cluster(repr(client), by_text.most_common(1)[0][0]) if by_text else None
 
 

@@ -161,8 +161,7 @@ class AsyncClient(ClientBase):
 
     async def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""
-        versions = await run_async(self._backend.fetch_versions, self._timeout)
-        return versions[max(versions)]
+        return await run_async(partial(self._backend.fetch_definitions, None), self._timeout)
 
     async def describe(self) -> Description:
         """See `Client.describe`."""

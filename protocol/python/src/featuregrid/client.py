@@ -250,8 +250,7 @@ class Client(ClientBase):
 
     def definitions(self) -> str:
         """Returns the active definitions of the cluster, as YAML."""
-        versions = self._versions()
-        return versions[max(versions)]
+        return self._version(None)
 
     def describe(self) -> Description:
         """Returns the objects and features of the cluster, with their descriptions, owners and tags."""
@@ -285,8 +284,8 @@ class Client(ClientBase):
         """Returns the identity and the roles that a node gives to the credential of this client."""
         return run_blocking(self._backend.fetch_identity, self._timeout)
 
-    def _versions(self) -> dict[int, str]:
-        return run_blocking(self._backend.fetch_versions, self._timeout)
+    def _version(self, index: int | None) -> str:
+        return run_blocking(partial(self._backend.fetch_definitions, index), self._timeout)
 
     def _write_history(self, timeout: float) -> None:
         run_blocking(self._backend.write_history, timeout)

@@ -75,11 +75,11 @@ class _FakeBackend:
             raise self.errors.pop(0)
         return self.catalog
 
-    def fetch_versions(self, context: CallContext) -> Steps[dict[int, str]]:
+    def fetch_definitions(self, index: int | None, context: CallContext) -> Steps[str]:
         catalog = yield from self.fetch_catalog(context)
         if self.text is None:
             raise InvalidRequest("a report of `validate` lacks the text of the definitions; create the fake from them")
-        return {catalog.control_index: self.text}
+        return self.text if index in (None, catalog.control_index) else ""
 
     def fetch_identity(self, context: CallContext) -> Steps[Identity]:
         yield from self.fetch_catalog(context)

@@ -74,7 +74,7 @@ impl LookupScope<'_> {
             lookups: Vec::new(),
             inputs: Vec::new(),
         };
-        let slots = inherited.fields.clone();
+        let slots = inherited.fields.to_vec();
         let mut resolver = LookupResolver { fields, errors, waiting: own.iter().collect(), uses, slots, derived };
         for (lookup, view) in lookups.iter().zip(views.into_iter().map(|view| &self.views[view])) {
             resolver.add_ready_fields();
@@ -85,7 +85,7 @@ impl LookupScope<'_> {
             let problem = "is computed from fields that use each other, which is a cycle; write one without the others";
             return reject(resolver.errors, name.at, format!("the field {} {problem}", quoted(&name.value)));
         }
-        Some(SourcePlan { fields: resolver.slots, derived: Some(resolver.derived), ..inherited.clone() })
+        Some(SourcePlan { fields: resolver.slots.into(), derived: Some(resolver.derived), ..inherited.clone() })
     }
 }
 

@@ -107,7 +107,7 @@ pub(super) fn plan(
     ViewPlan {
         id: view.id,
         features: features.collect(),
-        derived: view.derived,
+        derived: view.derived.into(),
         request: view.request,
         name: view.name.value,
         entity: view.entity,
@@ -116,7 +116,7 @@ pub(super) fn plan(
         filter: view.filter,
         max_age: view.max_age,
         missing: view.missing,
-        measures: view.measures,
+        measures: view.measures.into(),
         ladders,
         backfilled,
         table: None,

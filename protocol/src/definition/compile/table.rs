@@ -14,6 +14,7 @@ use crate::plan::{
     AccumulatorSet, ColumnPlan, FieldKind, JoinKey, LadderLevel, LadderPlan, Measure, MissingPolicy, Plan, SourcePast,
     SourcePlan, TableField, TableRow, TableValue, ViewBackfill, ViewPlan,
 };
+use crate::shared::SharedVec;
 use crate::time::Span;
 
 /// What a new plan continues.
@@ -98,10 +99,10 @@ fn plan_view(
         filter: None,
         max_age: None,
         missing: MissingPolicy::NotFound,
-        measures: vec![measure(rows)],
+        measures: vec![measure(rows)].into(),
         ladders: before.map_or_else(|| vec![ladder(index)], |before| before.ladders.clone()),
-        features: Vec::new(),
-        derived: Vec::new(),
+        features: SharedVec::default(),
+        derived: SharedVec::default(),
         request: Vec::new(),
         backfilled: before.map_or(backfill.map(|_| new), |before| before.backfilled.clone()),
         table: Some(row),

@@ -10,6 +10,7 @@ use featuregrid_protocol::plan::{
     LatenessClock, Measure, MeasureType, Operator, Plan, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan, Window,
     WindowShift, default_hop,
 };
+use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::Span;
 
 /// Seconds; 0 is lifetime.
@@ -29,7 +30,8 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
             field("amount", Some(FieldKind::Number(NumericDomain::Decimal(2)))),
             field("type", None),
             field("vip", Some(FieldKind::Bool)),
-        ],
+        ]
+        .into(),
         reading: ReadingVersion::One,
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: None,
@@ -59,13 +61,13 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         entity: "user".into(),
         keys: vec![("user_id".into(), JoinKey::Field(0))],
         filter: None,
-        measures,
+        measures: measures.into(),
         max_age: None,
         missing: MissingPolicy::NotFound,
-        derived: Vec::new(),
+        derived: SharedVec::default(),
         request: Vec::new(),
         ladders,
-        features,
+        features: features.into(),
         backfilled: None,
         table: None,
     };
@@ -73,11 +75,11 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         index: ControlIndex(0),
         project: "edge".into(),
         sources: vec![source],
-        views: vec![view],
-        services: Vec::new(),
+        views: vec![view].into(),
+        services: SharedVec::default(),
         coverage: Vec::new(),
         sinks: Vec::new(),
-        joined_views: Vec::new(),
+        joined_views: SharedVec::default(),
         row_views: Vec::new(),
         backfills: Default::default(),
         erasures: ErasureList::default(),

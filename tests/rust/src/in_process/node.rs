@@ -13,7 +13,7 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Value, ValueStatus};
-use featuregrid_server::cluster::ownership::{ApplyError, RequestedChange};
+use featuregrid_server::cluster::ownership::{ActivationDeadline, ApplyError, RequestedChange};
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::ingest::dead_letters::file::DeadLetterFile;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
@@ -201,7 +201,8 @@ async fn definitions_change_during_ingest() {
     let mut indexes = vec![ControlIndex(0)];
     for number in 1..6 {
         let definitions = if number % 2 == 1 { more.as_str() } else { DEFINITIONS };
-        let applying = node.ownership.apply(change(definitions, indexes[number - 1]), TIMEOUT);
+        let applying =
+            node.ownership.apply(change(definitions, indexes[number - 1]), ActivationDeadline::after_stall(TIMEOUT));
         let appending = async {
             for _ in 0..20 {
                 fixture.append(50);
@@ -216,8 +217,11 @@ async fn definitions_change_during_ingest() {
         before = applied.at;
         assert_eq!(fixture.differing(&node).await, 0);
     }
-    assert_eq!(node.ownership.apply(change(DEFINITIONS, indexes[4]), TIMEOUT).await, Err(ApplyError::Superseded));
-    let same = node.ownership.apply(change(&more, indexes[5]), TIMEOUT).await.unwrap();
+    assert_eq!(
+        node.ownership.apply(change(DEFINITIONS, indexes[4]), ActivationDeadline::after_stall(TIMEOUT)).await,
+        Err(ApplyError::Superseded)
+    );
+    let same = node.ownership.apply(change(&more, indexes[5]), ActivationDeadline::after_stall(TIMEOUT)).await.unwrap();
     assert_eq!(same.index, indexes[5], "equal definitions are no change");
     let digest = fixture.digest(&node).await;
     node.stop().await;

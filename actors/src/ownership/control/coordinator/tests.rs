@@ -1,13 +1,14 @@
 //! Tests of the coordinator's decision, including traces B5 and B9.
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{Epoch, Nonce, PartitionId};
-use featuregrid_protocol::lease::LeaseState;
-use featuregrid_protocol::node_record::NodeRecord;
+use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
+use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
 use super::*;
 use crate::ownership::script::*;
+use crate::ports::StoreRequest;
 
 fn ranges() -> Vec<RangeId> {
     RangeId::split_evenly(2)
@@ -24,21 +25,8 @@ fn proposal() -> ControlProposal {
         ranges: ranges(),
         overridden: false,
         have_parents: false,
+        ended_leases: EndedLeases::default(),
     }
-}
-
-fn lease(holder: Incarnation, state: LeaseState) -> (ObjectKey, Lease) {
-    (
-        ObjectKey::Lease(holder),
-        Lease {
-            holder,
-            sequence: 1,
-            state,
-            nonce: Nonce(1),
-            record: NodeRecord::default(),
-            renewal: Default::default(),
-        },
-    )
 }
 
 fn manifest(range: usize, owner: Option<Incarnation>, index: u64, at: &[(u32, u64)]) -> Manifest {
@@ -224,6 +212,76 @@ fn nothing_is_prepared_while_a_manifest_is_behind_the_index_in_force() {
     let mut coordinator = ControlCoordinator::new(overridden, RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut store);
     assert_eq!(store.read::<ControlEntry>(&ObjectKey::Control(ControlIndex(3))), Some(proposal().entry));
+}
+
+/// Node 1 owns all ranges, after this many earlier starts.
+fn large_cluster(ranges: u32, starts: u64, level: FormatLevel) -> (ControlCoordinator, ScriptedStore) {
+    let ranges = RangeId::split_evenly(ranges);
+    let mut leases = vec![lease(incarnation(1, 1), LeaseState::Active)];
+    leases.extend((1..=starts).map(|boot| lease(incarnation(2, boot), LeaseState::Fenced)));
+    let owned = manifest(0, Some(incarnation(1, 1)), 1, &[(0, 40)]);
+    let manifests: Vec<Manifest> = ranges.iter().map(|range| Manifest { range: *range, ..owned.clone() }).collect();
+    let proposal = ControlProposal { ranges, level, ..proposal() };
+    (ControlCoordinator::new(proposal, RequestIdAllocator::new(1, 1)), scripted_store(&leases, &manifests))
+}
+
+/// Runs a proposal with replies after 30 ms. Returns the number of requests from the entry to the decision.
+fn requests_in_hold(coordinator: &mut ControlCoordinator, store: &mut ScriptedStore) -> usize {
+    let mut count = 0;
+    let mut out = Vec::new();
+    let mut now = ms(0);
+    while coordinator.outcome().is_none() {
+        now = now + Span::millis(30);
+        for request in requests(&std::mem::take(&mut out)) {
+            count += usize::from(count > 0 || matches!(request, StoreRequest::Put { .. }));
+            coordinator.reply(now, &store.answer(&request), &mut out);
+        }
+        coordinator.advance(now, &mut out);
+        if count > 0 {
+            coordinator.report(now, incarnation(1, 1), ControlIndex(3), v(&[(0, 20)]).into(), &mut out);
+        }
+    }
+    count
+}
+
+#[test]
+fn hold_takes_five_requests_with_16384_ranges_and_5000_past_starts() {
+    let (mut coordinator, mut store) = large_cluster(16_384, 5_000, FormatLevel::FOUR);
+    assert_eq!(requests_in_hold(&mut coordinator, &mut store), 5);
+    assert_eq!(decision(&coordinator).unwrap().activation().unwrap().1.offsets, v(&[(0, 40)]));
+}
+
+#[test]
+fn few_manifests_are_read_again_after_a_recent_fence_or_beside_earlier_releases() {
+    for (starts, level, reads) in [(0, FormatLevel::NEWEST, 0), (1, FormatLevel::NEWEST, 4), (0, FormatLevel::FOUR, 4)]
+    {
+        let (mut coordinator, mut store) = large_cluster(4, starts, level);
+        assert_eq!(requests_in_hold(&mut coordinator, &mut store), 5 + reads);
+    }
+}
+
+#[test]
+fn b11_commit_of_a_node_that_ended_before_the_hold_counts() {
+    for has_started_before in [true, false] {
+        let (mut coordinator, mut store) = large_cluster(2, 0, FormatLevel::NEWEST);
+        let (key, other) = lease(incarnation(2, 1), LeaseState::Active);
+        if has_started_before {
+            store.put(key.clone(), &other);
+        }
+        let mut out = Vec::new();
+        coordinator.advance(ms(0), &mut out);
+        while !matches!(requests(&out)[0], StoreRequest::Put { .. }) {
+            for request in requests(&std::mem::take(&mut out)) {
+                coordinator.reply(ms(0), &store.answer(&request), &mut out);
+            }
+        }
+
+        store.put(key, &Lease { state: LeaseState::Released, ..other });
+        store.put(ObjectKey::Manifest(ranges()[0]), &manifest(0, Some(incarnation(1, 1)), 1, &[(0, 500)]));
+        store.serve(out, |reply, out| assert!(coordinator.reply(ms(0), reply, out)));
+        report(&mut coordinator, &mut store, incarnation(1, 1), &[(0, 50)]);
+        assert_eq!(decision(&coordinator).unwrap().activation().unwrap().1.offsets, v(&[(0, 500)]));
+    }
 }
 
 proptest! {

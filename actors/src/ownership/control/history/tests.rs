@@ -1,6 +1,7 @@
 //! The index in force equals the naive definition: the largest activated n with A_n[p] <= offset.
 use featuregrid_protocol::erasure::ErasureList;
 use featuregrid_protocol::plan::{FieldPlan, LatePolicy, LatenessClock, ReadingVersion, SourcePlan, UndatedPolicy};
+use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
@@ -11,7 +12,7 @@ fn plan(index: u64) -> Arc<Plan> {
         name: "events".to_owned(),
         topic: "events".to_owned(),
         format: Default::default(),
-        fields: Vec::new(),
+        fields: SharedVec::default(),
         reading: ReadingVersion::One,
         event_timestamp: FieldPlan::plain("event_timestamp", &["ts"], None),
         event_id: None,
@@ -33,12 +34,12 @@ fn plan(index: u64) -> Arc<Plan> {
         index,
         project: "p".to_owned(),
         sources: vec![source],
-        views: Vec::new(),
-        services: Vec::new(),
+        views: SharedVec::default(),
+        services: SharedVec::default(),
         coverage: Vec::new(),
         sinks: Vec::new(),
         row_views: Vec::new(),
-        joined_views: Vec::new(),
+        joined_views: SharedVec::default(),
         backfills: Default::default(),
         erasures: ErasureList::default(),
         metadata: Default::default(),

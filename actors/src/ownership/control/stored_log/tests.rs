@@ -1,10 +1,12 @@
 //! Each lost object of a control log is named, and so is each manifest from which no range can be restored.
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest};
-use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Epoch, NodeId, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 
 use super::*;
+use crate::ownership::control::ControlParticipant;
+use crate::ownership::script::{ScriptedStore, ms};
+use crate::ports::RequestIdAllocator;
 
 const TEXT: &str = "
 project: shop
@@ -38,6 +40,15 @@ fn log_of(changes: Vec<ControlChange>) -> ControlObjects {
     objects
 }
 
+fn replay_at_once(
+    objects: &ControlObjects,
+    manifests: &StoredManifests,
+) -> Result<Option<StoredControlLog>, ControlLogDamage> {
+    let mut replay = ControlLogReplay::default();
+    replay.add(objects)?;
+    replay.finish(manifests)
+}
+
 fn apply() -> ControlChange {
     ControlChange::Definitions { definitions: TEXT.to_owned(), start_offsets: OffsetVector::default() }
 }
@@ -48,7 +59,7 @@ fn split() -> ControlChange {
 
 fn backfill() -> Vec<ControlChange> {
     let rebuild = ["visits".to_owned()].into();
-    let request = Box::new(BackfillRequest { definitions: TEXT.to_owned(), rebuild, ..BackfillRequest::default() });
+    let request = Box::new(BackfillRequest { definitions: TEXT.into(), rebuild, ..BackfillRequest::default() });
     vec![
         ControlChange::Backfill { definitions: TEXT.to_owned(), start_offsets: OffsetVector::default(), request },
         ControlChange::EndBackfill { definitions: TEXT.to_owned(), end: BackfillEnd::Switched },
@@ -70,11 +81,11 @@ fn manifests(range: RangeId, index: u64, offsets: &OffsetVector) -> StoredManife
 }
 
 fn replay(objects: &ControlObjects) -> StoredControlLog {
-    StoredControlLog::replay(objects, &StoredManifests::default()).unwrap().unwrap()
+    replay_at_once(objects, &StoredManifests::default()).unwrap().unwrap()
 }
 
 fn missing(objects: &ControlObjects, manifests: &StoredManifests) -> Option<ObjectKey> {
-    match StoredControlLog::replay(objects, manifests) {
+    match replay_at_once(objects, manifests) {
         Ok(_) => None,
         Err(ControlLogDamage::Missing { key, .. }) => Some(key),
         Err(other) => panic!("{other}"),
@@ -101,7 +112,7 @@ fn undecided_and_aborted_entries_change_no_plan() {
     assert_eq!(replay(&objects).served().index, ControlIndex(1));
     objects.insert(decision(2), codec::encode(&ControlDecision::Aborted).unwrap().into());
     assert_eq!(replay(&objects).served().index, ControlIndex(1));
-    let damage = StoredControlLog::replay(&objects, &manifests(RangeId::WHOLE, 2, &OffsetVector::default())).err();
+    let damage = replay_at_once(&objects, &manifests(RangeId::WHOLE, 2, &OffsetVector::default())).err();
     let witness = ObjectKey::Manifest(RangeId::WHOLE);
     assert_eq!(damage, Some(ControlLogDamage::Aborted { key: decision(2), witness }));
 }
@@ -109,7 +120,7 @@ fn undecided_and_aborted_entries_change_no_plan() {
 #[test]
 fn manifest_of_a_later_cluster_split_or_backfill_is_ahead() {
     let none = OffsetVector::default();
-    assert!(StoredControlLog::replay(&ControlObjects::new(), &StoredManifests::default()).unwrap().is_none());
+    assert!(replay_at_once(&ControlObjects::new(), &StoredManifests::default()).unwrap().is_none());
     assert_eq!(missing(&ControlObjects::new(), &manifests(RangeId::WHOLE, 0, &none)), Some(entry(0)));
     let child = manifests(RangeId::split_evenly(2)[0], 0, &none);
     assert_eq!(missing(&log_of(Vec::new()), &child), Some(entry(1)));
@@ -153,4 +164,38 @@ fn an_amendment_without_a_decision_is_no_gap() {
     objects.retain(|key, _| ![decision(1), decision(3)].contains(key));
     let log = replay(&objects);
     assert_eq!([log.served().index, log.served().revision()], [2, 3].map(ControlIndex));
+}
+
+#[test]
+fn participant_that_resumes_equals_one_that_reads_the_whole_log() {
+    let mut objects =
+        log_of(vec![apply(), split(), ControlChange::Amendment { definitions: TEXT.to_owned() }, apply()]);
+    objects.remove(&decision(3));
+    objects.remove(&decision(4));
+    let position = replay_at_once(&objects, &StoredManifests::default()).unwrap().unwrap().position();
+    let mut store = ScriptedStore::default();
+    for (key, bytes) in objects {
+        store.write(key, bytes);
+    }
+
+    let mut follow = |mut participant: ControlParticipant| {
+        let mut out = Vec::new();
+        participant.advance(ms(0), &mut out);
+        store.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
+        assert_eq!(participant.held_by(), Some(ControlIndex(4)));
+        (participant.active().cloned(), participant.revision(), participant.level(), participant.layout().cloned())
+    };
+    let requests = || RequestIdAllocator::new(1, 1);
+    let resumed = follow(ControlParticipant::resume(OWNER, requests(), position));
+    assert_eq!(resumed, follow(ControlParticipant::new(OWNER, requests(), None)));
+}
+
+#[test]
+fn gap_between_two_batches_is_named() {
+    let mut first = log_of(vec![apply(), apply()]);
+    let second: ControlObjects = [entry(2), decision(2)].iter().filter_map(|key| first.remove_entry(key)).collect();
+    first.remove(&decision(1));
+    let mut replay = ControlLogReplay::default();
+    assert_eq!(replay.add(&first), Ok(()));
+    assert_eq!(replay.add(&second), Err(ControlLogDamage::Missing { key: decision(1), witness: entry(2) }));
 }

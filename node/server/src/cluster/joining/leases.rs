@@ -12,7 +12,7 @@ use featuregrid_object_store::write::put;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::lease::{Lease, LeaseRenewal, LeaseState};
-use featuregrid_protocol::limits::LEASE_HOLDER;
+use featuregrid_protocol::limits::{LEASE_HOLDER, STORE_READS_MAX};
 use featuregrid_protocol::time::Span;
 use futures_util::future::join_all;
 
@@ -34,7 +34,10 @@ impl StoredLeases {
         let listed = try_list(store, ObjectPrefix::Leases).await.unwrap_or_default();
         let ascending: BTreeSet<Incarnation> = listed.iter().filter_map(|lease| lease.key.holder()).collect();
         let newest: BTreeMap<NodeId, Incarnation> = ascending.into_iter().map(|it| (it.node, it)).collect();
-        let leases = join_all(newest.into_values().map(|holder| read(store, holder))).await;
+        let mut leases = Vec::new();
+        for holders in Vec::from_iter(newest.into_values()).chunks(STORE_READS_MAX) {
+            leases.extend(join_all(holders.iter().map(|holder| read(store, *holder))).await);
+        }
         let is_open = |lease: &Lease| lease.renewal == LeaseRenewal::Read && lease.state.is_open();
         let open = leases.into_iter().flatten().map(|(lease, _)| lease).filter(is_open).map(|it| it.holder).collect();
         Self { listed, open }

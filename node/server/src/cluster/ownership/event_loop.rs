@@ -9,7 +9,8 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ownership::engine::OwnershipEngine;
+use featuregrid_actors::ownership::control::StoredControlLog;
+use featuregrid_actors::ownership::engine::{BootStep, OwnershipEngine};
 use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource};
 use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
 use featuregrid_actors::replicas::{ControllerEffect, RangeController, ReplicaCommand};
@@ -18,6 +19,7 @@ use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_base::{clock, entropy};
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};
+use featuregrid_protocol::definition::ControlLogCompiler;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
 use featuregrid_protocol::mutations;
@@ -42,6 +44,8 @@ use crate::telemetry::watchdog::WatchedLoop;
 const TICK: Duration = Duration::from_millis(20);
 /// Timeout for releasing the lease. Releasing is optional: it saves the next incarnation 3 s.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A start that is otherwise overdue waits for its proposal until that has stalled for this long.
+const PROPOSAL_STALL: Span = Span::seconds(5);
 /// A damaged object that is needed is read again within this time.
 const DAMAGE_REPEATS_WITHIN: Duration = Duration::from_secs(10);
 
@@ -53,6 +57,9 @@ pub(super) struct OwnershipEventLoop {
     must_backfill_file: bool,
     me: Option<Incarnation>,
     plans: Option<Arc<PlanRegistry>>,
+    compiler: ControlLogCompiler,
+    /// When the start last made progress: it read an earlier lease or a control entry, or claimed a range.
+    progressed: Instant,
     barrier: Arc<ReaderBarrier>,
     /// The control entry for which the readers are paused, and since when. Its coordinator awaits their offsets.
     held: Option<(ControlIndex, MonotonicTime)>,
@@ -100,15 +107,18 @@ impl OwnershipEventLoop {
         store: StoreRequests,
         received: Receiver<TaskInput>,
         published: PublishedState,
-        settings: &OwnershipSettings,
+        mut settings: OwnershipSettings,
     ) -> Result<(Self, StartedIncarnation), OwnershipTaskError> {
+        let stored_log = settings.stored_log.take();
+        let settings = &settings;
         // Validate the requested definitions before writing anything. Those of one owner may need the cluster's.
-        let is_partial = settings.has_cluster && settings.definitions.owner().is_some();
+        let is_partial = stored_log.is_some() && settings.definitions.owner().is_some();
         let plan = (!is_partial).then(|| settings.definitions.plan()).transpose()?;
         let genesis =
             plan.as_ref().filter(|_| settings.awaited_log.is_none()).map(|plan| genesis(settings, plan)).transpose()?;
-        let engine =
-            OwnershipEngine::new(settings.node, entropy::number(), genesis).with_garbage_settings(settings.garbage);
+        let engine = OwnershipEngine::new(settings.node, entropy::number(), genesis)
+            .with_garbage_settings(settings.garbage)
+            .with_known_log(stored_log.as_ref().map(StoredControlLog::position));
         let mut event_loop = Self {
             controller: RangeController::new(settings.node, engine, settings.replicas),
             store: Arc::new(store),
@@ -117,6 +127,8 @@ impl OwnershipEventLoop {
             must_backfill_file: false,
             me: None,
             plans: None,
+            compiler: ControlLogCompiler::default(),
+            progressed: Instant::now(),
             barrier: Arc::clone(&settings.barrier),
             held: None,
             pending_apply: None,
@@ -133,17 +145,17 @@ impl OwnershipEventLoop {
             ended: None,
             stopped: false,
         };
-        let deadline = Instant::now() + START_TIMEOUT;
-        event_loop
-            .run_until(deadline, "reading the control log", |event_loop| event_loop.controller.engine.is_running())?;
+        if let Some(log) = stored_log {
+            event_loop.adopt_log(log);
+        }
+        event_loop.run_until("reading the control log", |event_loop| event_loop.controller.engine.is_running())?;
         let Some(me) = event_loop.me else { return Err(OwnershipTaskError::Timeout("no lease".to_owned())) };
         event_loop.cluster_view.join(me, event_loop.cluster)?;
-        event_loop.discover(deadline)?;
+        event_loop.discover()?;
         event_loop.has_joined = true;
-        event_loop.reconcile_file(deadline, settings, plan.as_ref())?;
-        event_loop.run_until(deadline, "computing the ranges of this node", |event_loop| {
-            event_loop.controller.may_start_replicas()
-        })?;
+        event_loop.reconcile_file(settings, plan.as_ref())?;
+        event_loop
+            .run_until("computing the ranges of this node", |event_loop| event_loop.controller.may_start_replicas())?;
         event_loop.controller.start_replicas(clock::monotonic());
         event_loop.perform_all()?;
         let ranges = event_loop.controller.engine.ranges().len() as u32;
@@ -212,7 +224,8 @@ impl OwnershipEventLoop {
         }
         self.controller.tick(clock::monotonic());
         self.report_offsets();
-        if let Some(expired) = self.pending_apply.take_if(|pending_apply| pending_apply.is_expired()) {
+        let stalled = self.controller.engine.proposal_stalled_for(clock::monotonic());
+        if let Some(expired) = self.pending_apply.take_if(|pending_apply| pending_apply.is_expired(stalled)) {
             self.controller.engine.withdraw();
             expired.time_out();
         }
@@ -275,12 +288,7 @@ impl OwnershipEventLoop {
         Ok(())
     }
 
-    fn run_until(
-        &mut self,
-        deadline: Instant,
-        what: &str,
-        done: impl Fn(&Self) -> bool,
-    ) -> Result<(), OwnershipTaskError> {
+    fn run_until(&mut self, what: &str, done: impl Fn(&Self) -> bool) -> Result<(), OwnershipTaskError> {
         // Readers and shards have not started yet, so assume progress.
         while !done(self) {
             self.controller.engine.report_progress(ProgressSource::Reader);
@@ -289,7 +297,9 @@ impl OwnershipEventLoop {
             if let Some(lapse) = self.ended {
                 return Err(OwnershipTaskError::Ended(lapse));
             }
-            if self.stopped || Instant::now() >= deadline {
+            let stalled = self.controller.engine.proposal_stalled_for(clock::monotonic());
+            let is_proposal_advancing = stalled.is_some_and(|span| span < PROPOSAL_STALL);
+            if self.stopped || (self.progressed.elapsed() >= START_TIMEOUT && !is_proposal_advancing) {
                 return Err(OwnershipTaskError::Timeout(what.to_owned()));
             }
         }
@@ -297,10 +307,10 @@ impl OwnershipEventLoop {
     }
 
     /// Each check sends a heartbeat, so the checks are a [`TICK`] apart.
-    fn discover(&mut self, deadline: Instant) -> Result<(), OwnershipTaskError> {
+    fn discover(&mut self) -> Result<(), OwnershipTaskError> {
         while !self.cluster_view.is_discovery_done() {
             let next = Instant::now() + TICK;
-            self.run_until(deadline, "discovering other nodes", |_| Instant::now() >= next)?;
+            self.run_until("discovering other nodes", |_| Instant::now() >= next)?;
         }
         Ok(())
     }
@@ -323,6 +333,9 @@ impl OwnershipEventLoop {
             TaskInput::Flush(done) => drop(done),
             _ if self.ended.is_some() => {}
             TaskInput::Reply(reply) => {
+                if self.controller.engine.step() == BootStep::FindBoot && reply.is_completed_read() {
+                    self.progressed = Instant::now();
+                }
                 self.controller.engine.report_progress(ProgressSource::Disk);
                 self.controller.drive(now, |engine, now| engine.reply(now, &reply));
             }
@@ -353,6 +366,15 @@ impl OwnershipEventLoop {
     }
 
     fn perform(&mut self, effect: OwnershipEffect) -> Result<(), OwnershipTaskError> {
+        let is_progress = match effect {
+            OwnershipEffect::Activate { .. } | OwnershipEffect::Amend { .. } | OwnershipEffect::Promote { .. } => true,
+            OwnershipEffect::Abort { .. } => !self.controller.engine.is_running(),
+            _ => false,
+        };
+        if is_progress {
+            self.progressed = Instant::now();
+        }
+
         match effect {
             OwnershipEffect::Store(request) => self.store.spawn(request, self.controller.engine.incarnation()),
             OwnershipEffect::Send { to, message } => self.cluster_view.send(to, message),
@@ -374,7 +396,12 @@ impl OwnershipEventLoop {
                 }
                 return Err(OwnershipTaskError::Damaged(key.to_string(), error));
             }
-            OwnershipEffect::Leased(me) => self.me = Some(me),
+            OwnershipEffect::Leased(me) => {
+                self.me = Some(me);
+                if let Some(plans) = &self.plans {
+                    tracing::info!(index = %plans.latest().index, format_level = plans.format_level().0, "definitions are active");
+                }
+            }
             OwnershipEffect::Asked => _ = self.published.counters.lease_questions.fetch_add(1, Ordering::Relaxed),
             OwnershipEffect::Hold { index } => {
                 tracing::info!(%index, "definitions are about to change; log readers are paused");

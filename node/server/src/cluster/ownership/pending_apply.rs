@@ -80,9 +80,39 @@ impl RequestedChange {
     }
 }
 
+/// When a change that is not active yet is given up.
+#[derive(Clone, Copy, Debug)]
+pub struct ActivationDeadline {
+    /// The deadline of the caller.
+    pub end: Option<Instant>,
+    /// The longest time without progress.
+    pub stall: Duration,
+}
+
+impl ActivationDeadline {
+    #[must_use]
+    pub const fn after_stall(stall: Duration) -> Self {
+        Self { end: None, stall }
+    }
+
+    /// The time that is left if nothing progresses from now on.
+    #[must_use]
+    pub fn remaining(self) -> Duration {
+        self.end.map_or(self.stall, |end| end.saturating_duration_since(Instant::now()).min(self.stall))
+    }
+}
+
+impl From<Instant> for ActivationDeadline {
+    fn from(end: Instant) -> Self {
+        Self { end: Some(end), stall: Duration::MAX }
+    }
+}
+
 pub(super) struct PendingApply {
     pub(super) change: RequestedChange,
-    deadline: Instant,
+    deadline: ActivationDeadline,
+    /// When the last attempt ended, or else when the request arrived.
+    attempted: Instant,
     /// Why the last attempt failed.
     why: String,
     done: oneshot::Sender<Result<AppliedDefinitions, ApplyError>>,
@@ -91,20 +121,23 @@ pub(super) struct PendingApply {
 impl PendingApply {
     pub(super) fn new(
         change: RequestedChange,
-        timeout: Duration,
+        deadline: ActivationDeadline,
         done: oneshot::Sender<Result<AppliedDefinitions, ApplyError>>,
     ) -> Self {
         let why = "not all nodes have reported their offsets".to_owned();
-        Self { change, deadline: Instant::now() + timeout, why, done }
+        Self { change, deadline, attempted: Instant::now(), why, done }
     }
 
-    /// Whether the deadline has passed or the caller has gone.
-    pub(super) fn is_expired(&self) -> bool {
-        self.done.is_closed() || Instant::now() >= self.deadline
+    /// Whether the deadline has passed or the caller has gone. `stalled` is `None` once the proposal has ended, and
+    /// this node has yet to read its decision.
+    pub(super) fn is_expired(&self, stalled: Option<Span>) -> bool {
+        let stalled = stalled.map_or(self.attempted.elapsed(), |span| Duration::from_micros(span.0.unsigned_abs()));
+        self.done.is_closed() || stalled >= self.deadline.stall || self.deadline.remaining().is_zero()
     }
 
     /// Records the outcome of an attempt. Returns `None` if the request has failed for good.
     pub(super) fn after_attempt(mut self, conclusion: &ProposalOutcome) -> Option<Self> {
+        self.attempted = Instant::now();
         match conclusion {
             ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. })
             | ProposalOutcome::Amended => {}

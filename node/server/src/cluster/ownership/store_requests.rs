@@ -49,7 +49,11 @@ impl StoreRequests {
         self.runtime.spawn(async move {
             let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
             let nothing = request.unanswered();
-            let reply = tokio::time::timeout(deadline, requests.perform(request, me)).await.unwrap_or(nothing);
+            let reply = match request {
+                // The store applies the deadline to each page.
+                StoreRequest::List { .. } => requests.store.perform(request).await,
+                _ => tokio::time::timeout(deadline, requests.perform(request, me)).await.unwrap_or(nothing),
+            };
             // Fails only if the task has stopped.
             let _ = requests.inputs.send(TaskInput::Reply(reply));
         });
@@ -64,6 +68,8 @@ impl StoreRequests {
         let _permit = match key {
             // The lease would expire behind the manifests of many ranges.
             Some(ObjectKey::Lease(holder)) if Some(*holder) == me => None,
+            // Ingest may be paused until these are answered.
+            Some(ObjectKey::Control(_) | ObjectKey::Decision(_)) => None,
             Some(ObjectKey::Part(..)) => self.large.acquire().await.ok(),
             _ => self.small.acquire().await.ok(),
         };

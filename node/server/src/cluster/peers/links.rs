@@ -60,6 +60,9 @@ impl PeerLinks {
             Err(error) => return tracing::error!(%error, "cannot encode a message to another node"),
         };
         let mut links = self.links.lock();
+        if !links.contains_key(&to) {
+            links.retain(|node, _| self.membership.member_id(*node).is_some());
+        }
         let link = links.entry(to).or_insert_with(|| self.open_link(member_id.address));
         if link.address != member_id.address {
             *link = self.open_link(member_id.address);

@@ -172,7 +172,7 @@ impl Membership {
     /// Replaces the member list with that from gossip, keeping the newest incarnation of each node.
     pub(super) fn set_members(&self, all: Vec<(MemberId, MemberLiveness)>) {
         let mut state = self.write();
-        state.peers.clear();
+        let before = std::mem::take(&mut state.peers);
         for (member_id, liveness) in all {
             let is_newest = state
                 .peers
@@ -180,6 +180,14 @@ impl Membership {
                 .is_none_or(|(known, _)| known.incarnation <= member_id.incarnation);
             if is_newest {
                 state.peers.insert(member_id.incarnation.node, (member_id, liveness));
+            }
+        }
+
+        // Gossip drops a member some minutes after it went down.
+        let me = state.me.as_ref().map(|(member_id, _)| member_id.incarnation.node);
+        for node in before.into_keys().filter(|node| Some(*node) != me) {
+            if !state.peers.contains_key(&node) {
+                state.heartbeats.remove(&node);
             }
         }
     }

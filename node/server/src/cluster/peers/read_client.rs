@@ -94,6 +94,7 @@ impl PeerReadClient {
             .tcp_nodelay(true);
         let client =
             PeerClient::new(self.dialer.connect_lazy(&endpoint)).max_decoding_message_size(READ_MESSAGE_BYTES_MAX);
+        channels.retain(|node, _| self.membership.member_id(*node).is_some());
         channels.insert(node, (address, client.clone()));
         Ok(client)
     }

@@ -1,13 +1,15 @@
 //! The control log in the ownership task: the definitions file at a start, `apply`, `upgrade` and activations.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::ProposalOutcome;
+use featuregrid_actors::ownership::control::{ActiveEntry, StoredControlLog};
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_base::clock;
 use featuregrid_protocol::backfill::BackfillRequest;
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -20,16 +22,35 @@ use super::OwnershipEventLoop;
 use crate::cluster::ownership::pending_apply::{AppliedDefinitions, ApplyError, PendingApply, RequestedChange};
 use crate::cluster::ownership::start_file::{DifferingFile, apply_advice};
 use crate::cluster::ownership::{OwnershipSettings, OwnershipTaskError};
-use crate::state::plans::{ActiveEntry, PlanRegistry};
+use crate::state::plans::PlanRegistry;
 
 /// Several times what this node needs to read the decision on its proposal, or the entry of the winner.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl OwnershipEventLoop {
+    /// Takes over the entries that the start has read. The engine continues after them.
+    pub(super) fn adopt_log(&mut self, log: StoredControlLog) {
+        let plans = PlanRegistry::of_log(&log);
+        let index = log.history.latest().index;
+
+        for active in log.entries.values() {
+            self.add_start_offsets(&active.entry);
+        }
+        self.cluster = log.cluster;
+        self.compiler = log.compiler;
+        self.definitions = plans.text(index).to_string();
+        self.plans = Some(Arc::new(plans));
+    }
+
+    fn add_start_offsets(&mut self, entry: &ControlEntry) {
+        for (partition, begin) in &entry.change.start_offsets().0 {
+            self.v0.0.entry(*partition).or_insert(*begin);
+        }
+    }
+
     /// Applies or ignores the node's definitions file, which compiles to `requested` on its own.
     pub(super) fn reconcile_file(
         &mut self,
-        deadline: Instant,
         settings: &OwnershipSettings,
         requested: Option<&Plan>,
     ) -> Result<(), OwnershipTaskError> {
@@ -44,7 +65,10 @@ impl OwnershipEventLoop {
         let can_backfill = plans.format_level() >= FormatLevel::THREE;
         let history = plans.history();
         let texts = plans.texts();
-        let earlier = texts.iter().rfind(|(_, text)| files.is_in(text)).map(|(index, _)| *index);
+        // A comparison may parse the text. Equal texts have the same address, so each is compared once.
+        let mut compared = BTreeMap::new();
+        let mut has_files = |text: &str| *compared.entry(text.as_ptr()).or_insert_with(|| files.is_in(text));
+        let earlier = texts.iter().rfind(|(_, text)| has_files(text)).map(|(index, _)| *index);
         let mut sources = requested.iter().flat_map(|plan| &plan.sources);
         let adds_source = !can_backfill && sources.any(|it| active.source_id(&it.name).is_none());
         let since_start = settings
@@ -54,7 +78,7 @@ impl OwnershipEventLoop {
         let mut backfills =
             history.iter().filter(|it| Some(it.index) >= since_start).filter_map(|it| it.plan.backfill());
         let was_applied_since_start =
-            earlier.is_some() && earlier >= since_start || backfills.any(|it| files.is_in(&it.request.definitions));
+            earlier.is_some() && earlier >= since_start || backfills.any(|it| has_files(&it.request.definitions));
         let file = DifferingFile {
             text: files.text(),
             active: &self.definitions,
@@ -75,7 +99,7 @@ impl OwnershipEventLoop {
                 self.must_backfill_file = true;
                 return Ok(());
             }
-            None => match self.activate_file(deadline, settings, &active, plans.format_level()) {
+            None => match self.activate_file(settings, &active, plans.format_level()) {
                 Ok(()) if files.is_in(&self.definitions) => return Ok(()),
                 Ok(()) => "another node activated its file first",
                 Err(OwnershipTaskError::Timeout(_)) if can_backfill => {
@@ -108,7 +132,6 @@ impl OwnershipEventLoop {
     /// Runs the same barrier as under load, before any record is read.
     fn activate_file(
         &mut self,
-        deadline: Instant,
         settings: &OwnershipSettings,
         active: &Plan,
         level: FormatLevel,
@@ -120,23 +143,20 @@ impl OwnershipEventLoop {
         let _span = tracing::info_span!("activation", index = %next, file = settings.definitions.name()).entered();
         tracing::info!("activating changed definitions");
         // The coordinator needs every range to have an owner that can report.
-        self.run_until(deadline, "claiming ranges", Self::owns_placed_ranges)?;
+        self.run_until("claiming ranges", Self::owns_placed_ranges)?;
         let change = ControlChange::Definitions { definitions: settings.definitions.text().to_owned(), start_offsets };
         let has_changed =
             |event_loop: &Self| event_loop.plans.as_ref().is_some_and(|it| it.latest().revision() > active.revision());
         // Nodes that start together all propose. One that loses tries again, in case the winner's entry is aborted.
         while !has_changed(self) {
             self.controller.try_drive(clock::monotonic(), |engine, now| engine.propose(now, change.clone(), false))?;
-            let waited = self.run_until(deadline, "activating definitions", |event_loop| {
-                !event_loop.controller.engine.is_proposing()
-            });
+            let waited =
+                self.run_until("activating definitions", |event_loop| !event_loop.controller.engine.is_proposing());
             self.controller.engine.withdraw();
             waited?;
             // Gives this node time to read the decision, or the winner's entry.
             let retry = Instant::now() + RETRY_DELAY;
-            self.run_until(deadline, "activating definitions", |event_loop| {
-                has_changed(event_loop) || Instant::now() >= retry
-            })?;
+            self.run_until("activating definitions", |event_loop| has_changed(event_loop) || Instant::now() >= retry)?;
         }
         Ok(())
     }
@@ -146,7 +166,7 @@ impl OwnershipEventLoop {
         let latest = plans.history().latest().clone();
         if plans
             .entry(latest.index)
-            .is_some_and(|it| pending.change.is_in_force(&it.entry.change, plans.format_level()))
+            .is_some_and(|it| pending.change.is_in_force(&it.with_text().change, plans.format_level()))
         {
             return pending.end(Ok(AppliedDefinitions { index: latest.index, at: latest.at, paused: Span(0) }));
         }
@@ -179,7 +199,7 @@ impl OwnershipEventLoop {
     pub(super) fn amended(&mut self, entry: &ControlEntry) {
         let Some(plans) = &self.plans else { return };
         entry.change.definitions().clone_into(&mut self.definitions);
-        plans.amend(entry.index, &self.definitions);
+        plans.amend(entry.index, &self.compiler.intern(&self.definitions));
         tracing::info!(index = %entry.index, "the metadata of the definitions has changed");
         if let Some(pending) =
             self.pending_apply.take_if(|it| it.change.is_in_force(&entry.change, plans.format_level()))
@@ -198,16 +218,15 @@ impl OwnershipEventLoop {
         if entry.index == ControlIndex(0) {
             self.cluster = entry.nonce;
         }
-        for (partition, begin) in &entry.change.start_offsets().0 {
-            self.v0.0.entry(*partition).or_insert(*begin);
-        }
+        self.add_start_offsets(entry);
         let text = entry.change.definitions();
         let previous = self.plans.as_ref().map(|plans| plans.latest());
-        let plan = Arc::new(definition::next_plan(previous.as_deref(), entry, level, &at)?);
+        let (active, plan) = ActiveEntry::compile(&mut self.compiler, previous.as_deref(), entry.clone(), level, &at)?;
+        let shared_text = Arc::clone(&active.text);
         let plans = self.plans.get_or_insert_with(|| Arc::new(PlanRegistry::new(Arc::clone(&plan), text)));
         plans.set_format_level(level);
-        plans.add_entry(ActiveEntry { entry: entry.clone(), decision: ControlDecision::active(level, at.clone()) });
-        plans.activate(entry.index, at.offsets.clone(), plan, text);
+        plans.add_entry(active);
+        plans.activate(entry.index, at.offsets.clone(), plan, shared_text);
         text.clone_into(&mut self.definitions);
         // Publish the plan before the readers resume.
         let paused = self.resume_readers();
@@ -228,7 +247,7 @@ fn lacks_an_owner(files: &DefinitionSet, active: &Plan) -> bool {
 /// Whether the files have a feature that the state lacks, or a new source; or lack something protected. The planner
 /// refuses that with a warning, and the node starts.
 fn needs_planner(files: &DefinitionSet, active: &Plan) -> Result<bool, OwnershipTaskError> {
-    let request = BackfillRequest { definitions: files.text().to_owned(), ..BackfillRequest::default() };
+    let request = BackfillRequest { definitions: files.text().into(), ..BackfillRequest::default() };
     match files.plan_backfill(&request, active, FormatLevel::NEWEST) {
         Ok(target) => Ok(target.needs_backfill(active) || !target.row_views.is_empty()),
         Err(_) if definition::compile_backfill(&request, "", active, ControlIndex(active.index.0 + 1)).is_ok() => {

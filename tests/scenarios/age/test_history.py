@@ -42,7 +42,7 @@ def test_old_days_and_other_sources_are_not_listed(servers, kafka):
 def test_training_set_as_known_stops_after_its_last_token(servers, kafka):
     history = DailyHistory(servers, kafka, partitions=2)
     history.add_days(range(40, 35, -1))
-    token = history.node.json("get", "spend", "user_id=all")[0]["token"]
+    token = {"payments": history.node.json("get", "spend", "user_id=all")[0]["token"]}
     history.add_days(range(35, -1, -1))
 
     since = history.s3.mark()
@@ -57,13 +57,18 @@ def test_2400_files_are_read_in_batches_and_a_killed_erasure_resumes(servers, ka
     assert len(history.files()) == 2400
     s3.set_latency()
 
-    with s3.lockstep(longest_ms=700) as training:
+    # Without the node, all requests are those of the training set.
+    node.stop()
+    with s3.lockstep(key="/history/"):
+        since = s3.mark()
         assert history.train({"user_id": "all"}) == [2400]
+    training = s3.requests(since=since)
     assert round_trips(training) <= 150
+    node.start().ready()
 
     # Every file is rewritten. Each checkpoint adds a read and a write of the progress.
     since = s3.mark()
-    with s3.lockstep(key="/history/") as erasure:
+    with s3.lockstep(key="/history/", quiet_ms=250) as erasure:
         node.command("erase", "user_id=all", "--yes")
         node.command("erase", "status", *WAIT)
     erasure_trips = round_trips(erasure) + 2 * len(s3.requests("PUT", "erasure/progress", since))

@@ -95,9 +95,12 @@ def test_log_keeps_the_records_that_a_reader_still_needs(servers, reader):
     assert sink(node, "out")["sent"] == 2
 
 
-def test_no_release_backfills_silently_from_a_trimmed_log(servers, released):
+def test_log_is_trimmed_only_at_level_5_and_a_backfill_flags_the_gap(servers):
     node = start_node(servers, definitions(TOTAL), "--console", "off", *TRIMMING, level=4).ready()
     pay(node)
+    until("the node names the remedy", lambda: "--log-keep needs format level 5" in node.log())
+    assert trimmed(node) == 0
+    node.command("upgrade")
     until("the log is trimmed", lambda: trimmed(node) == 1)
     node.stop()
     del node.flags[-len(TRIMMING) :]
@@ -106,14 +109,6 @@ def test_no_release_backfills_silently_from_a_trimmed_log(servers, released):
     node.command("apply", more, *WAIT)
     [reply] = node.json("get", "v", "user=u1")
     assert reply["features"] == {"spend": 2, "payments": 1} and reply["flags"]["payments"] == ["partial_coverage"]
-
-    node.stop()
-    node.program = released
-    pay(node.start().ready())
-    rebuild = node.command("apply", more, "--rebuild", "v", "--wait", "10s", check=False)
-    assert rebuild.returncode == 3, "the backfill waits"
-    until("the log is named", lambda: "shorter than its header" in node.log())
-    assert served(node)["spend"] == 3
 
 
 def test_usage_of_more_features_than_fit_is_stored(servers):

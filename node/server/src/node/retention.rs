@@ -8,6 +8,7 @@ use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
 use featuregrid_base::{background, clock};
 use featuregrid_object_store::record::get_stored;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::HistoryBookmark;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -71,6 +72,7 @@ impl RetentionTask {
         if self.services.log.local().is_none() || plan.backfill().is_some() {
             return Ok(());
         }
+        self.services.plans.format_level().require(FormatLevel::FIVE, "--log-keep")?;
         let Some(mut durable) = self.services.durable() else { return Ok(()) };
         self.sinks.limit_to_delivered(&mut durable).await;
 

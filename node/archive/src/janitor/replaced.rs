@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn import_stays_while_it_is_used_or_one_of_its_files_is_young() {
         let key = |id, row| ObjectKey::Import("a".to_owned(), ImportId(id), Some(row));
-        let files = [(1, 0, UNUSED_MAX), (2, 0, UNUSED_MAX), (2, 9, UNUSED_MAX - Span::TICK), (3, 0, UNUSED_MAX)];
+        let files = [(1, 0, UNUSED_MAX), (2, 0, UNUSED_MAX), (2, 9, Span(UNUSED_MAX.0 - 1)), (3, 0, UNUSED_MAX)];
         let listed = files.map(|(id, row, age)| ListedObject { key: key(id, row), bytes: 1, age });
         assert_eq!(unused_imports(&listed, &[ImportId(1)].into()), [key(3, 0)]);
     }

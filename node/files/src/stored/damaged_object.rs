@@ -13,7 +13,7 @@ pub struct DamagedObject {
     pub object: String,
     /// Continues a sentence that begins with the object, such as "is gone".
     pub problem: String,
-    pub(crate) remedy: &'static str,
+    pub remedy: &'static str,
 }
 
 impl DamagedObject {

@@ -2,9 +2,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use featuregrid_actors::ports::{RequestId, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{ObjectPrefix, RequestId, StoreReply, StoreRequest};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::time::Span;
 use futures_util::FutureExt as _;
 
 use super::*;
@@ -18,8 +19,8 @@ fn put(store: &LocalStore, key: &ObjectKey, body: &[u8], condition: PutCondition
     }
 }
 
-#[test]
-fn conditions_hold_and_objects_read_back() {
+#[tokio::test]
+async fn conditions_hold_and_objects_read_back() {
     let folder = tempfile::tempdir().unwrap();
     let store = LocalStore::open(folder.path()).unwrap();
     let entry = ObjectKey::Control(ControlIndex(7));
@@ -35,10 +36,10 @@ fn conditions_hold_and_objects_read_back() {
     assert_eq!(found, GetOutcome::Found(StoredObject { bytes: b"two".as_slice().into(), etag: second }));
     assert_eq!(store.0.get(&decision, None), GetOutcome::Absent);
     fs::write(folder.path().join("control/00000000000000000008.writing"), "half").unwrap();
-    let ListOutcome::Objects(listed) = store.0.list(ObjectPrefix::Control) else { panic!("not listed") };
+    let listed = store.list(ObjectPrefix::Control, Span::seconds(60)).await.unwrap();
     assert_eq!(listed.iter().map(|listed| (&listed.key, listed.bytes)).collect::<Vec<_>>(), [(&entry, 3)]);
     assert!(listed[0].age < Span::seconds(60));
-    assert_eq!(store.0.list(ObjectPrefix::Leases), ListOutcome::Objects(Vec::new()));
+    assert_eq!(store.list(ObjectPrefix::Leases, Span::seconds(60)).await, Some(Vec::new()));
     let read = |range| store.0.perform(StoreRequest::Get { id: ID, key: entry.clone(), bytes: Some(range) });
     for (range, want) in [(1..3, "wo"), (2..99, "o"), (7..9, "")] {
         let StoreReply::Get { outcome: GetOutcome::Found(object), .. } = read(range) else { panic!("not found") };

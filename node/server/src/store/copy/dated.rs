@@ -1,4 +1,4 @@
-//! Copies history files and sink files a few days at a time, because their names may not fit into memory.
+//! History files and sink files are copied a few days at a time, because their names may not fit into memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 

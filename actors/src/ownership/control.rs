@@ -15,7 +15,7 @@ pub mod history;
 pub mod participant;
 pub mod stored_log;
 
-pub use coordinator::{ControlCoordinator, ControlProposal, LevelUpgrade};
+pub use coordinator::{ControlCoordinator, ControlProposal, LevelUpgrade, MANIFESTS_IN_HOLD_MAX};
 pub use history::{ActivationHistory, PlanActivation};
 pub use participant::{ControlParticipant, ControlPosition};
 pub use stored_log::{

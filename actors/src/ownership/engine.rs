@@ -14,7 +14,7 @@ mod ranges;
 mod start;
 mod dispatch;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId};
@@ -103,6 +103,7 @@ pub struct OwnershipEngine {
     /// Exists while the first range is owned here.
     lease_collector: Option<LeaseCollector>,
     lease_loss: Option<LeaseLoss>,
+    upgraded_nodes: BTreeSet<Incarnation>,
     /// The effects of a call that returned an error; the next call returns them.
     deferred_effects: Vec<OwnershipEffect>,
 }
@@ -175,6 +176,7 @@ impl OwnershipEngine {
             collector: None,
             lease_collector: None,
             lease_loss: None,
+            upgraded_nodes: BTreeSet::new(),
             deferred_effects: Vec::new(),
         };
         engine.find_boot();
@@ -368,6 +370,11 @@ impl OwnershipEngine {
         })
     }
 
+    /// Names the incarnations that are known to run release 0.4.0 or later, for the next proposals.
+    pub fn set_upgraded_nodes(&mut self, nodes: BTreeSet<Incarnation>) {
+        self.upgraded_nodes = nodes;
+    }
+
     /// Proposes a change and retries until it is activated, withdrawn or superseded. A change is valid only for the
     /// definitions that it is based on.
     pub fn propose(
@@ -388,6 +395,7 @@ impl OwnershipEngine {
         upgrade: LevelUpgrade,
     ) -> Result<Vec<OwnershipEffect>, ProposeError> {
         let change = ControlChange::Definitions { definitions, start_offsets: OffsetVector::default() };
+        self.upgraded_nodes.clone_from(&upgrade.confirmed);
         let upgrade = Some(upgrade);
         self.begin_proposal(now, PendingProposal { upgrade, ..PendingProposal::new(now, change, self.revision()) })
     }

@@ -87,7 +87,8 @@ impl NodeServices {
         let busy_until = Instant::now() + deadline.remaining();
         let mut backoff = RetryPolicy::TRANSITION.backoff();
         loop {
-            let request = RequestedChange::Entry { change: change.clone(), after };
+            let upgraded_nodes = self.upgraded_nodes().await;
+            let request = RequestedChange::Entry { change: change.clone(), after, upgraded_nodes };
             match self.ownership.apply(request, deadline).await {
                 Err(ApplyError::Refused(ProposeError::Busy)) if backoff.pause_before(busy_until).await => {}
                 result => return result,

@@ -26,7 +26,7 @@ use crate::ports::write::{ConditionalWrite, WriteVerdict};
 use crate::ports::{MonotonicTime, ObjectKey, PutCondition, RequestIdAllocator, StoreReply};
 
 /// This many manifests can be read well within a hold.
-const MANIFESTS_IN_HOLD_MAX: usize = 512;
+pub const MANIFESTS_IN_HOLD_MAX: usize = 512;
 
 #[derive(Clone, Debug)]
 pub struct ControlProposal {
@@ -45,6 +45,8 @@ pub struct ControlProposal {
     pub overridden: bool,
     /// The leases that need not be read.
     pub ended_leases: EndedLeases,
+    /// Below format level 5, the other incarnations that are known to run release 0.4.0 or later.
+    pub upgraded_nodes: BTreeSet<Incarnation>,
 }
 
 /// Raises the format level with an entry. Only its decision names the new level, so an aborted attempt leaves nothing
@@ -325,14 +327,19 @@ impl ControlCoordinator {
         // A node that does not report may have received any range meanwhile, and committed it (trace B11).
         let have_all_reported = self.listed.is_subset(&self.surveyed)
             && self.writers.iter().all(|writer| self.reports.contains_key(writer));
-        // After a restart of its log readers, a node before release 0.4.0 may report less than it has committed.
-        let are_reports_trusted = self.proposal.level >= FormatLevel::FIVE || self.has_many_ranges();
 
         let mut ranges = self.proposal.ranges.clone();
-        if are_reports_trusted && (have_all_reported || enabled(Mutation::B11TrustsOldManifests)) {
+        if self.are_reports_trusted() && (have_all_reported || enabled(Mutation::B11TrustsOldManifests)) {
             ranges.retain(|range| !self.has_owner_reported(range));
         }
         ranges
+    }
+
+    /// After a restart of its log readers, a node before release 0.4.0 may report less than it has committed.
+    fn are_reports_trusted(&self) -> bool {
+        let ControlProposal { level, entry, upgraded_nodes, .. } = &self.proposal;
+        let is_upgraded = |node: &Incarnation| *node == entry.coordinator || upgraded_nodes.contains(node);
+        *level >= FormatLevel::FIVE || (self.has_many_ranges() && self.reports.keys().all(is_upgraded))
     }
 
     fn has_owner_reported(&self, range: &RangeId) -> bool {

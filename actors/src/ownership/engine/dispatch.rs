@@ -438,6 +438,7 @@ impl OwnershipEngine {
                 have_parents: participant.layout().is_some_and(|layout| layout.parent_bits.is_some()),
                 overridden,
                 ended_leases: self.ended_leases.clone(),
+                upgraded_nodes: self.upgraded_nodes.clone(),
             },
             self.new_request_ids(),
         ));

@@ -33,7 +33,8 @@ pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result
             ));
         }
         let change = ControlChange::Split { definitions: node.plans.text(plan.index).to_string(), ranges };
-        let change = RequestedChange::Entry { change, after: plan.revision() };
+        let upgraded_nodes = node.upgraded_nodes().await;
+        let change = RequestedChange::Entry { change, after: plan.revision(), upgraded_nodes };
         let applied = node.ownership.apply(change, deadline.into()).await;
         paused_micros = applied.map_err(refusal)?.paused.0;
     }

@@ -1,11 +1,15 @@
 //! Asks the live nodes of the cluster. A single node is a cluster of one member.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::ownership::control::MANIFESTS_IN_HOLD_MAX;
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::Incarnation;
 use futures_util::future::join_all;
 
 use super::NodeServices;
-use crate::cluster::peers::PeerCalls;
+use crate::cluster::peers::{PeerCalls, SupportedLevel};
 
 /// For a question that a node answers from its memory.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,6 +36,17 @@ impl NodeServices {
         let mut all: Vec<_> = peers.chain([LiveMember { name: members.name().to_owned(), peer: None }]).collect();
         all.sort_by(|one, other| one.name.cmp(&other.name));
         all
+    }
+
+    /// The members that run release 0.4.0 or later. Empty if an activation does not need to know (PROTOCOLS B R12).
+    pub(crate) async fn upgraded_nodes(&self) -> BTreeSet<Incarnation> {
+        if self.plans.format_level() >= FormatLevel::FIVE || self.router.ranges() as usize <= MANIFESTS_IN_HOLD_MAX {
+            return BTreeSet::new();
+        }
+        let own = SupportedLevel { incarnation: self.me, newest: FormatLevel::NEWEST };
+        let replies = self.ask_members(own, Instant::now() + REPLY_TIMEOUT, PeerCalls::level).await;
+        let levels = replies.into_iter().filter_map(|member| member.reply.ok());
+        levels.filter(|level| level.newest >= FormatLevel::FIVE).map(|level| level.incarnation).collect()
     }
 
     /// The reply of each live member: `own` for this node, and for the others what `ask` gets by the deadline.

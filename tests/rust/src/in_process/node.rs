@@ -195,6 +195,7 @@ async fn definitions_change_during_ingest() {
     let more = format!("{DEFINITIONS}      views: {{ count: true, where: type == \"view\", windows: [1h, 7d] }}\n");
     let mut before = OffsetVector::default();
     let change = |text: &str, after| RequestedChange::Entry {
+        upgraded_nodes: [].into(),
         change: ControlChange::Definitions { definitions: text.to_owned(), start_offsets: OffsetVector::default() },
         after,
     };

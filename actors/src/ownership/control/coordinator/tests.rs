@@ -26,6 +26,7 @@ fn proposal() -> ControlProposal {
         overridden: false,
         have_parents: false,
         ended_leases: EndedLeases::default(),
+        upgraded_nodes: BTreeSet::new(),
     }
 }
 
@@ -256,6 +257,16 @@ fn few_manifests_are_read_again_after_a_recent_fence_or_beside_earlier_releases(
     for (starts, level, reads) in [(0, FormatLevel::NEWEST, 0), (1, FormatLevel::NEWEST, 4), (0, FormatLevel::FOUR, 4)]
     {
         let (mut coordinator, mut store) = large_cluster(4, starts, level);
+        assert_eq!(requests_in_hold(&mut coordinator, &mut store), 5 + reads);
+    }
+}
+
+#[test]
+fn many_manifests_are_read_again_unless_every_node_is_known_to_be_upgraded() {
+    for (upgraded, reads) in [(None, 1024), (Some(incarnation(1, 1)), 0)] {
+        let (mut coordinator, mut store) = large_cluster(1024, 0, FormatLevel::FOUR);
+        coordinator.proposal.entry.coordinator = incarnation(3, 1);
+        coordinator.proposal.upgraded_nodes.extend(upgraded);
         assert_eq!(requests_in_hold(&mut coordinator, &mut store), 5 + reads);
     }
 }

@@ -1,5 +1,6 @@
 //! A pending change of definitions or format level in a running cluster, and its result.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::ProposalOutcome;
@@ -9,7 +10,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::backfill::BackfillRequest;
 use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
@@ -60,6 +61,7 @@ pub enum RequestedChange {
     Entry {
         change: ControlChange,
         after: ControlIndex,
+        upgraded_nodes: BTreeSet<Incarnation>,
     },
     Level(LevelUpgrade),
 }

@@ -178,7 +178,8 @@ impl OwnershipEventLoop {
             }
             // The engine is free once it has decided, but the earlier caller still waits for the activation.
             _ if self.pending_apply.is_some() => Err(ProposeError::Busy),
-            RequestedChange::Entry { change, .. } => {
+            RequestedChange::Entry { change, upgraded_nodes, .. } => {
+                self.controller.engine.set_upgraded_nodes(upgraded_nodes);
                 self.controller.try_drive(now, |engine, now| engine.propose(now, change, false))
             }
             RequestedChange::Level(upgrade) => self

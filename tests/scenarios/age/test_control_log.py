@@ -2,15 +2,14 @@
 
 import json
 import re
-from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from aged_store import AgedStore
+from aged_store import AgedStore, number_in
 from past_payments import LONG, RECENT, definitions, iso, view
 from servers import WAIT
-from slow_s3 import round_trips
+from slow_s3 import distinct, round_trips
 
 PAYMENT = json.dumps({"id": "e1", "user": "u1", "merchant": "m1", "kind": "purchase", "amount": 5, "at": iso(1e9)})
 
@@ -31,14 +30,17 @@ def test_start_reads_each_control_entry_once_and_in_parallel(servers, report):
     node.stop()
     store.add_control_entries(1100, cycle=2)
 
-    with store.s3.lockstep("GET", "/control/", longest_ms=300) as requests:
+    with store.s3.lockstep("GET", "/control/", longest_ms=5000, holds_repeats=False) as requests:
         node.start().ready()
     found = [request for request in requests if request.status == 200]
-    reads = Counter(request.key for request in found)
-    # A busy machine may repeat a few reads that have timed out.
-    assert reads.keys() == set(store.keys("control/")) and reads.total() < 1.5 * len(reads)
-    assert round_trips(found) <= len(reads) / 10
-    report(round_trips=round_trips(found))
+    reads = distinct(found)
+    assert {read.key for read in reads} == set(store.keys("control/"))
+    assert round_trips(reads) <= len(reads) / 10
+    report(round_trips=round_trips(reads))
+
+    # A busy machine repeats reads that have timed out, but only a second pass returns to the early entries.
+    near_end = min(read.began for read in found if number_in(read.key) == 1000)
+    assert not [read.key for read in found if 0 < number_in(read.key) < 500 and read.began > near_end]
 
     assert node.online_features(["spending:payments"], {"user": ["u1"]}) == [[1]]
     assert len(node.json("definitions")) == 1103

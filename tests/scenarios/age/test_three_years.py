@@ -9,7 +9,7 @@ from aged_store import AgedStore
 from clusters import Cluster, balanced
 from past_payments import RECENT, PastPayments, iso, view, write_history
 from servers import WAIT, featuregrid, json_lines, until
-from slow_s3 import round_trips
+from slow_s3 import distinct, round_trips
 
 WEEK = RECENT | {"spend": {"sum": "amount", "window": "7d"}}
 
@@ -42,7 +42,7 @@ class MeasuredCluster:
 
     def start(self):
         """Returns the round trips of the first node. Polls and lease renewals repeat with time, so they count once."""
-        with self.store.s3.lockstep(quiet_ms=60, longest_ms=300) as requests:
+        with self.store.s3.lockstep(longest_ms=5000, holds_repeats=False) as requests:
             start_slowly(self.node)
         start_slowly(self.cluster[1])
         self.cluster.complete()
@@ -99,14 +99,6 @@ def start_slowly(node):
     node.ready()
 
 
-def distinct(requests):
-    """The first of each group of equal requests."""
-    first = {}
-    for request in requests:
-        first.setdefault((request.kind, request.key, str(request.query)), request)
-    return list(first.values())
-
-
 @pytest.mark.timeout(3600, func_only=True)
 def test_three_years_cost_at_most_twice_the_requests_of_a_month(servers, kafka, report):
     s3 = servers.slow_s3(in_memory=True)
@@ -123,9 +115,9 @@ def test_three_years_cost_at_most_twice_the_requests_of_a_month(servers, kafka, 
     old.store.add_leases(5000)
     s3.add_history("old/history/source=payments", 30_000_000, days_ago=45, partitions=range(100, 196))
     start = old.start()
-    assert start <= 500
     assert old.operate() == (training_set, events)
 
     report(start=start, **{name: f"{young.costs[name].total()}/{cost.total()}" for name, cost in old.costs.items()})
+    assert start <= 500
     for name, cost in old.costs.items():
         assert cost.total() <= 2 * young.costs[name].total(), f"{name}: {cost} against {young.costs[name]}"

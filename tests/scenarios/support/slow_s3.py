@@ -51,6 +51,14 @@ def round_trips(requests: Iterable[LoggedRequest]) -> int:
     return count
 
 
+def distinct(requests: Iterable[LoggedRequest]) -> list[LoggedRequest]:
+    """The first of each group of equal requests."""
+    first: dict[tuple[str, str, str], LoggedRequest] = {}
+    for request in requests:
+        first.setdefault((request.kind, request.key, str(request.query)), request)
+    return list(first.values())
+
+
 class SlowS3:
     """`url` is the bucket. `server` is the test server and `files` has its objects, unless the bucket is in memory."""
 
@@ -79,17 +87,20 @@ class SlowS3:
 
     @contextlib.contextmanager
     def lockstep(
-        self, kind: str = ".*", key: str = "", quiet_ms: int = 100, longest_ms: int = 1500
+        self, kind: str = ".*", key: str = "", quiet_ms: int = 100, longest_ms: int = 1500, holds_repeats: bool = True
     ) -> Iterator[list[LoggedRequest]]:
         """Answers the matching requests in rounds. The list that it yields is filled with them when the block ends.
 
         A round ends when no request has arrived for `quiet_ms`. So it contains all requests that the client can send
-        without a reply, even on a slow machine. Keep `longest_ms` below the time after which the client retries: use
-        300 for leases, manifests and the control log.
+        without a reply, even on a slow machine. Keep `longest_ms` below the time after which the client retries.
+
+        Reads of leases, manifests and the control log are retried too soon for that. Without `holds_repeats`, a retry
+        waits only for the round of its first attempt, so a round may take any time. Count `distinct` requests then.
         """
         recorded: list[LoggedRequest] = []
         since = self.mark()
-        self._control("begin_lockstep", kind=kind, key=key, quiet_ms=quiet_ms, longest_ms=longest_ms)
+        timing = {"quiet_ms": quiet_ms, "longest_ms": longest_ms, "holds_repeats": holds_repeats}
+        self._control("begin_lockstep", kind=kind, key=key, **timing)
         try:
             yield recorded
         finally:

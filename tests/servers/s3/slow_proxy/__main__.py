@@ -15,7 +15,7 @@ import json
 import re
 import sys
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TextIO
 
 from .listing import TOKEN_PREFIX, Listing, SyntheticHistory
@@ -48,14 +48,19 @@ class Lockstep(Selector):
 
     quiet_ms: float
     longest_ms: float
+    holds_repeats: bool
     last_arrival: float = 0
     round: asyncio.Task | None = None
+    rounds: dict[tuple[str, str], asyncio.Task] = field(default_factory=dict)
 
-    async def hold(self) -> None:
-        self.last_arrival = time.monotonic()
-        if not self.round or self.round.done():
-            self.round = asyncio.create_task(self._await_quiet())
-        await self.round
+    async def hold(self, request: Request) -> None:
+        identity = (request.method, request.target)
+        if self.holds_repeats or identity not in self.rounds:
+            self.last_arrival = time.monotonic()
+            if not self.round or self.round.done():
+                self.round = asyncio.create_task(self._await_quiet())
+            self.rounds[identity] = self.round
+        await self.rounds[identity]
 
     async def _await_quiet(self) -> None:
         latest = time.monotonic() + self.longest_ms / 1000
@@ -79,8 +84,8 @@ class Controls:
     def leave_unanswered(self, kind: str, key: str, is_applied: bool = False) -> None:
         self.unanswered.append(Unanswered(kind, key, is_applied))
 
-    def begin_lockstep(self, kind: str, key: str, quiet_ms: float, longest_ms: float) -> None:
-        self.lockstep = Lockstep(kind, key, quiet_ms, longest_ms)
+    def begin_lockstep(self, kind: str, key: str, quiet_ms: float, longest_ms: float, holds_repeats: bool) -> None:
+        self.lockstep = Lockstep(kind, key, quiet_ms, longest_ms, holds_repeats)
 
     def end_lockstep(self) -> None:
         self.lockstep = None
@@ -144,7 +149,7 @@ class Proxy:
         latency_ms = self.controls.write_ms if request.method in ("PUT", "POST") else self.controls.read_ms
         await asyncio.sleep(began + latency_ms / 1000 - time.monotonic())
         if self.controls.lockstep and self.controls.lockstep.matches(request):
-            await self.controls.lockstep.hold()
+            await self.controls.lockstep.hold(request)
         self.record(request, began, reply)
         return reply
 

@@ -69,7 +69,11 @@ pub(super) async fn run(StoreCommand::Copy { from, to, output }: StoreCommand) -
     }
     if damaged > 0 {
         remark!(
-            "the copy is not whole; run `featuregrid snapshot verify --store {from}`, and if that passes, delete the damaged objects of the copy and run this command again"
+            "the source or the copy is damaged, so nothing was deleted from the copy; run `featuregrid snapshot verify --store {from}`. If the source has lost an object, the copy may still have it. If the source passes, delete the damaged objects of the copy and run this command again"
+        );
+    } else if copied < objects {
+        remark!(
+            "history files, imports and fills that an earlier run has verified were not read again; to check them, run `featuregrid snapshot verify --store {to}`. To repair a damaged file, delete it from the copy and run this command again"
         );
     }
     Ok(super::exit_code(damaged == 0))

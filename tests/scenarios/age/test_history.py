@@ -126,13 +126,14 @@ def test_every_repeated_copy_reports_a_damaged_or_lost_file(servers, kafka):
         for _ in range(2):
             done = copy(history, check=False)
             assert done.returncode == 1 and key.removeprefix("cluster/") in done.stdout
+            assert "the source or the copy is damaged" in done.stderr
 
     old, new = history.files()[2], history.files()[-3]
     saved = {key: s3.read(key) for key in (old, new)}
     s3.write({new: saved[new][:-1]})
     assert_reported(new)
     s3.write(saved)
-    copy(history)
+    assert "were not read again" in copy(history).stderr
 
     s3.delete(old)
     assert_reported(old)

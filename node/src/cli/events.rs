@@ -55,7 +55,7 @@ pub(super) async fn run(arguments: EventsArguments) -> anyhow::Result<ExitCode> 
     let reply = client::activity(&address).await?.list_events(request).await.map_err(needing("this command"))?;
     let records = reply.into_inner().records;
     if records.is_empty() {
-        remark!("the log of `{source}` has no records");
+        remark!("the log of `{source}` has no records; none has arrived yet, or its retention has deleted them");
     }
     for record in &records {
         match output {

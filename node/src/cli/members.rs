@@ -144,7 +144,7 @@ async fn forget(ForgetArguments { nodes, address }: ForgetArguments) -> anyhow::
         if reply.map_err(super::errors::needing("`members forget`"))?.into_inner().kept_sink_positions {
             say!("{node} is forgotten, but its sink positions are still needed; repeat this later to delete them");
         } else {
-            say!("{node} is forgotten");
+            say!("{node} is forgotten; `featuregrid members` may list it as down for a few more minutes");
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -194,8 +194,8 @@ fn check(
 }
 
 /// The stored objects of imports that differ from their checksums, apart from those that are `checked`. Training sets
-/// from tokens read replaced imports while they exist. One that is gone is no damage, because the janitor deletes
-/// them.
+/// from tokens read replaced imports while they exist. A missing object is not reported as damaged, because the janitor
+/// deletes replaced imports.
 pub async fn damaged_imports(
     store: &dyn ObjectStore,
     checked: &BTreeSet<ObjectKey>,

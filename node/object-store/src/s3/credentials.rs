@@ -16,8 +16,8 @@ use super::failure::causes;
 
 /// The renewal interval for credentials without an expiry, as in the SDK.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(15 * 60);
-/// The shortest renewal interval. The task also checks the wall clock this often, because timers stand still while a
-/// machine is suspended.
+/// The shortest renewal interval. The renewal task also checks the wall clock at this interval, because the monotonic
+/// clock does not advance while the machine is suspended.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A web identity usually takes one to three seconds.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(20);

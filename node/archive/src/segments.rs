@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{LogError, PartitionBounds};
+use featuregrid_object_store::bulk::try_list_page;
 use featuregrid_object_store::object::ObjectStore;
-use featuregrid_object_store::read::{try_get, try_list};
+use featuregrid_object_store::read::try_get;
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use featuregrid_protocol::table_log::{SegmentHead, StagedLoad, TableSegment};
@@ -19,7 +20,8 @@ use parking_lot::{Condvar, Mutex, RwLock};
 
 /// Far below the age at which segments are deleted, so that a node never waits for a name that is gone.
 const LISTING_INTERVAL: Duration = Duration::from_secs(600);
-const FIRST_LISTING_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a caller waits for the next page of the first listing.
+const LISTING_STALL_TIMEOUT: Duration = Duration::from_secs(15);
 const RECENT_SEGMENTS: usize = 2;
 /// How many small segments a reader fetches beyond the one that it needs, and how many offsets they may cover together.
 const PREFETCHED_SEGMENTS_MAX: usize = 16;
@@ -140,8 +142,16 @@ impl TableLog {
     }
 
     async fn list(&self) -> Result<(), LogError> {
-        let listed = try_list(&*self.store, self.prefix()).await.ok_or_else(|| self.outage())?;
-        let names: Vec<Offset> = listed.iter().filter_map(|listed| Some(segment_start(&listed.key)?.1)).collect();
+        let prefix = self.prefix();
+        let mut names: Vec<Offset> = Vec::new();
+        let mut token = None;
+        loop {
+            let page = try_list_page(&*self.store, &prefix, token.as_deref()).await.ok_or_else(|| self.outage())?;
+            names.extend(page.objects.iter().filter_map(|listed| Some(segment_start(&listed.key)?.1)));
+            let Some(next) = page.next else { break };
+            token = Some(next);
+            self.listed.notify_all();
+        }
         if let Some(last) = names.last() {
             self.add(self.head(*last).await?.ok_or_else(|| self.outage())?);
             let mut known = self.known.lock();
@@ -185,7 +195,14 @@ impl TableLog {
     /// Like [`Self::known_bounds`], but blocks until the first listing.
     pub fn bounds(&self) -> Result<PartitionBounds, LogError> {
         let mut known = self.known.lock();
-        self.listed.wait_while_for(&mut known, |known| known.listed_at.is_none(), FIRST_LISTING_TIMEOUT);
+        let began = Instant::now();
+        while known.listed_at.is_none() {
+            let has_stalled = self.listed.wait_for(&mut known, LISTING_STALL_TIMEOUT).timed_out();
+            let keeps_failing = known.failure.is_some() && began.elapsed() >= LISTING_STALL_TIMEOUT;
+            if has_stalled || keeps_failing {
+                break;
+            }
+        }
         known.bounds().ok_or_else(|| {
             self.unavailable(known.failure.as_ref().map_or_else(|| "no answer".to_owned(), ToString::to_string))
         })

@@ -31,19 +31,21 @@ pub trait BulkRequests: Send + Sync {
     fn delete_batch<'a>(&'a self, keys: &'a [ObjectKey]) -> BoxFuture<'a, bool>;
 }
 
-/// Lists one page, with retries. A store without pages returns all objects at once.
+/// One attempt to list a page. A store without pages returns all objects at once.
+pub async fn try_list_page(store: &dyn ObjectStore, prefix: &ObjectPrefix, token: Option<&str>) -> Option<ListedPage> {
+    match store.bulk() {
+        Some(bulk) => bulk.list_page(prefix, token).await,
+        None => Some(ListedPage { objects: try_list(store, prefix.clone()).await?, next: None }),
+    }
+}
+
+/// Lists one page, with retries.
 pub async fn list_page(
     store: &dyn ObjectStore,
     prefix: &ObjectPrefix,
     token: Option<&str>,
 ) -> Result<ListedPage, StoreTimeoutError> {
-    let attempt = || async {
-        match store.bulk() {
-            Some(bulk) => bulk.list_page(prefix, token).await,
-            None => Some(ListedPage { objects: try_list(store, prefix.clone()).await?, next: None }),
-        }
-    };
-    answer(store, format!("the list of /{}", prefix.path()), attempt).await
+    answer(store, format!("the list of /{}", prefix.path()), || try_list_page(store, prefix, token)).await
 }
 
 /// Divides a folder into its subfolders and files without listing their content. Every object below `folder` belongs to

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_base::crash::{self, CrashPoint};
@@ -51,6 +52,10 @@ impl CrashingStore {
 
 impl ObjectStore for CrashingStore {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+        self.perform_within(request, Duration::ZERO)
+    }
+
+    fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         let key = match &request {
             StoreRequest::Put { key, body, .. } => {
                 if matches!(key, ObjectKey::Manifest(_)) && is_release(body) {
@@ -64,7 +69,7 @@ impl ObjectStore for CrashingStore {
         // after it.
         let is_late = crash::has_frozen() && !is_question(&request);
         let is_erasure = is_erasure(&request);
-        let answer = self.inner.perform(request);
+        let answer = self.inner.perform_within(request, timeout);
         Box::pin(async move {
             let reply = match key {
                 Some(ObjectKey::Part(..)) if crash::is_due(CrashPoint::InUpload) => crash_in_flight(answer).await,

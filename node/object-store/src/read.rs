@@ -16,6 +16,9 @@ use super::object::{ObjectStore, request_ids};
 
 /// Long enough for the store to restart.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The least time for one attempt of a call with retries. Many concurrent requests on a slow link or a busy machine
+/// would all miss the deadline that leases need, again and again.
+pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 
 pub(super) fn timed_out(store: &dyn ObjectStore, what: impl ToString, timeout: Duration) -> StoreTimeoutError {
     StoreTimeoutError { place: store.location(), what: what.to_string(), timeout }
@@ -27,7 +30,17 @@ pub async fn try_get(
     key: &ObjectKey,
     bytes: Option<Range<u64>>,
 ) -> Result<Option<StoredObject>, ClassifiedError> {
-    match store.perform(StoreRequest::Get { id: request_ids().next_id(), key: key.clone(), bytes }).await {
+    get_within(store, key, bytes, Duration::ZERO).await
+}
+
+async fn get_within(
+    store: &dyn ObjectStore,
+    key: &ObjectKey,
+    bytes: Option<Range<u64>>,
+    timeout: Duration,
+) -> Result<Option<StoredObject>, ClassifiedError> {
+    let request = StoreRequest::Get { id: request_ids().next_id(), key: key.clone(), bytes };
+    match store.perform_within(request, timeout).await {
         StoreReply::Get { outcome: GetOutcome::Found(object), .. } => Ok(Some(object)),
         StoreReply::Get { outcome: GetOutcome::Absent, .. } => Ok(None),
         _ => Err(ClassifiedError::unavailable(format!("{} does not answer", store.location()))),
@@ -36,7 +49,11 @@ pub async fn try_get(
 
 /// One attempt to list a prefix; `None` if the store is unavailable.
 pub async fn try_list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Option<Vec<ListedObject>> {
-    match store.perform(StoreRequest::List { id: request_ids().next_id(), prefix }).await {
+    list_within(store, prefix, Duration::ZERO).await
+}
+
+async fn list_within(store: &dyn ObjectStore, prefix: ObjectPrefix, timeout: Duration) -> Option<Vec<ListedObject>> {
+    match store.perform_within(StoreRequest::List { id: request_ids().next_id(), prefix }, timeout).await {
         StoreReply::List { outcome: ListOutcome::Objects(listed), .. } => Some(listed),
         _ => None,
     }
@@ -48,7 +65,7 @@ pub async fn get(
     key: &ObjectKey,
     bytes: Option<Range<u64>>,
 ) -> Result<Option<StoredObject>, StoreTimeoutError> {
-    answer(store, key, || async { try_get(store, key, bytes.clone()).await.ok() }).await
+    answer(store, key, || async { get_within(store, key, bytes.clone(), ATTEMPT_TIMEOUT).await.ok() }).await
 }
 
 /// Reads small objects, several at a time and with retries. Returns those that exist.
@@ -72,7 +89,8 @@ pub async fn get_all(
 
 /// Lists a prefix, with retries.
 pub async fn list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Result<Vec<ListedObject>, StoreTimeoutError> {
-    answer(store, format!("the list of /{}", prefix.path()), || try_list(store, prefix.clone())).await
+    answer(store, format!("the list of /{}", prefix.path()), || list_within(store, prefix.clone(), ATTEMPT_TIMEOUT))
+        .await
 }
 
 pub(super) async fn answer<T, A: Future<Output = Option<T>>>(

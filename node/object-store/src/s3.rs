@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use aws_sdk_s3::Client;
 use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
+use featuregrid_protocol::time::Span;
 use tokio::time::Instant;
 
 pub(super) use self::connect::connect;
@@ -62,7 +63,12 @@ impl S3Store {
     }
 
     /// Ends by `until`, unless a data object or a listing is still arriving.
-    async fn execute(&self, request: &StoreRequest, until: Instant) -> Result<StoreReply, S3Failure> {
+    async fn execute(
+        &self,
+        request: &StoreRequest,
+        until: Instant,
+        page_deadline: Span,
+    ) -> Result<StoreReply, S3Failure> {
         Ok(match request {
             StoreRequest::Put { id, key, body, condition } => {
                 let outcome = tokio::time::timeout_at(until, self.put(key, body, condition, until)).await?;
@@ -73,7 +79,7 @@ impl S3Store {
                 StoreReply::Get { id: *id, outcome }
             }
             StoreRequest::List { id, prefix } => {
-                StoreReply::List { id: *id, outcome: self.list(prefix, request.deadline()).await }
+                StoreReply::List { id: *id, outcome: self.list(prefix, page_deadline).await }
             }
             StoreRequest::Delete { id, key } => {
                 StoreReply::Delete { id: *id, outcome: retry::until(until, || self.delete(key)).await? }
@@ -84,9 +90,14 @@ impl S3Store {
 
 impl ObjectStore for S3Store {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
-        let until = Instant::now() + Duration::from_micros(request.deadline().0.unsigned_abs());
+        self.perform_within(request, Duration::ZERO)
+    }
+
+    fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
+        let timeout = timeout.max(Duration::from_micros(request.deadline().0.unsigned_abs()));
+        let until = Instant::now() + timeout;
         Box::pin(async move {
-            self.execute(&request, until).await.unwrap_or_else(|failure| {
+            self.execute(&request, until, Span(timeout.as_micros() as i64)).await.unwrap_or_else(|failure| {
                 self.failure_log.log(&self.location(), &failure, "the object store does not answer");
                 request.unanswered()
             })

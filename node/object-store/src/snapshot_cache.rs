@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
 
 use featuregrid_actors::ports::{
     GetOutcome, ObjectEtag, ObjectKey, PutOutcome, StoreReply, StoreRequest, StoredObject,
@@ -126,9 +127,13 @@ impl Drop for SnapshotCache {
 
 impl ObjectStore for SnapshotCache {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+        self.perform_within(request, Duration::ZERO)
+    }
+
+    fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         match &request {
             StoreRequest::Get { key, .. } | StoreRequest::Put { key, .. } if is_trial(key) => {
-                self.inner.perform(request)
+                self.inner.perform_within(request, timeout)
             }
             StoreRequest::Get { key: key @ ObjectKey::Part(..), bytes, .. } => {
                 let whole = bytes.is_none().then(|| key.clone());
@@ -136,7 +141,7 @@ impl ObjectStore for SnapshotCache {
                     if let Some(reply) = self.read(&request).await {
                         return reply;
                     }
-                    let reply = self.inner.perform(request).await;
+                    let reply = self.inner.perform_within(request, timeout).await;
                     if let (Some(key), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) = (whole, &reply) {
                         self.enqueue(key, Arc::clone(&object.bytes), false);
                     }
@@ -146,7 +151,7 @@ impl ObjectStore for SnapshotCache {
             StoreRequest::Put { key: key @ ObjectKey::Part(..), body, .. } => {
                 let key = key.clone();
                 let body = Arc::clone(body);
-                let answer = self.inner.perform(request);
+                let answer = self.inner.perform_within(request, timeout);
                 Box::pin(async move {
                     let reply = answer.await;
                     if let StoreReply::Put { outcome: PutOutcome::Done(_), .. } = reply {
@@ -157,9 +162,9 @@ impl ObjectStore for SnapshotCache {
             }
             StoreRequest::Delete { key: key @ ObjectKey::Part(..), .. } => {
                 self.file.forget(key);
-                self.inner.perform(request)
+                self.inner.perform_within(request, timeout)
             }
-            _ => self.inner.perform(request),
+            _ => self.inner.perform_within(request, timeout),
         }
     }
 

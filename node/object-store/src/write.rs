@@ -14,7 +14,7 @@ use featuregrid_base::clock;
 use featuregrid_base::error::StoreTimeoutError;
 
 use super::object::{ObjectStore, request_ids};
-use super::read::{answer, timed_out};
+use super::read::{ATTEMPT_TIMEOUT, answer, timed_out};
 
 /// How often a write that waits for its next attempt looks at the clock.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -42,7 +42,8 @@ pub async fn put(
         if let Some(verdict) = write.verdict() {
             return Ok(verdict.clone());
         } else if let Some(request) = write.poll(clock::monotonic(), &mut requests) {
-            let reply = store.perform(request).await;
+            let remaining = timeout.saturating_sub(began.elapsed());
+            let reply = store.perform_within(request, ATTEMPT_TIMEOUT.min(remaining / 2)).await;
             write.accept(clock::monotonic(), &reply);
         } else if began.elapsed() >= timeout {
             return Err(timed_out(store, key, timeout));

@@ -10,7 +10,7 @@ from slow_proxy.listing import object_entry
 from mock_http import serve
 from one_view import NOON, definitions, evaluate_files, pay, start_node
 from past_payments import iso
-from servers import WAIT, until
+from servers import WAIT, featuregrid, until
 from slow_s3 import UNANSWERED
 
 ORDERS = definitions(
@@ -73,6 +73,19 @@ def test_failing_renewal_is_named_and_the_node_recovers(servers):
     roles.is_denying = False
     pay(node)
     node.command("snapshot", "wait", *WAIT)
+
+
+def test_store_that_is_merely_slow_fails_no_start_and_no_command(servers):
+    s3 = servers.slow_s3(in_memory=True)
+    node = start_node(servers, definitions(), "--store", s3.url, ranges=1).ready()
+    pay(node)
+    node.stop()
+
+    # More than half of the deadline for a lease request, and then more than all of it.
+    s3.set_latency(read_ms=500)
+    node.start().ready().stop()
+    s3.set_latency(read_ms=1000)
+    featuregrid("snapshot", "verify", "--store", s3.url)
 
 
 def spend(node):

@@ -65,8 +65,7 @@ where
     let mut timeouts = 0;
     for tries in 0_u32.. {
         let began = Instant::now();
-        // Half of the remaining time is kept for further attempts.
-        let timeout = attempt_timeout(bytes, timeouts).min(deadline.saturating_duration_since(began) / 2);
+        let timeout = attempt_timeout(bytes, timeouts).min(share_of(deadline.saturating_duration_since(began)));
         let failure = match attempt(timeout).await {
             Err(failure) if failure.is_transient() => failure,
             settled => return settled,
@@ -81,6 +80,12 @@ where
         tokio::time::sleep(pause).await;
     }
     Err(S3Failure::transient("no answer"))
+}
+
+/// The part of the remaining time that one attempt may use. Half is kept for further attempts, unless little is left:
+/// attempts that get shorter and shorter would all fail on a store that is merely slow.
+fn share_of(remaining: Duration) -> Duration {
+    (remaining / 2).max(FIRST_TIMEOUT).min(remaining)
 }
 
 /// Exponential backoff with full jitter, so that callers that failed together do not retry together.
@@ -107,6 +112,12 @@ mod tests {
     fn timeout_follows_the_size_and_earlier_timeouts() {
         assert_eq!([0, 1, 2, 99].map(|timeouts| attempt_timeout(0, timeouts).as_secs()), [3, 6, 12, 96]);
         assert_eq!(attempt_timeout(16 << 20, 0).as_secs(), 67);
+    }
+
+    #[test]
+    fn short_deadline_is_not_divided() {
+        let shares = [900, 4000, 60_000].map(|millis| share_of(Duration::from_millis(millis)).as_millis());
+        assert_eq!(shares, [900, 3000, 30_000]);
     }
 
     #[tokio::test]

@@ -52,6 +52,8 @@ impl StoreRequests {
             let reply = match request {
                 // The store applies the deadline to each page.
                 StoreRequest::List { .. } => requests.store.perform(request).await,
+                // A large part may take any time while its bytes keep arriving.
+                StoreRequest::Get { key: ObjectKey::Part(..), .. } => requests.perform(request, me).await,
                 _ => tokio::time::timeout(deadline, requests.perform(request, me)).await.unwrap_or(nothing),
             };
             // Fails only if the task has stopped.

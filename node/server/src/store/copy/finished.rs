@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use featuregrid_actors::ports::{
     GetOutcome, ListOutcome, ObjectEtag, ObjectKey, StoreReply, StoreRequest, StoredObject,
@@ -28,6 +29,10 @@ impl FinishedCopy {
 
 impl ObjectStore for FinishedCopy {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+        self.perform_within(request, Duration::ZERO)
+    }
+
+    fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         Box::pin(async move {
             if matches!(&request, StoreRequest::Get { key, .. } if self.hidden.contains(key)) {
                 return StoreReply::Get { id: request.id(), outcome: GetOutcome::Absent };
@@ -38,7 +43,7 @@ impl ObjectStore for FinishedCopy {
                 let object = StoredObject { bytes: Arc::clone(coverage), etag: ObjectEtag(String::new()) };
                 return StoreReply::Get { id: request.id(), outcome: GetOutcome::Found(object) };
             }
-            let mut reply = self.store.perform(request).await;
+            let mut reply = self.store.perform_within(request, timeout).await;
             if let StoreReply::List { outcome: ListOutcome::Objects(listed), .. } = &mut reply {
                 listed.retain(|listed| !self.hidden.contains(&listed.key));
             }

@@ -24,7 +24,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_tables::sources::TableSources;
 use tokio::runtime::Handle;
 
-pub(crate) use self::members::{LiveMember, MemberReply, REPLY_TIMEOUT};
+pub(crate) use self::members::{LiveMember, MemberLevels, MemberReply, REPLY_TIMEOUT};
 use crate::cluster::ownership::{ActivationDeadline, AppliedDefinitions, ApplyError, OwnershipHandle, RequestedChange};
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::snapshots::offsets::durable;

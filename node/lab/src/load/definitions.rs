@@ -21,6 +21,8 @@ use featuregrid_protocol::wire::v1::{
 use featuregrid_protocol::{codec, definition};
 use featuregrid_server::client::NodeChannel;
 use featuregrid_server::tls::NodeDialer;
+use tonic::client::GrpcService;
+use tonic::codegen::{Body, Bytes, StdError};
 use tonic::transport::Endpoint;
 
 /// A node that takes longer is skipped.
@@ -38,13 +40,7 @@ pub struct ServedDefinitions {
 
 impl ServedDefinitions {
     pub async fn fetch(client: &mut AdminClient<NodeChannel>) -> anyhow::Result<Self> {
-        let mut versions = FetchedVersions::default();
-        let mut next_page = Some(0);
-        while let Some(first) = next_page {
-            let reply = client.get_definitions(GetDefinitionsRequest::page_from(first)).await;
-            next_page = versions.add(reply.map_err(ClassifiedError::from)?.into_inner())?;
-        }
-
+        let versions = FetchedVersions::fetch(client).await?;
         let plan = Plan::clone(&versions.history()?.latest().plan);
         let FetchedVersions { text, level, is_partial, .. } = versions;
         Ok(Self { plan, text, level, is_partial })
@@ -56,17 +52,10 @@ pub async fn fetch(dial: &NodeDialer, addresses: &[String]) -> anyhow::Result<Ac
     let mut why = String::new();
     for address in addresses {
         let mut client = admin_client(dial, address, REQUEST_TIMEOUT)?;
-        let mut versions = FetchedVersions::default();
-        let mut first = 0;
-        why = loop {
-            match client.get_definitions(GetDefinitionsRequest::page_from(first)).await {
-                Ok(reply) => match versions.add(reply.into_inner())? {
-                    Some(next_page) => first = next_page,
-                    None => return versions.history().cloned(),
-                },
-                Err(status) => break format!(": {address}: {}", status.message()),
-            }
-        };
+        match FetchedVersions::fetch(&mut client).await {
+            Ok(versions) => return versions.history().cloned(),
+            Err(error) => why = format!(": {address}: {error:#}"),
+        }
     }
     bail!("no node returns its definitions{why}")
 }
@@ -93,6 +82,22 @@ struct FetchedVersions {
 }
 
 impl FetchedVersions {
+    async fn fetch<T>(client: &mut AdminClient<T>) -> anyhow::Result<Self>
+    where
+        T: GrpcService<
+                tonic::body::Body,
+                ResponseBody: Body<Data = Bytes, Error: Into<StdError> + Send> + Send + 'static,
+            >,
+    {
+        let mut versions = Self::default();
+        let mut next_page = Some(0);
+        while let Some(first) = next_page {
+            let reply = client.get_definitions(GetDefinitionsRequest::page_from(first)).await;
+            next_page = versions.add(reply.map_err(ClassifiedError::from)?.into_inner())?;
+        }
+        Ok(versions)
+    }
+
     /// Returns where the next page begins, if there is one.
     fn add(&mut self, page: GetDefinitionsResponse) -> anyhow::Result<Option<u64>> {
         self.level = FormatLevel(page.format_level).max(FormatLevel::ONE);

@@ -171,13 +171,15 @@ pub(super) fn event_micros(ts: Timestamp) -> Option<i64> {
 
 /// The server-side deadline: the client's timeout minus a margin.
 pub(super) fn deadline<T>(request: &Request<T>) -> Instant {
-    let timeout = call_timeout(request.metadata().as_ref());
-    Instant::now() + timeout - deadline_margin(timeout)
+    deadline_after(call_timeout(request.metadata().as_ref()))
 }
 
 /// Like [`deadline`], but without an upper bound, for administrative work that grows with the cluster.
 pub(super) fn unbounded_deadline<T>(request: &Request<T>) -> Instant {
-    let timeout = grpc_timeout(request.metadata().as_ref()).unwrap_or(DEFAULT_DEADLINE);
+    deadline_after(grpc_timeout(request.metadata().as_ref()).unwrap_or(DEFAULT_DEADLINE))
+}
+
+fn deadline_after(timeout: Duration) -> Instant {
     Instant::now() + timeout - deadline_margin(timeout)
 }
 

@@ -3,21 +3,18 @@
 //! The members come from gossip, which may miss a node. So the coordinator compares the confirmations with the leases,
 //! and aborts if one is missing (PROTOCOLS B7).
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::control::LevelUpgrade;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_object_store::selftest;
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use crate::cluster::ownership::{ApplyError, RequestedChange};
-use crate::cluster::peers::{PeerCalls, SupportedLevel};
 use crate::node::Node;
-use crate::services::{MemberReply, REPLY_TIMEOUT};
+use crate::services::MemberLevels;
 
 /// Lets ingest continue between two attempts, each of which may pause it.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -37,7 +34,7 @@ pub(super) async fn upgrade(node: &Node, deadline: Instant) -> Result<v1::Upgrad
     }
     loop {
         // Also after the activation: an old node may have started while the decision was being written.
-        let MemberLevels { confirmed, too_old, unreachable } = MemberLevels::ask(node, deadline).await;
+        let MemberLevels { confirmed, too_old, unreachable } = node.member_levels(to, deadline).await;
         let level = node.plans.format_level();
         if !too_old.is_empty() {
             return Err(Status::failed_precondition(format!(
@@ -67,28 +64,5 @@ pub(super) async fn upgrade(node: &Node, deadline: Instant) -> Result<v1::Upgrad
             )));
         }
         tokio::time::sleep(RETRY_DELAY).await;
-    }
-}
-
-/// The live members, by whether they read the newest level.
-struct MemberLevels {
-    confirmed: BTreeSet<Incarnation>,
-    too_old: Vec<String>,
-    unreachable: Vec<String>,
-}
-
-impl MemberLevels {
-    async fn ask(node: &Node, deadline: Instant) -> Self {
-        let mut levels = Self { confirmed: BTreeSet::new(), too_old: Vec::new(), unreachable: Vec::new() };
-        let own = SupportedLevel { incarnation: node.me, newest: FormatLevel::NEWEST };
-        let deadline = deadline.min(Instant::now() + REPLY_TIMEOUT);
-        for MemberReply { name, reply } in node.ask_members(own, deadline, PeerCalls::level).await {
-            match reply {
-                Ok(level) if level.newest >= FormatLevel::NEWEST => levels.confirmed.extend([level.incarnation]),
-                Ok(_) => levels.too_old.push(name),
-                Err(error) => levels.unreachable.push(format!("{name} ({error})")),
-            }
-        }
-        levels
     }
 }

@@ -25,6 +25,14 @@ pub(crate) struct MemberReply<T> {
     pub(crate) reply: anyhow::Result<T>,
 }
 
+/// The live members, by whether they can read a format level.
+#[derive(Default)]
+pub(crate) struct MemberLevels {
+    pub(crate) confirmed: BTreeSet<Incarnation>,
+    pub(crate) too_old: Vec<String>,
+    pub(crate) unreachable: Vec<String>,
+}
+
 impl NodeServices {
     /// This node and the others that are up, sorted by name.
     pub(crate) fn live_members(&self) -> Vec<LiveMember> {
@@ -43,10 +51,21 @@ impl NodeServices {
         if self.plans.format_level() >= FormatLevel::FIVE || self.router.ranges() as usize <= MANIFESTS_IN_HOLD_MAX {
             return BTreeSet::new();
         }
+        self.member_levels(FormatLevel::FIVE, Instant::now() + REPLY_TIMEOUT).await.confirmed
+    }
+
+    pub(crate) async fn member_levels(&self, needed: FormatLevel, deadline: Instant) -> MemberLevels {
+        let mut levels = MemberLevels::default();
         let own = SupportedLevel { incarnation: self.me, newest: FormatLevel::NEWEST };
-        let replies = self.ask_members(own, Instant::now() + REPLY_TIMEOUT, PeerCalls::level).await;
-        let levels = replies.into_iter().filter_map(|member| member.reply.ok());
-        levels.filter(|level| level.newest >= FormatLevel::FIVE).map(|level| level.incarnation).collect()
+        let deadline = deadline.min(Instant::now() + REPLY_TIMEOUT);
+        for MemberReply { name, reply } in self.ask_members(own, deadline, PeerCalls::level).await {
+            match reply {
+                Ok(level) if level.newest >= needed => levels.confirmed.extend([level.incarnation]),
+                Ok(_) => levels.too_old.push(name),
+                Err(error) => levels.unreachable.push(format!("{name} ({error})")),
+            }
+        }
+        levels
     }
 
     /// The reply of each live member: `own` for this node, and for the others what `ask` gets by the deadline.

@@ -56,7 +56,7 @@ node:
   disk_budget: half
 
   # Retention of events in the local log of a node without Kafka, by their log timestamp. An event stays until snapshots, sinks
-  # and the event history have passed it. Table rows always stay.
+  # and the event history have passed it. A pushed row stays until it has been replaced or deleted for this long.
   # Range: 1s to 36500d, or forever. Default: forever. Flag: --log-keep.
   log_keep: forever
 

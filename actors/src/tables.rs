@@ -8,7 +8,7 @@
 //! For a source with `row_key`, `time_order` merges the partitions, and the `linker` finds what each record replaces.
 //! [`CurrentRows`] does that for files.
 //! `erasure` prepares the log for one. Afterwards `survey` and the `topic_decoder` leave out the records of its keys.
-//! The `topic_eraser` removes them from the embedded log.
+//! The `topic_eraser` removes them from the embedded log, and the `topic_compactor` removes replaced rows.
 
 mod check;
 mod compare;
@@ -24,6 +24,7 @@ mod survey;
 mod ties;
 mod time_order;
 mod topic;
+mod topic_compactor;
 mod topic_decoder;
 mod topic_eraser;
 mod trial;
@@ -45,6 +46,7 @@ pub use self::check::{CheckedSource, SourceCheck};
 pub use self::current_rows::{CurrentRows, TimedRows};
 pub use self::ports::{FileShape, LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
 pub use self::staging::TableStaging;
+pub use self::topic_compactor::TopicCompactor;
 pub use self::topic_eraser::{TopicEraser, TopicSurvey};
 pub use self::verdict::UNCLEAR_BACKSLASHES;
 

@@ -10,6 +10,7 @@ use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::row::{RESTORED_ROW, Row};
+use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
@@ -18,6 +19,7 @@ use super::ports::{LoadError, LoaderPorts};
 use super::spool::{RowEffect, SpooledRecord};
 use super::table_of;
 use crate::decode::{RawRecord, RecordDecoder, RecordHeaders, RecordOutcome, checksum};
+use crate::schemas::NeededSchema;
 
 pub(super) struct VersionDecoder {
     decoder: RecordDecoder,
@@ -78,7 +80,15 @@ impl VersionDecoder {
     }
 
     pub(super) fn load_schemas(&mut self, ports: &impl LoaderPorts, record: &TableRecord) -> Result<(), LoadError> {
-        self.decoder.load_schemas(&self.next(record), |needed| ports.schema(needed))
+        self.load_schemas_with(record, |needed| ports.schema(needed))
+    }
+
+    pub(super) fn load_schemas_with<E>(
+        &mut self,
+        record: &TableRecord,
+        get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
+    ) -> Result<(), E> {
+        self.decoder.load_schemas(&self.next(record), get)
     }
 
     /// See [`RecordDecoder::erasure_of`].

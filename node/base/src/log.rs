@@ -19,7 +19,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, RecordFingerprint};
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::table_log::TableRecord;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 
 pub use self::error::{LogError, RecordRefusal};
 
@@ -177,6 +177,13 @@ pub trait LocalLog {
     /// Deletes one batch of a partition's first records, as far as they precede both `needed_from` and `cutoff`.
     /// Returns their number.
     fn trim(&self, partition: PartitionId, needed_from: Offset, cutoff: Timestamp) -> Result<u64, LogError>;
+
+    /// Deletes obsolete rows, which are older than `retention`, except the last record of the partition. Returns their
+    /// number.
+    fn compact(&self, partition: PartitionId, offsets: &[Offset], retention: Span) -> Result<u64, LogError>;
+
+    /// The shortest retention of any compaction so far. A reader that was away for longer may have missed a deletion.
+    fn tombstone_retention(&self) -> Result<Option<Span>, LogError>;
 }
 
 /// Opens the log of a plan's sources.

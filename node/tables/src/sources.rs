@@ -15,7 +15,7 @@ use featuregrid_object_store::settings::S3Options;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{Plan, SourcePlan, ViewPlan};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 pub use self::files::FileSource;
 pub use self::topic::TopicSource;
@@ -30,6 +30,8 @@ pub struct TableSources {
     pub embedded: Arc<OpenLog>,
     /// By topic, the logs to which `push` appends.
     pub producers: Mutex<BTreeMap<String, Arc<dyn EventLog>>>,
+    /// Keeps the compaction of the embedded log out of a running read, which could see a row and miss its deletion.
+    pub reading: Arc<RwLock<()>>,
 }
 
 impl TableSources {

@@ -70,7 +70,7 @@ def test_leases_of_crashed_starts_are_deleted_and_a_gone_node_can_be_forgotten(s
     assert absent_nodes() == [gone.name]
     for name, refusal in [(staying.name, "may still be running"), ("node-9", "never had")]:
         assert refusal in staying.command("members", "forget", name, check=False).stderr
-    staying.command("members", "forget", gone.name)
+    assert "may list it as down" in staying.command("members", "forget", gone.name).stdout
     assert absent_nodes() == [] and len(store.keys("node/")) == 1
 
     gone.start()

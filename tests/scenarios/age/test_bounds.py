@@ -9,7 +9,7 @@ from kafka_topics import BAD, Topic, millis
 from mock_http import serve
 from one_view import definitions, pay, sink, start_node
 from past_payments import write_history
-from servers import WAIT, until
+from servers import WAIT, featuregrid, until
 
 TOTAL = {"spend": {"sum": "amount", "window": "lifetime"}}
 # The filter makes this feature need a backfill.
@@ -102,6 +102,7 @@ def test_log_is_trimmed_only_at_level_5_and_a_backfill_flags_the_gap(servers):
     assert trimmed(node) == 0
     node.command("upgrade")
     until("the log is trimmed", lambda: trimmed(node) == 1)
+    assert "its retention has deleted them" in node.command("events", "s").stderr
     node.stop()
     del node.flags[-len(TRIMMING) :]
     pay(node.start().ready())
@@ -109,6 +110,55 @@ def test_log_is_trimmed_only_at_level_5_and_a_backfill_flags_the_gap(servers):
     node.command("apply", more, *WAIT)
     [reply] = node.json("get", "v", "user=u1")
     assert reply["features"] == {"spend": 2, "payments": 1} and reply["flags"]["payments"] == ["partial_coverage"]
+
+
+def test_compacted_table_keeps_its_rows_and_an_old_copy_misses_no_deletion(servers):
+    def rows():
+        return [node.json("get", "t", f"user=u{key}")[0]["features"]["x"] for key in range(3)]
+
+    def push(version, keys):
+        for key in keys:
+            node.command("push", "t", json.dumps({"x": version}), "--key", f"u{key}")
+        node.command("tables", "sync", "t")
+
+    fields = {"user": {"from": "key"}, "x": {"path": "x", "type": "int"}}
+    table = {"entity": "user", "format": "json", "fields": fields, "kafka": {"topic": "t"}}
+    store, copy = (f"file://{servers.path(name)}" for name in ("store", "copy"))
+    text = json.dumps(json.loads(definitions()) | {"tables": {"t": table}})
+    node = start_node(servers, text, "--store", store, *TRIMMING).ready()
+    push(1, range(3))
+    node.command("snapshot", "wait", *WAIT)
+    featuregrid("store", "copy", store, copy)
+
+    push(2, [0, 1])
+    node.command("push", "t", "--delete", "--key", "u0")
+    # The last record of a partition stays, so each partition gets a later one.
+    push(3, [1, *range(3, 15)])
+    until("four versions and the tombstone are deleted", lambda: trimmed(node) == 5)
+    node.kill()
+    node.start().ready().command("tables", "sync", "t", "--compare")
+    assert rows() == [None, 3, 1]
+
+    node.stop()
+    del node.flags[-len(TRIMMING) :]
+    node.flags[node.flags.index(store)] = copy
+    node.start().ready().command("tables", "sync", "t")
+    assert rows() == [None, 3, 1]
+
+
+def test_topic_of_both_events_and_rows_keeps_its_records_with_a_warning(servers):
+    document = json.loads(definitions(TOTAL, event_timestamp="at"))
+    document["sources"]["rows"] = document["sources"]["s"] | {"row_key": ["user"]}
+    document["feature_views"]["current"] = document["feature_views"]["v"] | {"source": "rows"}
+    node = start_node(servers, json.dumps(document), *TRIMMING).ready()
+    for _ in range(3):
+        pay(node, "u1", 1, "--key", "u1")
+    node.command("snapshot", "wait", *WAIT)
+
+    warning = "it is read both as events and as rows"
+    passes = node.log().count(warning)
+    until("more passes have run", lambda: node.log().count(warning) >= passes + 3)
+    assert trimmed(node) == 0
 
 
 def test_usage_of_more_features_than_fit_is_stored(servers):

@@ -87,7 +87,7 @@ impl DatabaseFile {
     }
 
     /// Like [`Self::write`], for deletions. Waits for a running copy of the file, which follows only additions.
-    pub(crate) fn delete(&self, act: impl FnOnce(&Database) -> Result<(), redb::Error>) -> Result<(), redb::Error> {
+    pub(crate) fn delete<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
         let _replacing = self.replacing.lock();
         self.write(act)
     }

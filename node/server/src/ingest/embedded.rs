@@ -1,9 +1,10 @@
 //! An event log in a redb file, for the demo, tests and installations without Kafka.
 //!
 //! Table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes); table `p<N>` of the first
-//! source, `s<M>p<N>` of others, maps an offset to a record (see `layout`). Offsets of a partition are dense here;
-//! nothing relies on it. `rewrite` replaces records after an erasure, and `trim` deletes old ones.
+//! source, `s<M>p<N>` of others, maps an offset to a record (see `layout`). `rewrite` replaces records after an
+//! erasure, `trim` deletes old events, and `compaction` deletes replaced rows.
 
+mod compaction;
 mod layout;
 mod rewrite;
 mod trim;
@@ -328,7 +329,7 @@ impl EmbeddedConsumer {
                 return Ok(ReadEnd::Trimmed { earliest: offset + 1 });
             }
             if offset >= end {
-                break;
+                return Ok(ReadEnd::Next(end));
             }
             let (record, headers) =
                 layout::decode(offset, value.value()).ok_or_else(|| truncated(partition, offset))?;

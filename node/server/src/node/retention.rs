@@ -1,8 +1,11 @@
 //! Applies the retention settings of the data folder: `node.log_keep` and `node.dead_letters_keep`.
 
+mod tables;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind};
@@ -14,9 +17,13 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 
+use crate::ingest::dead_letters::DeadLetterStore;
 use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::services::NodeServices;
 use crate::sinks::NodeSinks;
+
+/// The search for unused replay marks may read a whole dead-letter topic.
+const MARKS_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// `None` keeps the data forever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,7 +37,9 @@ pub(super) struct RetentionTask {
     pub(super) retention: LocalRetention,
     pub(super) services: Arc<NodeServices>,
     pub(super) sinks: Arc<NodeSinks>,
-    pub(super) dead_letters: Arc<DeadLetterFile>,
+    /// The file or a topic.
+    pub(super) dead_letters: Arc<dyn DeadLetterStore>,
+    pub(super) dead_letter_file: Arc<DeadLetterFile>,
 }
 
 impl RetentionTask {
@@ -44,40 +53,91 @@ impl RetentionTask {
         let longest_pause = Duration::from_micros(shortest.0.unsigned_abs() / 10).min(Duration::from_secs(3600));
         // The first passes come sooner, so that a node that restarts often still deletes.
         let mut pause = Duration::from_secs(1);
+        let mut marks_due = Instant::now();
         loop {
             tokio::time::sleep(pause).await;
             pause = pause.max(longest_pause.min(pause * 4));
 
             if let Some(keep) = dead_letters
-                && let Err(error) = self.delete_dead_letters(clock::wall() - keep).await
+                && let Err(error) = self.delete_dead_letters(keep).await
             {
                 tracing::warn!(%error, "cannot delete old dead letters; retrying later");
             }
+            if dead_letters.is_some() && marks_due <= Instant::now() {
+                match self.delete_replay_marks().await {
+                    Ok(()) => marks_due = Instant::now() + MARKS_INTERVAL,
+                    Err(error) => tracing::warn!(%error, "cannot delete unused replay marks; retrying later"),
+                }
+            }
             if let Some(keep) = log
-                && let Err(error) = self.trim_log(clock::wall() - keep).await
+                && let Err(error) = self.clean_log(keep).await
             {
                 tracing::warn!(%error, "cannot delete old records of the local log; retrying later");
             }
         }
     }
 
-    async fn delete_dead_letters(&self, cutoff: Timestamp) -> anyhow::Result<()> {
-        let file = Arc::clone(&self.dead_letters);
-        Ok(background::run_cancellable(move |is_cancelled| file.delete_before(cutoff, is_cancelled)).await??)
+    async fn delete_dead_letters(&self, keep: Span) -> anyhow::Result<()> {
+        let file = Arc::clone(&self.dead_letter_file);
+        Ok(background::run_cancellable(move |is_cancelled| file.expire(clock::wall(), keep, is_cancelled)).await??)
     }
 
-    /// Deletes the records before `cutoff` that snapshots, sinks, derived sources and the event history have passed.
-    async fn trim_log(&self, cutoff: Timestamp) -> anyhow::Result<()> {
+    async fn delete_replay_marks(&self) -> anyhow::Result<()> {
+        let Self { services, dead_letters, dead_letter_file, .. } = self.clone();
+        let delete = move |is_cancelled: &AtomicBool| {
+            let mut earliest = BTreeMap::new();
+            for partition in services.log.partitions()? {
+                earliest.insert(partition, services.log.bounds(partition)?.earliest);
+            }
+            dead_letter_file.delete_unused_marks(earliest, &*dead_letters, is_cancelled)
+        };
+        Ok(background::run_cancellable(delete).await??)
+    }
+
+    async fn clean_log(&self, keep: Span) -> anyhow::Result<()> {
         let plan = self.services.plans.latest();
         if self.services.log.local().is_none() || plan.backfill().is_some() {
             return Ok(());
         }
         self.services.plans.format_level().require(FormatLevel::FIVE, "--log-keep")?;
+
+        // The tables by the source whose partitions have their records.
+        let mut readers: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
+        for table in plan.tables().filter(|table| plan.source_of(table).files().is_none()) {
+            let (_, holder) = self.services.table_sources.producer(&plan, table.source)?;
+            readers.entry(holder).or_default().push(table.source);
+        }
+        let has_only_events =
+            |source| plan.source(source).is_some_and(|it| !it.has_segments()) && !readers.contains_key(&source);
+        self.trim_events(&plan, has_only_events, clock::wall() - keep).await?;
+
+        for (holder, tables) in readers {
+            if let Some(reason) = reason_not_to_compact(&plan, holder, &tables) {
+                let topic = plan.source(holder).map(|source| source.topic.as_str());
+                tracing::warn!(topic, reason, "--log-keep deletes no records of this topic");
+                continue;
+            }
+            let services = Arc::clone(&self.services);
+            let plan = Arc::clone(&plan);
+            let compact =
+                move |is_cancelled: &AtomicBool| tables::compact(&services, &plan, holder, &tables, keep, is_cancelled);
+            background::run_cancellable(compact).await??;
+        }
+        Ok(())
+    }
+
+    /// Deletes the events before `cutoff` that snapshots, sinks, derived sources and the event history have passed.
+    async fn trim_events(
+        &self,
+        plan: &Plan,
+        has_only_events: impl Fn(SourceId) -> bool,
+        cutoff: Timestamp,
+    ) -> anyhow::Result<()> {
         let Some(mut durable) = self.services.durable() else { return Ok(()) };
         self.sinks.limit_to_delivered(&mut durable).await;
 
-        for partition in durable.0.keys().copied().filter(|partition| has_only_events(&plan, partition.source())) {
-            let mut needed_from = durable.get(partition).min(self.needed_by_history(&plan, partition).await?);
+        for partition in durable.0.keys().copied().filter(|partition| has_only_events(partition.source())) {
+            let mut needed_from = durable.get(partition).min(self.needed_by_history(plan, partition).await?);
             for derived in plan.loaded_derived().filter(|derived| plan.root_source(*derived) == partition.source()) {
                 needed_from = needed_from.min(durable.get(partition.in_source(derived)));
             }
@@ -112,8 +172,13 @@ impl RetentionTask {
     }
 }
 
-/// Whether no table reads the source's topic. A table is compared with its whole topic, so trimming would delete rows.
-fn has_only_events(plan: &Plan, source: SourceId) -> bool {
-    let Some(source) = plan.source(source) else { return false };
-    !source.has_segments() && !plan.sources.iter().any(|other| other.table.is_some() && other.topic == source.topic)
+fn reason_not_to_compact(plan: &Plan, holder: SourceId, tables: &[SourceId]) -> Option<&'static str> {
+    let mut tables = tables.iter().filter_map(|table| plan.source(*table)?.table.as_ref());
+    if !plan.is_table(holder) {
+        Some("it is read both as events and as rows")
+    } else if tables.any(|table| table.dated.is_some()) {
+        Some("a dated table needs every version of its rows")
+    } else {
+        None
+    }
 }

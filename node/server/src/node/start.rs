@@ -215,7 +215,8 @@ impl Node {
                 retention: settings.local_retention,
                 services: Arc::clone(&services),
                 sinks: Arc::clone(&sinks),
-                dead_letters: Arc::clone(&dead_letter_file),
+                dead_letters: Arc::clone(&dead_letters) as _,
+                dead_letter_file: Arc::clone(&dead_letter_file),
             };
             first_tasks.push(retention.start());
             first_tasks.extend(derived.start());
@@ -276,6 +277,7 @@ fn table_sources(settings: &NodeSettings) -> Arc<TableSources> {
         kafka: settings.kafka.clone(),
         embedded: Arc::clone(&settings.log),
         producers: Mutex::default(),
+        reading: Arc::default(),
     })
 }
 

@@ -9,6 +9,7 @@ use featuregrid_base::log::{EventLog, LogConsumer, LogError, LogEvent};
 use featuregrid_kafka::{KafkaCluster, TopicCleanup, topic_cleanup};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
+use parking_lot::RwLock;
 
 use super::{TableSources, waiting};
 
@@ -24,6 +25,7 @@ pub struct TopicSource {
     kafka: Option<KafkaCluster>,
     cleanup: Option<(Instant, TopicCleanup)>,
     consumer: Option<Box<dyn LogConsumer>>,
+    reading: Arc<RwLock<()>>,
 }
 
 fn failed(error: LogError) -> LoadError {
@@ -33,7 +35,8 @@ fn failed(error: LogError) -> LoadError {
 impl TopicSource {
     pub fn open(sources: &TableSources, plan: &Plan, table: SourceId) -> Result<Self, LoadError> {
         let (log, source) = sources.open_topic(plan, table).map_err(failed)?;
-        Ok(Self { log, source, kafka: sources.kafka.clone(), cleanup: None, consumer: None })
+        let reading = Arc::clone(&sources.reading);
+        Ok(Self { log, source, kafka: sources.kafka.clone(), cleanup: None, consumer: None, reading })
     }
 
     fn partitions(&self) -> Result<Vec<PartitionId>, LoadError> {
@@ -53,7 +56,13 @@ impl TopicSource {
         if let Some(cluster) = self.kafka.as_ref().filter(|_| self.cleanup.is_none()) {
             self.cleanup = Some((Instant::now(), topic_cleanup(cluster, self.log.name(first)).map_err(waiting)?));
         }
-        let cleanup = self.cleanup.map(|(_, cleanup)| cleanup).unwrap_or_default();
+        let cleanup = match self.log.local() {
+            // Its events may have been trimmed before a source with `row_key` came to share them.
+            Some(log) => {
+                TopicCleanup { tombstone_retention: log.tombstone_retention().map_err(failed)?, has_retention: true }
+            }
+            None => self.cleanup.map(|(_, cleanup)| cleanup).unwrap_or_default(),
+        };
         Ok(TopicState {
             id,
             ends: ends.0.into_iter().map(|(partition, end)| (partition.number(), end)).collect(),
@@ -83,6 +92,8 @@ impl TopicSource {
         if open.is_empty() {
             return Ok(());
         }
+        // Unlike `read`, this does not queue behind a compaction that waits for the long load of another table.
+        let _reading = self.reading.read_recursive();
         let place = |(number, next): (&u32, &u64)| Some((PartitionId::of(self.source, *number)?, *next));
         let from: Vec<_> = from.iter().filter_map(place).collect();
         let last = last.iter().filter_map(|(number, last)| Some((PartitionId::of(self.source, *number)?, *last)));

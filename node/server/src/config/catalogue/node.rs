@@ -151,7 +151,8 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
         kind: SettingKind::DurationOr("forever", Span::seconds(1), DURATION_MAX),
         default: Some("forever"),
         meaning: "Retention of events in the local log of a node without Kafka, by their log timestamp. An event \
-            stays until snapshots, sinks and the event history have passed it. Table rows always stay.",
+            stays until snapshots, sinks and the event history have passed it. A pushed row stays until it has been \
+            replaced or deleted for this long.",
         range: "1s to 36500d, or forever",
         flag: Some(SettingFlag {
             name: "--log-keep",

@@ -2,9 +2,10 @@
 //!
 //! The table `letters` has each [entry] under its partition and its last offset. The entries of a
 //! partition never overlap, and a record that is read again replaces its dead letter. `replayed` has positions.
-//! `rewrite` removes dead letters after an erasure, and `expiry` removes old ones.
+//! `rewrite` removes dead letters after an erasure, `expiry` removes old ones, and `marks` removes unused positions.
 
 mod expiry;
+mod marks;
 mod rewrite;
 
 use std::path::Path;
@@ -24,6 +25,7 @@ use crate::disk::database::{self, DatabaseFile};
 const CACHE_BYTES_MAX: usize = 16 << 20;
 const DEAD_LETTERS: TableDefinition<'_, (u32, u64), &[u8]> = TableDefinition::new("letters");
 const REPLAYED: TableDefinition<'_, (u32, u64), ()> = TableDefinition::new("replayed");
+const FIRST_SEEN: TableDefinition<'_, (u32, u64), i64> = TableDefinition::new("first_seen");
 
 pub struct DeadLetterFile {
     path: String,
@@ -44,6 +46,7 @@ impl DeadLetterFile {
             let transaction = database.begin_write()?;
             transaction.open_table(DEAD_LETTERS)?;
             transaction.open_table(REPLAYED)?;
+            transaction.open_table(FIRST_SEEN)?;
             Ok(transaction.commit()?)
         };
         let opened = DatabaseFile::open(path, memory::share(256, CACHE_BYTES_MAX));
@@ -188,6 +191,21 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+
+    pub(super) const PARTITION: PartitionId = PartitionId(1);
+
+    pub(super) fn undated(offset: Offset) -> DeadLetter {
+        DeadLetter {
+            partition: PARTITION,
+            offset,
+            reason: "late".into(),
+            timestamp: Timestamp::MAX,
+            key: None,
+            headers: Vec::new(),
+            payload: None,
+            explanation: None,
+        }
+    }
 
     #[test]
     fn overlapping_writes_of_both_levels_list_each_dead_letter_once_and_in_order() {

@@ -7,11 +7,12 @@ use featuregrid_actors::decode::{RawRecord, RecordHeaders};
 use featuregrid_base::log::{LocalLog, LogError, NewRecord, VisitRecord};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::table_log::TableRecord;
-use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::time::{Span, Timestamp};
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, TableError};
 
 use super::{
-    EmbeddedConsumer, EmbeddedLog, META, ReadEnd, VERSION_WITH_HEADERS, layout, table, table_name, trim, unavailable,
+    EmbeddedConsumer, EmbeddedLog, META, ReadEnd, VERSION_WITH_HEADERS, compaction, layout, table, table_name, trim,
+    unavailable,
 };
 use crate::disk::database;
 
@@ -61,6 +62,15 @@ impl LocalLog for EmbeddedLog {
         self.shared.earliest.lock().0.insert(partition, last + 1);
         file.delete(|database| trim::delete_through(database, partition, last)).map_err(|error| self.failed(&error))?;
         Ok(offsets.len() as u64)
+    }
+
+    fn compact(&self, partition: PartitionId, offsets: &[Offset], retention: Span) -> Result<u64, LogError> {
+        let deleted = self.shared.file.delete(|database| compaction::delete(database, partition, offsets, retention));
+        deleted.map_err(|error| self.failed(&error))
+    }
+
+    fn tombstone_retention(&self) -> Result<Option<Span>, LogError> {
+        self.shared.file.read(compaction::tombstone_retention).map_err(|error| self.failed(&error))
     }
 }
 

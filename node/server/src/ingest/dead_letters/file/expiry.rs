@@ -1,15 +1,19 @@
 //! Deletes old dead letters from the dead-letter file.
 //!
-//! Replay marks stay. A record that is read again becomes a dead letter again, and must not be replayed twice.
+//! A record is *undated* if its timestamp is missing or in the future. The age of its dead letter counts from the first
+//! pass that has seen it: each pass notes the last such offset of each partition in the table `first_seen`.
 
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::time::Timestamp;
-use redb::{Database, ReadableDatabase};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::time::{Span, Timestamp};
+use redb::{Database, ReadableDatabase, ReadableTable};
 
-use super::{DEAD_LETTERS, DeadLetterError, DeadLetterFile, damaged, decode, entry, file_error, insert};
+use super::{
+    DEAD_LETTERS, DeadLetter, DeadLetterError, DeadLetterFile, FIRST_SEEN, damaged, decode, entry, file_error, insert,
+};
 use crate::disk::database;
 
 /// The entries that one transaction examines. New dead letters wait while the expired ones are deleted.
@@ -21,28 +25,61 @@ type EntryKey = (u32, u64);
 struct ExaminedEntries {
     /// The entries that contain an expired dead letter.
     expired: Vec<EntryKey>,
+    /// The offsets after the last undated dead letters that stay.
+    undated_ends: OffsetVector,
     /// `None` at the end of the file.
     last: Option<EntryKey>,
 }
 
+struct ExpiryLimit {
+    now: Timestamp,
+    cutoff: Timestamp,
+    /// The dead letters before these offsets were seen before the cutoff.
+    undated_ends: OffsetVector,
+}
+
+impl ExpiryLimit {
+    fn read(database: &Database, now: Timestamp, keep: Span) -> Result<Self, redb::Error> {
+        let cutoff = now - keep;
+        let mut undated_ends = OffsetVector::default();
+        for noted in database.begin_read()?.open_table(FIRST_SEEN)?.iter()? {
+            let (key, seen) = noted?;
+            let (partition, end) = key.value();
+            if Timestamp(seen.value()) < cutoff {
+                undated_ends.0.insert(PartitionId(partition), end);
+            }
+        }
+        Ok(Self { now, cutoff, undated_ends })
+    }
+
+    fn has_expired(&self, dead_letter: &DeadLetter) -> bool {
+        dead_letter.timestamp < self.cutoff || dead_letter.offset < self.undated_ends.get(dead_letter.partition)
+    }
+}
+
 impl DeadLetterFile {
-    /// Deletes the dead letters whose log timestamp is before `cutoff`.
-    pub(crate) fn delete_before(&self, cutoff: Timestamp, is_cancelled: &AtomicBool) -> Result<(), DeadLetterError> {
+    /// Deletes the dead letters that are older than `keep`.
+    pub(crate) fn expire(&self, now: Timestamp, keep: Span, is_cancelled: &AtomicBool) -> Result<(), DeadLetterError> {
         let failed = |error| file_error(self.path.clone(), error);
+        let limit = self.file.read(|database| ExpiryLimit::read(database, now, keep)).map_err(failed)?;
+        let mut undated_ends = OffsetVector::default();
         let mut from = Bound::Unbounded;
         while !is_cancelled.load(Ordering::Relaxed) {
-            let ExaminedEntries { expired, last } =
-                self.file.read(|database| examine(database, from, cutoff)).map_err(failed)?;
-            if !expired.is_empty() {
-                self.file.delete(|database| self.delete_in(database, &expired, cutoff)).map_err(failed)?;
+            let examined = self.file.read(|database| examine(database, from, &limit)).map_err(failed)?;
+            if !examined.expired.is_empty() {
+                self.file.delete(|database| self.delete_in(database, &examined.expired, &limit)).map_err(failed)?;
             }
-            let Some(last) = last else { break };
+            undated_ends.raise(&examined.undated_ends);
+            let Some(last) = examined.last else {
+                let note = |database: &Database| note_first_seen(database, &undated_ends, now, limit.cutoff);
+                return self.file.delete(note).map_err(failed);
+            };
             from = Bound::Excluded(last);
         }
         Ok(())
     }
 
-    fn delete_in(&self, database: &Database, entries: &[EntryKey], cutoff: Timestamp) -> Result<(), redb::Error> {
+    fn delete_in(&self, database: &Database, entries: &[EntryKey], limit: &ExpiryLimit) -> Result<(), redb::Error> {
         let transaction = database.begin_write()?;
         let mut table = transaction.open_table(DEAD_LETTERS)?;
         for &(partition, last) in entries {
@@ -50,7 +87,7 @@ impl DeadLetterFile {
                 Some(stored) => entry::decode(PartitionId(partition), last, stored.value()).map_err(damaged)?,
                 None => continue,
             };
-            let retained: Vec<_> = letters.iter().filter(|dead_letter| dead_letter.timestamp >= cutoff).collect();
+            let retained: Vec<_> = letters.iter().filter(|dead_letter| !limit.has_expired(dead_letter)).collect();
             insert(&mut table, &retained, (self.level)())?;
         }
         drop(table);
@@ -58,14 +95,18 @@ impl DeadLetterFile {
     }
 }
 
-fn examine(database: &Database, from: Bound<EntryKey>, cutoff: Timestamp) -> Result<ExaminedEntries, redb::Error> {
+fn examine(database: &Database, from: Bound<EntryKey>, limit: &ExpiryLimit) -> Result<ExaminedEntries, redb::Error> {
     let table = database.begin_read()?.open_table(DEAD_LETTERS)?;
     let mut examined = ExaminedEntries::default();
     let mut bytes = 0;
     for stored in table.range::<EntryKey>((from, Bound::Unbounded))? {
         let (key, value) = stored?;
-        if decode(&key, value.value())?.iter().any(|dead_letter| dead_letter.timestamp < cutoff) {
+        let letters = decode(&key, value.value())?;
+        if letters.iter().any(|dead_letter| limit.has_expired(dead_letter)) {
             examined.expired.push(key.value());
+        }
+        if let Some(undated) = letters.iter().rfind(|it| it.timestamp > limit.now && !limit.has_expired(it)) {
+            examined.undated_ends.0.insert(undated.partition, undated.offset + 1);
         }
         bytes += value.value().len();
         if bytes >= BATCH_BYTES {
@@ -74,4 +115,56 @@ fn examine(database: &Database, from: Bound<EntryKey>, cutoff: Timestamp) -> Res
         }
     }
     Ok(examined)
+}
+
+/// Also removes the notes from before `cutoff`, whose dead letters are deleted.
+fn note_first_seen(
+    database: &Database,
+    ends: &OffsetVector,
+    now: Timestamp,
+    cutoff: Timestamp,
+) -> Result<(), redb::Error> {
+    let transaction = database.begin_write()?;
+    let mut table = transaction.open_table(FIRST_SEEN)?;
+    table.retain(|_, seen| Timestamp(seen) >= cutoff)?;
+    for (partition, end) in &ends.0 {
+        if table.get((partition.0, *end))?.is_none() {
+            table.insert((partition.0, *end), now.0)?;
+        }
+    }
+    drop(table);
+    database::commit(database, transaction)
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::format_level::FormatLevel;
+
+    use super::super::tests::undated;
+    use super::*;
+    use crate::ingest::dead_letters::DeadLetterStore;
+
+    #[test]
+    fn dead_letter_without_a_timestamp_ages_from_its_first_pass_even_across_an_erasure() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = DeadLetterFile::open(&folder.path().join("letters"), || FormatLevel::NEWEST).unwrap();
+        let left_at = |now| {
+            file.expire(Timestamp(now), Span(10), &AtomicBool::new(false)).unwrap();
+            let mut offsets = Vec::new();
+            let mut take = |dead_letter: DeadLetter| {
+                offsets.push(dead_letter.offset);
+                true
+            };
+            file.for_each(&mut take).unwrap();
+            offsets
+        };
+        file.write(&[1, 2].map(undated)).unwrap();
+        assert_eq!(left_at(100), [1, 2]);
+        file.write(&[undated(3)]).unwrap();
+        assert_eq!(left_at(105), [1, 2, 3]);
+
+        file.rewrite(|dead_letter| Ok(Some(dead_letter))).unwrap();
+        assert_eq!(left_at(111), [3]);
+        assert!(left_at(116).is_empty());
+    }
 }

@@ -5,9 +5,11 @@ use std::io;
 use std::ops::RangeInclusive;
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use redb::{Database, ReadableDatabase};
+use redb::{Database, ReadableDatabase, ReadableTable};
 
-use super::{DEAD_LETTERS, DeadLetter, DeadLetterError, DeadLetterFile, REPLAYED, decode, file_error, insert};
+use super::{
+    DEAD_LETTERS, DeadLetter, DeadLetterError, DeadLetterFile, FIRST_SEEN, REPLAYED, decode, file_error, insert,
+};
 use crate::disk::database;
 
 /// Of one table: the lowest offset of each partition that was written since the last pass of a copy.
@@ -63,6 +65,12 @@ impl DeadLetterFile {
                     bytes += size_of::<(u32, u64)>();
                 }
             }
+            let mut first_seen = writing.open_table(FIRST_SEEN)?;
+            for noted in reading.open_table(FIRST_SEEN)?.iter()? {
+                let (key, seen) = noted?;
+                first_seen.insert(key.value(), seen.value())?;
+            }
+            drop(first_seen);
             database::commit(new, writing).map(|()| bytes)
         };
         self.file.replace(pass).map_err(|error| file_error(self.path.clone(), error))

@@ -1,0 +1,117 @@
+//! Finds the records of a table's topic that the embedded log no longer needs, as Kafka's log compaction does.
+//!
+//! A record is obsolete if a later one in its partition has the same record key, and replaces the same row in every
+//! table of the topic. A deletion is obsolete if no other record of its row is left. So it outlasts the versions that
+//! it deletes by one compaction, and the obsolete records can be removed in any order.
+
+use std::collections::BTreeMap;
+use std::hash::Hash;
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::time::Timestamp;
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::spool::RowEffect;
+use super::trial::VersionDecoder;
+use crate::decode::RawRecord;
+use crate::schemas::NeededSchema;
+
+/// Stands for a key, so that the memory for a row does not depend on the length of its keys.
+type KeyDigest = u128;
+
+pub struct TopicCompactor {
+    tables: Vec<VersionDecoder>,
+    /// The loaders have read the records before these offsets.
+    loaded: OffsetVector,
+    cutoff: Timestamp,
+    /// The last old record for each combination of partition, record key and row keys.
+    newest: BTreeMap<KeyDigest, Offset>,
+    /// Whether a record key or a row key occurs in more than one record.
+    is_repeated: BTreeMap<KeyDigest, bool>,
+    deletions: Vec<OldDeletion>,
+    obsolete: BTreeMap<PartitionId, Vec<Offset>>,
+}
+
+struct OldDeletion {
+    partition: PartitionId,
+    offset: Offset,
+    keys: Vec<KeyDigest>,
+}
+
+impl TopicCompactor {
+    /// `tables` are all that read the topic, and must be undated. Records from `loaded` or `cutoff` on stay, and so do
+    /// the versions that they replace.
+    #[must_use]
+    pub fn new(plan: &Arc<Plan>, tables: &[SourceId], loaded: OffsetVector, cutoff: Timestamp) -> Self {
+        Self {
+            tables: tables.iter().map(|table| VersionDecoder::new(plan, *table, cutoff)).collect(),
+            loaded,
+            cutoff,
+            newest: BTreeMap::new(),
+            is_repeated: BTreeMap::new(),
+            deletions: Vec::new(),
+            obsolete: BTreeMap::new(),
+        }
+    }
+
+    /// Takes all records of the topic, in the order of each partition.
+    pub fn add<E>(
+        &mut self,
+        partition: PartitionId,
+        record: &RawRecord<'_>,
+        mut get_schema: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
+    ) -> Result<(), E> {
+        if record.is_erased() {
+            return Ok(());
+        }
+        let mut keys = Vec::from_iter(record.key.map(digest));
+        let mut effects = Vec::new();
+        for (number, table) in self.tables.iter_mut().enumerate() {
+            let content = record.without_loader_headers();
+            table.load_schemas_with(&content, &mut get_schema)?;
+            let row = table.decode(content, 0);
+            keys.push(digest((number, row.key)));
+            effects.push(row.effect);
+        }
+        for key in &keys {
+            self.is_repeated.entry(*key).and_modify(|is_repeated| *is_repeated = true).or_insert(false);
+        }
+
+        let is_old = record.offset < self.loaded.get(partition) && record.log_timestamp < self.cutoff;
+        // A rejected record leaves the last good row in force.
+        if !is_old || effects.contains(&RowEffect::Nothing) {
+            return Ok(());
+        }
+        if let Some(replaced) = self.newest.insert(digest((partition.0, &keys)), record.offset) {
+            self.obsolete.entry(partition).or_default().push(replaced);
+        } else if effects.iter().all(|effect| *effect == RowEffect::Delete) {
+            self.deletions.push(OldDeletion { partition, offset: record.offset, keys });
+        }
+        Ok(())
+    }
+
+    /// The offsets of the obsolete records, in ascending order.
+    #[must_use]
+    pub fn finish(mut self) -> BTreeMap<PartitionId, Vec<Offset>> {
+        for OldDeletion { partition, offset, keys } in self.deletions {
+            if !keys.iter().any(|key| self.is_repeated[key]) {
+                self.obsolete.entry(partition).or_default().push(offset);
+            }
+        }
+        self.obsolete.values_mut().for_each(|offsets| offsets.sort_unstable());
+        self.obsolete
+    }
+}
+
+fn digest(key: impl Hash) -> KeyDigest {
+    let mut hasher = Xxh3Default::new();
+    key.hash(&mut hasher);
+    hasher.digest128()
+}
+
+#[cfg(test)]
+mod tests;

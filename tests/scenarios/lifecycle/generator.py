@@ -32,7 +32,7 @@ from .actions import (
     WriteOrders,
 )
 from .actions.clients import ClientRead
-from .actions.janitor import AgeStore, AwaitJanitor
+from .actions.janitor import AgeStore, AwaitJanitor, ForgetNode, KeepLog
 
 # Hypothesis begins with the simplest sequence, and leaves a random part of the rules out of each of the others. A seed
 # stands for the most varied one among these.
@@ -153,6 +153,8 @@ class WithJanitor(WithErasures):
             aged.append(step)
             if number % 2:
                 aged.append(AgeStore(snapshot=number % 4 == 1))
+        middle = len(aged) // 2
+        aged[middle:middle] = [KeepLog(), ForgetNode()]
         return [*aged[:-2], AwaitJanitor(), *aged[-2:], CopyStore(), AwaitJanitor(snapshot=False)]
 
 

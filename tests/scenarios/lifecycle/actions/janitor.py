@@ -2,14 +2,17 @@
 
 import contextlib
 import os
+import shutil
 from collections import Counter
 
 from ..definitions import DAY
 from ..deployment import until
 from ..world import require, said
 from .action import Action, choice
+from .events import OnTime
 
 SWEPT = ("table", "derived", "import", "lookups")
+TRIMMED = "featuregrid_local_log_deleted_records_total"
 COMPLETED = 'featuregrid_janitor_sweeps_total{{kind="{}",outcome="completed"}}'
 
 
@@ -59,6 +62,41 @@ class AwaitJanitor(AgeStore):
         deleted = world.aged_objects - stored(deployment, SWEPT)
         world.aged_objects -= deleted
         world.counts += Counter(f"deleted object in {name.parts[0]}/" for name in deleted)
+
+
+class KeepLog(Action):
+    """A node without Kafka runs with the shortest `--log-keep`. This step lets it delete its events."""
+
+    def needs(self):
+        return [("serve", "--log-keep")]
+
+    def prepare(self, world):
+        world.deployment.settings["--log-keep"] = "1s"
+
+    def run(self, world):
+        deployment = world.deployment
+        if deployment.size == 1:
+            OnTime().run(world)
+            deployment.write_history()
+            world.counts["deleted log record"] += int(
+                until("the log is trimmed", lambda: deployment.nodes[0].metric(TRIMMED))
+            )
+
+
+class ForgetNode(Action):
+    """A node of a cluster is stopped and forgotten, and then returns with an empty data folder."""
+
+    def needs(self):
+        return [("members", "forget")]
+
+    def run(self, world):
+        deployment = world.deployment
+        if deployment.size > 1:
+            deployment.stop()
+            shutil.rmtree(deployment.nodes[-1].data)
+            name = f"node-{deployment.size - 1}"
+            until("the node is forgotten", lambda: deployment.command("members", "forget", name).returncode == 0)
+            deployment.start()
 
 
 def stored(deployment, folders):

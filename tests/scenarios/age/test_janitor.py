@@ -59,6 +59,26 @@ def test_an_hour_of_segments_is_deleted_in_batches_while_the_table_loads(servers
     featuregrid("snapshot", "verify", "--store", store.url)
 
 
+def test_backfill_and_events_begin_after_the_segments_that_were_just_deleted(servers):
+    store = AgedStore(servers.slow_s3(in_memory=True))
+    file = servers.write("a.yaml", DEFINITIONS.format(topic="payments", more="") + TABLE)
+    node = servers.node("--definitions", file, "--store", store.url, "--ranges", 2, "--garbage-age", "5s").ready()
+
+    def replace_all_segments(state):
+        for number in range(4):
+            node.command("push", "profiles", json.dumps({"state": state}), "--key", f"u{number}")
+            node.command("tables", "sync", "profiles")
+        write_history([node])
+        store.s3.backdate("cluster/table/", DAY_SECONDS)
+        until("only the last segment is left", lambda: len(store.keys("table/")) == 1)
+
+    replace_all_segments("new")
+    assert "u3" in node.command("events", "profiles").stdout
+    replace_all_segments("active")
+    node.command("apply", file, "--rebuild", "profiles", "--yes", *WAIT)
+    assert node.json("get", "profiles", "user_id=u0")[0]["features"] == {"state": "active"}
+
+
 def test_history_writer_and_janitor_take_many_derived_segments_at_a_time(servers, kafka):
     s3 = servers.slow_s3(in_memory=True, read_ms=0, write_ms=0)
     store, topic = AgedStore(s3), Topic(kafka, 2)

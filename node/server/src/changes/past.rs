@@ -19,7 +19,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
 
-use crate::ingest::log_start::first_timestamps;
+use crate::ingest::log_start::first_records;
 use crate::services::NodeServices;
 
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -141,12 +141,7 @@ impl<'c> PastEvents<'c> {
         let log = Arc::clone(&self.services.log);
         let progress = &self.services.progress;
         let own: Vec<PartitionId> = progress.partitions_of(id);
-        let request = move || {
-            let earliest = own.iter().map(|partition| Ok((*partition, log.bounds(*partition)?.earliest)));
-            let earliest = OffsetVector(earliest.collect::<Result<_, _>>()?);
-            Ok((first_timestamps(&*log, &earliest)?, earliest))
-        };
-        let (logged, earliest) = OutagePolicy::Fail.spawn_request(request).await?;
+        let (earliest, logged) = OutagePolicy::Fail.spawn_request(move || first_records(&*log, &own)).await?;
         let retained = |(partition, earliest)| {
             let by_log = logged.get(&partition).map_or(Timestamp::MIN, |logged| *logged + source.max_skew);
             let newest_deleted = by_log.min(self.max(partition));

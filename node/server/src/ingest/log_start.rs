@@ -36,11 +36,30 @@ pub fn newest_deleted(
     Ok(newest)
 }
 
-/// The log timestamp at each of the offsets that are above 0; the present where there is none.
-pub fn first_timestamps(
+/// The first retained offsets of these partitions, and the log timestamps at those that are above 0. Blocks.
+///
+/// Retention may delete a record before it is read. A segment log even learns of deletions only through such a read,
+/// or from its next listing.
+pub fn first_records(
     log: &dyn EventLog,
-    earliest: &OffsetVector,
-) -> Result<BTreeMap<PartitionId, Timestamp>, LogError> {
+    partitions: &[PartitionId],
+) -> Result<(OffsetVector, BTreeMap<PartitionId, Timestamp>), LogError> {
+    loop {
+        let earliest = partitions.iter().map(|partition| Ok((*partition, log.bounds(*partition)?.earliest)));
+        let earliest = OffsetVector(earliest.collect::<Result<_, LogError>>()?);
+        let error = match first_timestamps(log, &earliest) {
+            Ok(timestamps) => return Ok((earliest, timestamps)),
+            Err(error) => error,
+        };
+        match error.halted() {
+            Some(partition) if log.bounds(partition)?.earliest > earliest.get(partition) => {}
+            _ => return Err(error),
+        }
+    }
+}
+
+/// The log timestamp at each of the offsets that are above 0; the present where there is none.
+fn first_timestamps(log: &dyn EventLog, earliest: &OffsetVector) -> Result<BTreeMap<PartitionId, Timestamp>, LogError> {
     let mut open: Vec<(PartitionId, Offset)> = earliest.0.clone().into_iter().filter(|(_, first)| *first > 0).collect();
     let mut found = BTreeMap::new();
     if open.is_empty() {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_archive::PastError;
 use featuregrid_archive::reader::{HistoryPiece, ScanLength, open_import_from};
-use featuregrid_base::log::LogEvent;
 use featuregrid_base::log::outage::OutagePolicy;
+use featuregrid_base::log::{LogError, LogEvent};
 use featuregrid_files::event_files::SharedSchemas;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -148,7 +148,7 @@ fn read_log(
     mut take: impl FnMut(&PastRecord<'_>, &mut RecordDecoder) -> anyhow::Result<()>,
 ) -> Result<(), PastError> {
     let mut consumer = RetryingConsumer::new(Arc::clone(&services.log));
-    consumer.assign(tails.iter().map(|(partition, tail)| (*partition, tail.unread.start)).collect());
+    consumer.assign(next_offsets(&tails));
     while tails.values().any(|tail| !tail.unread.is_empty()) {
         if is_cancelled.load(Ordering::Relaxed) {
             return Err(PastError::Cancelled);
@@ -168,8 +168,21 @@ fn read_log(
             };
             unread.start = unread.start.max(next);
         });
-        polled.map_err(PastError::LogUnavailable)?;
+        match polled {
+            // The known start of the log was outdated, or retention has overtaken the reader.
+            Err(
+                LogError::Retention { partition, earliest, .. } | LogError::LostSegment { partition, earliest, .. },
+            ) if let Some(tail) = tails.get_mut(&partition).filter(|tail| tail.unread.start < earliest) => {
+                tail.unread.start = earliest;
+                consumer.assign(next_offsets(&tails));
+            }
+            polled => polled.map_err(PastError::LogUnavailable)?,
+        }
         taken.map_err(PastError::of)?;
     }
     Ok(())
+}
+
+fn next_offsets(tails: &BTreeMap<PartitionId, PartitionTail>) -> Vec<(PartitionId, Offset)> {
+    tails.iter().map(|(partition, tail)| (*partition, tail.unread.start)).collect()
 }

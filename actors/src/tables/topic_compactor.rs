@@ -1,8 +1,9 @@
 //! Finds the records of a table's topic that the embedded log no longer needs, as Kafka's log compaction does.
 //!
 //! A record is obsolete if a later one in its partition has the same record key, and replaces the same row in every
-//! table of the topic. A deletion is obsolete if no other record of its row is left. So it outlasts the versions that
-//! it deletes by one compaction, and the obsolete records can be removed in any order.
+//! table of the topic. A tombstone is obsolete if no other record of its row is left. So it outlasts the versions that
+//! it deletes by one compaction, and the obsolete records can be removed in any order. A record that meets `delete_if`
+//! is no tombstone, because other definitions may read it as a row.
 
 use std::collections::BTreeMap;
 use std::hash::Hash;
@@ -32,11 +33,11 @@ pub struct TopicCompactor {
     newest: BTreeMap<KeyDigest, Offset>,
     /// Whether a record key or a row key occurs in more than one record.
     is_repeated: BTreeMap<KeyDigest, bool>,
-    deletions: Vec<OldDeletion>,
+    tombstones: Vec<OldTombstone>,
     obsolete: BTreeMap<PartitionId, Vec<Offset>>,
 }
 
-struct OldDeletion {
+struct OldTombstone {
     partition: PartitionId,
     offset: Offset,
     keys: Vec<KeyDigest>,
@@ -53,7 +54,7 @@ impl TopicCompactor {
             cutoff,
             newest: BTreeMap::new(),
             is_repeated: BTreeMap::new(),
-            deletions: Vec::new(),
+            tombstones: Vec::new(),
             obsolete: BTreeMap::new(),
         }
     }
@@ -88,8 +89,8 @@ impl TopicCompactor {
         }
         if let Some(replaced) = self.newest.insert(digest((partition.0, &keys)), record.offset) {
             self.obsolete.entry(partition).or_default().push(replaced);
-        } else if effects.iter().all(|effect| *effect == RowEffect::Delete) {
-            self.deletions.push(OldDeletion { partition, offset: record.offset, keys });
+        } else if record.payload.is_none() {
+            self.tombstones.push(OldTombstone { partition, offset: record.offset, keys });
         }
         Ok(())
     }
@@ -97,7 +98,7 @@ impl TopicCompactor {
     /// The offsets of the obsolete records, in ascending order.
     #[must_use]
     pub fn finish(mut self) -> BTreeMap<PartitionId, Vec<Offset>> {
-        for OldDeletion { partition, offset, keys } in self.deletions {
+        for OldTombstone { partition, offset, keys } in self.tombstones {
             if !keys.iter().any(|key| self.is_repeated[key]) {
                 self.obsolete.entry(partition).or_default().push(offset);
             }

@@ -1,10 +1,12 @@
 //! Plans changes of definitions and imports (PROTOCOLS G). Planning changes nothing.
 //!
 //! `planner` turns a request into a control entry, with what `past` finds in the event history and the log. An `import`
-//! becomes such a request after `seam` has compared it with their `event_times`.
+//! becomes such a request after `seam` has compared it with their `event_times`. `local_topics` has the checks for a
+//! node without Kafka.
 
 mod event_times;
 mod import;
+mod local_topics;
 mod past;
 mod planner;
 mod seam;

@@ -63,12 +63,23 @@ impl TableSources {
         if let Some(files) = source.files() {
             return FileSource::open(self, files).map_err(ClassifiedError::refused)?.check(source);
         }
-        let Some(cluster) = &self.kafka else { return Ok(()) };
+        let Some(cluster) = &self.kafka else { return self.check_untrimmed(plan, table.source) };
         let state = TopicSource::open(self, plan, table.source).and_then(|mut topic| topic.state());
         state.map(drop).map_err(|error| match require_topic(cluster, &source.topic) {
             Err(missing) if missing.kind() == ErrorKind::Refused => ClassifiedError::refused(error),
             _ => ClassifiedError::unavailable(error),
         })
+    }
+
+    /// A source with `row_key` shares the records of an event source, whose oldest ones `--log-keep` may have deleted.
+    fn check_untrimmed(&self, plan: &Plan, table: SourceId) -> Result<(), ClassifiedError> {
+        let earliest = TopicSource::open(self, plan, table).and_then(|mut topic| topic.earliest_offsets());
+        if earliest.map_err(ClassifiedError::unavailable)?.values().all(|offset| *offset == 0) {
+            return Ok(());
+        }
+        Err(ClassifiedError::refused(
+            "--log-keep has deleted records of its topic, so rows would be missing; give it a new topic name, and push its rows to it",
+        ))
     }
 }
 

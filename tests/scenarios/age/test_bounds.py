@@ -7,7 +7,7 @@ import pytest
 
 from kafka_topics import BAD, Topic, millis
 from mock_http import serve
-from one_view import definitions, pay, sink, start_node
+from one_view import AMOUNT, definitions, pay, sink, start_node
 from past_payments import write_history
 from servers import WAIT, featuregrid, until
 
@@ -146,11 +146,51 @@ def test_compacted_table_keeps_its_rows_and_an_old_copy_misses_no_deletion(serve
     assert rows() == [None, 3, 1]
 
 
-def test_topic_of_both_events_and_rows_keeps_its_records_with_a_warning(servers):
+def test_compacted_topic_is_read_with_another_key_only_on_request(servers):
+    def with_tables(**keys):
+        table = {"entity": "user", "format": "json", "kafka": {"topic": "t"}}
+        tables = {name: table | {"fields": {"user": path} | AMOUNT} for name, path in keys.items()}
+        return json.dumps(json.loads(definitions()) | {"tables": tables})
+
+    node = start_node(servers, with_tables(by_buyer="buyer"), *TRIMMING).ready()
+    for seller in range(5):
+        node.command("push", "by_buyer", json.dumps({"buyer": "u1", "seller": seller, "amount": 1}))
+    until("the topic is compacted", lambda: trimmed(node))
+    node.command("apply", servers.write("same.yaml", with_tables(by_buyer="buyer", copy="buyer")), *WAIT)
+
+    for key in ({"path": "buyer", "type": "int"}, "seller"):
+        other = servers.write("other.yaml", with_tables(by_buyer="buyer", copy="buyer", other=key))
+        assert "table `other` may lack rows" in node.command("apply", other, check=False).stderr
+    node.command("apply", other, "--allow-gap", *WAIT)
+
+
+def events_and_rows():
     document = json.loads(definitions(TOTAL, event_timestamp="at"))
     document["sources"]["rows"] = document["sources"]["s"] | {"row_key": ["user"]}
     document["feature_views"]["current"] = document["feature_views"]["v"] | {"source": "rows"}
-    node = start_node(servers, json.dumps(document), *TRIMMING).ready()
+    return document
+
+
+def test_source_that_would_lack_records_of_its_topic_is_refused_or_named(servers):
+    node = start_node(servers, definitions(TOTAL, event_timestamp="at"), *TRIMMING).ready()
+    pay(node)
+    until("the log is trimmed", lambda: trimmed(node) == 1)
+    document = events_and_rows()
+
+    def apply():
+        return node.command("apply", servers.write("more.yaml", json.dumps(document)), *WAIT, input="", check=False)
+
+    assert "--log-keep has deleted records of its topic" in apply().stderr
+    document["sources"]["rows"]["kafka"] = {"topic": "rows"}
+    assert apply().returncode == 0
+
+    document["sources"]["later"] = document["sources"]["s"] | {"kafka": {"topic": "rows"}}
+    document["feature_views"]["all"] = document["feature_views"]["v"] | {"source": "later"}
+    assert "`later` does not get the records that were pushed to `rows`" in apply().stderr
+
+
+def test_topic_of_both_events_and_rows_keeps_its_records_with_a_warning(servers):
+    node = start_node(servers, json.dumps(events_and_rows()), *TRIMMING).ready()
     for _ in range(3):
         pay(node, "u1", 1, "--key", "u1")
     node.command("snapshot", "wait", *WAIT)

@@ -13,7 +13,7 @@ entities: { e: { join_keys: [k] } }
 sources:
   rows: { kafka: { topic: t }, format: json, row_key: [id], fields: { id: { from: key }, k: k }, event_timestamp: at }
 tables:
-  latest: { entity: e, kafka: { topic: t }, format: json, fields: { k: k, at: at } }
+  latest: { entity: e, kafka: { topic: t }, format: json, fields: { k: { path: k, type: text }, at: { path: at, type: text } }, delete_if: k == 'gone' }
 feature_views:
   of_rows: { entity: e, source: rows, features: { n: { count: true, window: lifetime } } }
 ";
@@ -67,7 +67,12 @@ fn rejected_record_replaces_nothing() {
 }
 
 #[test]
-fn deletion_outlasts_all_other_records_of_its_key() {
+fn record_that_meets_delete_if_stays() {
+    assert!(obsolete(&["latest"], &[row("1", "gone")], ALL, ALL).is_empty());
+}
+
+#[test]
+fn tombstone_outlasts_all_other_records_of_its_key() {
     let records = [row("1", "a"), tombstone("1"), tombstone("2"), broken("3"), tombstone("3")];
     assert_eq!(obsolete(&["rows"], &records, ALL, ALL), [0, 2]);
 }

@@ -26,6 +26,7 @@ use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::time::Timestamp;
 
 use super::ChangePlanner;
+use super::local_topics::{check_compacted, unshared_topics};
 use super::past::PastEvents;
 use crate::ingest::log_start::{newest_deleted, partitions_of};
 use crate::services::NodeServices;
@@ -186,6 +187,12 @@ impl ChangePlanner {
 
         check_refill(&target, &change.fill)?;
         self.check_table_sources(&served, &target).await?;
+        if let Some(log) = self.services.log.local()
+            && !change.allow_gap
+            && log.tombstone_retention()?.is_some()
+        {
+            check_compacted(&self.services.plans.history(), &target)?;
+        }
         self.check_added_schemas(&served, &target).await?;
         draft.stage_tables(&target);
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
@@ -323,6 +330,8 @@ impl BackfillDraft<'_> {
             let topics: Vec<String> = new.map(|source| source.topic.clone()).collect();
             let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
             required.await.map_err(ClassifiedError::internal)??;
+        } else {
+            self.losses.extend(unshared_topics(self.served, &target.sources[known..]));
         }
         let open_log = Arc::clone(&self.services.open_log);
         let plan = target.clone();

@@ -112,9 +112,12 @@ impl RetentionTask {
         self.trim_events(&plan, has_only_events, clock::wall() - keep).await?;
 
         for (holder, tables) in readers {
-            if let Some(reason) = reason_not_to_compact(&plan, holder, &tables) {
+            if !plan.is_table(holder) {
                 let topic = plan.source(holder).map(|source| source.topic.as_str());
-                tracing::warn!(topic, reason, "--log-keep deletes no records of this topic");
+                tracing::warn!(
+                    topic,
+                    "--log-keep deletes nothing from a topic while it is read both as events and as rows"
+                );
                 continue;
             }
             let services = Arc::clone(&self.services);
@@ -169,16 +172,5 @@ impl RetentionTask {
         let key = ObjectKey::Bookmark(partition);
         let bookmark: Option<HistoryBookmark> = get_stored(&*self.services.objects, &key).await?;
         Ok(bookmark.map_or(0, |bookmark| bookmark.link.next))
-    }
-}
-
-fn reason_not_to_compact(plan: &Plan, holder: SourceId, tables: &[SourceId]) -> Option<&'static str> {
-    let mut tables = tables.iter().filter_map(|table| plan.source(*table)?.table.as_ref());
-    if !plan.is_table(holder) {
-        Some("it is read both as events and as rows")
-    } else if tables.any(|table| table.dated.is_some()) {
-        Some("a dated table needs every version of its rows")
-    } else {
-        None
     }
 }

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
@@ -119,7 +120,7 @@ def check_explain(world, turn):
 
 
 def check_explain_reply(world, turn):
-    """An earlier reply is explained with its own value. Only a flag or an erasure excuses an incomplete check."""
+    """An earlier reply is explained with its own value. A flag, an erasure or an expired import excuses a gap."""
     for reply, name in some(world.replies[: -len(USERS)], turn):
         views = {
             view: {
@@ -138,7 +139,10 @@ def check_explain_reply(world, turn):
             f"explain {name} user={reply.user} --reply, of {iso(reply.time)} with {reply.values[name]}, "
             f"shows {found.value.value}: {found.check.verdict}; {found.check.reason}"
         )
-        is_excused = (reply.flags[name] or reply.has_erased(name, world.model)) and found.check.verdict == "incomplete"
+        was_replaced = reply.intervals != world.model.intervals[: len(reply.intervals)]
+        has_expired = was_replaced and world.aged_objects and re.search(r"import/\S+ is gone", found.check.reason)
+        has_reason = reply.flags[name] or reply.has_erased(name, world.model) or has_expired
+        is_excused = has_reason and found.check.verdict == "incomplete"
         is_admitted = is_excused and f"the reply has the value {served['value']}" in found.check.reason
         require(found.value.value == served["value"] or is_admitted, "explain --reply: other value", details)
         require(found.check.verdict == "equal" or is_excused, "explain --reply: not equal", details)

@@ -154,7 +154,8 @@ class WithJanitor(WithErasures):
             if number % 2:
                 aged.append(AgeStore(snapshot=number % 4 == 1))
         middle = len(aged) // 2
-        aged[middle:middle] = [KeepLog(), ForgetNode()]
+        # Orders share their topic with events. Once it is trimmed, `apply` refuses to add them again.
+        aged[middle:middle] = [ForgetNode()] if AddOrders() in steps else [KeepLog(), ForgetNode()]
         return [*aged[:-2], AwaitJanitor(), *aged[-2:], CopyStore(), AwaitJanitor(snapshot=False)]
 
 

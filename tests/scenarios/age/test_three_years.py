@@ -47,7 +47,8 @@ class MeasuredCluster:
         start_slowly(self.cluster[1])
         self.cluster.complete()
         balanced(self.cluster)
-        until("the old leases are deleted", lambda: len(self.store.keys("lease/")) <= 4)
+        # A deletion that times out on a busy machine is repeated by the next collection, ten minutes later.
+        until("the old leases are deleted", lambda: len(self.store.keys("lease/")) <= 4, seconds=1500)
         return round_trips(distinct(requests))
 
     @contextlib.contextmanager

@@ -33,8 +33,9 @@ pub(super) fn check_compacted(history: &ActivationHistory, target: &Plan) -> Res
         let may_have_lost_rows = |plan: &Plan| {
             let shares_records =
                 |other: &&ViewPlan| other.source == table.source || plan.source_of(other).topic == source.topic;
-            let kept = Vec::from_iter(plan.tables().filter(shares_records).map(|other| RowIdentity::of(plan, other)));
-            !kept.is_empty() && !kept.contains(&needed)
+            let protected =
+                Vec::from_iter(plan.tables().filter(shares_records).map(|other| RowIdentity::of(plan, other)));
+            !protected.is_empty() && !protected.contains(&needed)
         };
         if history.iter().any(|activation| may_have_lost_rows(&activation.plan)) {
             return Err(ClassifiedError::refused(format!(

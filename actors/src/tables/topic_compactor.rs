@@ -3,7 +3,7 @@
 //! A record is obsolete if a later one in its partition has the same record key, and replaces the same row in every
 //! table of the topic. A tombstone is obsolete if no other record of its row is left. So it outlasts the versions that
 //! it deletes by one compaction, and the obsolete records can be removed in any order. A record that meets `delete_if`
-//! is no tombstone, because other definitions may read it as a row.
+//! is not a tombstone, because other definitions may read it as a row.
 
 use std::collections::BTreeMap;
 use std::hash::Hash;

@@ -51,10 +51,6 @@ impl CrashingStore {
 }
 
 impl ObjectStore for CrashingStore {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
-        self.perform_within(request, Duration::ZERO)
-    }
-
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         let key = match &request {
             StoreRequest::Put { key, body, .. } => {

@@ -75,7 +75,7 @@ impl LocalStore {
 }
 
 impl ObjectStore for LocalStore {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+    fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         if let StoreRequest::List { id, prefix } = &request {
             let id = *id;
             let listing = self.list(prefix.clone(), request.deadline());
@@ -97,7 +97,7 @@ impl ObjectStore for LocalStore {
                 };
                 tokio::task::spawn_blocking(move || folder.perform(request)).await
             };
-            let deadline = Duration::from_micros(deadline.0.unsigned_abs());
+            let deadline = timeout.max(Duration::from_micros(deadline.0.unsigned_abs()));
             match tokio::time::timeout(deadline, done).await {
                 Ok(Ok(reply)) => reply,
                 // The thread ended by a panic, or the disk hangs: the write may still land.

@@ -265,10 +265,6 @@ impl BulkRequests for MeteredStore {
 }
 
 impl ObjectStore for MeteredStore {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
-        self.perform_within(request, Duration::ZERO)
-    }
-
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         if let StoreRequest::Put { body, .. } = &request {
             self.meter.bytes_written.fetch_add(body.len() as u64, Ordering::Relaxed);

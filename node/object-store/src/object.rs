@@ -18,12 +18,12 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 pub trait ObjectStore: Send + Sync + Debug {
     /// Performs one request. Must be called within a tokio runtime. Dropping the future does not cancel a write.
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply>;
+    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+        self.perform_within(request, Duration::ZERO)
+    }
 
     /// Like [`Self::perform`], for a caller that no lease depends on. A store with timeouts waits at least this long.
-    fn perform_within(&self, request: StoreRequest, _timeout: Duration) -> BoxFuture<'_, StoreReply> {
-        self.perform(request)
-    }
+    fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply>;
 
     /// `None` if the store has nothing faster than [`Self::perform`] for large numbers of objects.
     fn bulk(&self) -> Option<&dyn BulkRequests> {

@@ -62,13 +62,9 @@ impl S3Store {
         format!("{}{key}", self.prefix)
     }
 
-    /// Ends by `until`, unless a data object or a listing is still arriving.
-    async fn execute(
-        &self,
-        request: &StoreRequest,
-        until: Instant,
-        page_deadline: Span,
-    ) -> Result<StoreReply, S3Failure> {
+    /// Ends within `timeout`, unless a data object or a listing is still arriving.
+    async fn execute(&self, request: &StoreRequest, timeout: Duration) -> Result<StoreReply, S3Failure> {
+        let until = Instant::now() + timeout;
         Ok(match request {
             StoreRequest::Put { id, key, body, condition } => {
                 let outcome = tokio::time::timeout_at(until, self.put(key, body, condition, until)).await?;
@@ -79,6 +75,7 @@ impl S3Store {
                 StoreReply::Get { id: *id, outcome }
             }
             StoreRequest::List { id, prefix } => {
+                let page_deadline = Span(timeout.as_micros() as i64);
                 StoreReply::List { id: *id, outcome: self.list(prefix, page_deadline).await }
             }
             StoreRequest::Delete { id, key } => {
@@ -89,15 +86,10 @@ impl S3Store {
 }
 
 impl ObjectStore for S3Store {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
-        self.perform_within(request, Duration::ZERO)
-    }
-
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         let timeout = timeout.max(Duration::from_micros(request.deadline().0.unsigned_abs()));
-        let until = Instant::now() + timeout;
         Box::pin(async move {
-            self.execute(&request, until, Span(timeout.as_micros() as i64)).await.unwrap_or_else(|failure| {
+            self.execute(&request, timeout).await.unwrap_or_else(|failure| {
                 self.failure_log.log(&self.location(), &failure, "the object store does not answer");
                 request.unanswered()
             })

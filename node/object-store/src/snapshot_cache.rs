@@ -126,10 +126,6 @@ impl Drop for SnapshotCache {
 }
 
 impl ObjectStore for SnapshotCache {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
-        self.perform_within(request, Duration::ZERO)
-    }
-
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         match &request {
             StoreRequest::Get { key, .. } | StoreRequest::Put { key, .. } if is_trial(key) => {

@@ -78,6 +78,7 @@ async fn read<T: StoredRecord>(
 mod tests {
     use std::sync::atomic::AtomicUsize;
     use std::sync::atomic::Ordering::Relaxed;
+    use std::time::Duration;
 
     use featuregrid_actors::ports::{StoreReply, StoreRequest};
     use featuregrid_object_store::memory::MemoryStore;
@@ -96,7 +97,7 @@ mod tests {
     }
 
     impl ObjectStore for ChangingStore {
-        fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+        fn perform_within(&self, request: StoreRequest, _timeout: Duration) -> BoxFuture<'_, StoreReply> {
             self.versions[self.requests.fetch_add(1, Relaxed).min(1)].perform(request)
         }
 

@@ -150,7 +150,7 @@ struct Faulty<T> {
 
 impl Faulty<Arc<dyn ObjectStore>> {
     /// `None` if there is no reply.
-    async fn perform_or_fail(&self, request: StoreRequest) -> Option<StoreReply> {
+    async fn perform_or_fail(&self, request: StoreRequest, timeout: Duration) -> Option<StoreReply> {
         if self.faults.strikes(&[ChaosFault::StoreCut, ChaosFault::StoreOutage]) {
             tokio::time::sleep(HANG).await;
             return None;
@@ -164,23 +164,29 @@ impl Faulty<Arc<dyn ObjectStore>> {
         if fails(STORE_ERRORS.slow) {
             tokio::time::sleep(Duration::from_millis(entropy::number() % u64::from(STORE_ERRORS.delay_ms))).await;
         }
-        let StoreRequest::Put { id, .. } = request else { return Some(self.inner.perform(request).await) };
+        let StoreRequest::Put { id, .. } = request else {
+            return Some(self.inner.perform_within(request, timeout).await);
+        };
         if fails(STORE_ERRORS.conflict) {
             return Some(StoreReply::Put { id, outcome: PutOutcome::Retry });
         }
         if fails(STORE_ERRORS.unknown_lost) {
             return None;
         }
-        Some(self.inner.perform(request).await).filter(|_| !fails(STORE_ERRORS.unknown_applied))
+        Some(self.inner.perform_within(request, timeout).await).filter(|_| !fails(STORE_ERRORS.unknown_applied))
     }
 }
 
 impl ObjectStore for Faulty<Arc<dyn ObjectStore>> {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+    fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         let unanswered = request.unanswered();
-        let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
+        let deadline = timeout.max(Duration::from_micros(request.deadline().0.unsigned_abs()));
         Box::pin(async move {
-            tokio::time::timeout(deadline, self.perform_or_fail(request)).await.ok().flatten().unwrap_or(unanswered)
+            tokio::time::timeout(deadline, self.perform_or_fail(request, timeout))
+                .await
+                .ok()
+                .flatten()
+                .unwrap_or(unanswered)
         })
     }
 

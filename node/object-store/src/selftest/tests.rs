@@ -1,6 +1,7 @@
 //! Tests that a correct store passes and is left empty, and that violations are described.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use featuregrid_actors::ports::objects::InMemoryObjects;
 use featuregrid_actors::ports::{GetOutcome, MonotonicTime, ObjectPrefix, PutOutcome, StoreReply, StoreRequest};
@@ -25,7 +26,7 @@ enum Flaw {
 struct FaultyStore(Mutex<InMemoryObjects>, Flaw);
 
 impl ObjectStore for FaultyStore {
-    fn perform(&self, mut request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+    fn perform_within(&self, mut request: StoreRequest, _timeout: Duration) -> BoxFuture<'_, StoreReply> {
         let mut objects = self.0.lock();
         if let StoreRequest::Put { id, key, condition, .. } = &mut request {
             let is_ignored =
@@ -61,7 +62,7 @@ async fn correct_store_passes_and_is_left_empty() {
 struct CachingStore(Mutex<(InMemoryObjects, BTreeMap<ObjectKey, GetOutcome>)>);
 
 impl ObjectStore for CachingStore {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+    fn perform_within(&self, request: StoreRequest, _timeout: Duration) -> BoxFuture<'_, StoreReply> {
         let (objects, cache) = &mut *self.0.lock();
         let mut reply = objects.perform(MonotonicTime(0), &request);
         if let (StoreRequest::Get { key, .. }, StoreReply::Get { outcome, .. }) = (request, &mut reply) {

@@ -35,7 +35,7 @@ enum Fate {
 struct LossyStore<'a>(&'a dyn ObjectStore, Mutex<VecDeque<Fate>>);
 
 impl ObjectStore for LossyStore<'_> {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+    fn perform_within(&self, request: StoreRequest, _timeout: Duration) -> BoxFuture<'_, StoreReply> {
         let fate = self.1.lock().pop_front().unwrap_or(Fate::Answered);
         Box::pin(async move {
             match fate {

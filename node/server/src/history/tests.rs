@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray as _;
@@ -152,7 +153,7 @@ async fn step() {
 }
 
 impl ObjectStore for FaultyStore {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
+    fn perform_within(&self, request: StoreRequest, _timeout: Duration) -> BoxFuture<'_, StoreReply> {
         Box::pin(async move {
             step().await;
             let reply = self.state().perform(request);

@@ -28,10 +28,6 @@ impl FinishedCopy {
 }
 
 impl ObjectStore for FinishedCopy {
-    fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
-        self.perform_within(request, Duration::ZERO)
-    }
-
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         Box::pin(async move {
             if matches!(&request, StoreRequest::Get { key, .. } if self.hidden.contains(key)) {

@@ -152,7 +152,8 @@ impl TableLog {
             token = Some(next);
             self.listed.notify_all();
         }
-        if let Some(last) = names.last() {
+        // Not every server lists in order.
+        if let Some(last) = names.iter().max() {
             self.add(self.head(*last).await?.ok_or_else(|| self.outage())?);
             let mut known = self.known.lock();
             known.names = known.names.split_off(last);

@@ -29,7 +29,10 @@ impl DeadLetterFile {
             !is_cancelled.load(Ordering::Relaxed)
         };
         self.for_each(&mut keep_mark)?;
-        store.for_each(&mut keep_mark)?;
+        let is_this_file = std::ptr::addr_eq(store, self);
+        if !is_this_file {
+            store.for_each(&mut keep_mark)?;
+        }
         if is_cancelled.load(Ordering::Relaxed) {
             return Ok(());
         }

@@ -9,6 +9,7 @@
 //! [`CurrentRows`] does that for files.
 //! `erasure` prepares the log for one. Afterwards `survey` and the `topic_decoder` leave out the records of its keys.
 //! The `topic_eraser` removes them from the embedded log, and the `topic_compactor` removes replaced rows.
+//! `rejected_rows` finds the rows that a new table would lack after that.
 
 mod check;
 mod compare;
@@ -18,6 +19,7 @@ mod erasure;
 mod files;
 mod linker;
 mod ports;
+mod rejected_rows;
 mod spool;
 mod staging;
 mod survey;
@@ -45,6 +47,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub use self::check::{CheckedSource, SourceCheck};
 pub use self::current_rows::{CurrentRows, TimedRows};
 pub use self::ports::{FileShape, LoadError, LoaderPorts, RecordSort, TopicFingerprints, TopicOffsets, TopicState};
+pub use self::rejected_rows::NewlyRejectedRows;
 pub use self::staging::TableStaging;
 pub use self::topic_compactor::TopicCompactor;
 pub use self::topic_eraser::{TopicEraser, TopicSurvey};

@@ -72,9 +72,7 @@ impl TopicCompactor {
         let mut keys = Vec::from_iter(record.key.map(digest));
         let mut effects = Vec::new();
         for (number, table) in self.tables.iter_mut().enumerate() {
-            let content = record.without_loader_headers();
-            table.load_schemas_with(&content, &mut get_schema)?;
-            let row = table.decode(content, 0);
+            let row = table.decode_local(record, &mut get_schema)?;
             keys.push(digest((number, row.key)));
             effects.push(row.effect);
         }

@@ -91,6 +91,17 @@ impl VersionDecoder {
         self.decoder.load_schemas(&self.next(record), get)
     }
 
+    /// Decodes a record of the embedded log as a loader would.
+    pub(super) fn decode_local<E>(
+        &mut self,
+        record: &RawRecord<'_>,
+        get_schema: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
+    ) -> Result<SpooledRecord, E> {
+        let content = record.without_loader_headers();
+        self.load_schemas_with(&content, get_schema)?;
+        Ok(self.decode(content, 0))
+    }
+
     /// See [`RecordDecoder::erasure_of`].
     pub(super) fn erasure_of(&mut self, record: &TableRecord) -> Option<Arc<Erasure>> {
         self.decoder.erasure_of(&self.next(record))

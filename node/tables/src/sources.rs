@@ -57,6 +57,16 @@ impl TableSources {
         Ok((log, SourceId(0)))
     }
 
+    /// Groups the tables by the source whose partitions in the embedded log have their records.
+    pub fn local_readers(&self, plan: &Plan) -> Result<BTreeMap<SourceId, Vec<SourceId>>, LogError> {
+        let mut readers: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
+        for table in plan.tables().filter(|table| plan.source_of(table).files().is_none()) {
+            let (_, holder) = self.open_topic(plan, table.source)?;
+            readers.entry(holder).or_default().push(table.source);
+        }
+        Ok(readers)
+    }
+
     /// Refuses a table whose topic, files or connection are missing.
     pub fn check(&self, plan: &Plan, table: &ViewPlan) -> Result<(), ClassifiedError> {
         let source = plan.source_of(table);

@@ -164,6 +164,35 @@ def test_compacted_topic_is_read_with_another_key_only_on_request(servers):
     node.command("apply", other, "--allow-gap", *WAIT)
 
 
+def test_table_that_cannot_read_the_last_version_of_a_compacted_row_is_refused(servers):
+    def with_table(kind, name="t", **settings):
+        fields = {"user": {"from": "key"}, "x": {"path": "x", "type": kind}}
+        table = {"entity": "user", "format": "json", "fields": fields, "kafka": {"topic": "t"}}
+        return json.dumps(json.loads(definitions()) | {"tables": {name: table | settings}})
+
+    def apply(text):
+        return node.command("apply", servers.write("new.yaml", text), *WAIT, check=False)
+
+    node = start_node(servers, with_table("text"), *TRIMMING).ready()
+    for value in (1, "many"):
+        node.command("push", "t", json.dumps({"x": value}), "--key", "u1")
+    until("the topic is compacted", lambda: trimmed(node))
+    assert "rejects the last record of at least 1 of them" in apply(with_table("int")).stderr
+    assert "another key or format" in apply(with_table("text", "cells", format={"csv": {"columns": ["x"]}})).stderr
+
+    node.command("push", "t", json.dumps({"x": 2}), "--key", "u1")
+    assert apply(with_table("int")).returncode == 0
+
+
+def test_start_without_kafka_warns_of_a_table_with_the_topic_of_an_event_source(servers):
+    document = events_and_rows()
+    table = {"entity": "user", "format": "json", "kafka": {"topic": "s"}, "fields": {"user": "user"} | AMOUNT}
+    document["tables"] = {"twin": table}
+    log = start_node(servers, json.dumps(document)).ready().log()
+    assert log.count("does not get the records") == 1
+    assert "`twin` does not get the records that were pushed to `s`" in log
+
+
 def events_and_rows():
     document = json.loads(definitions(TOTAL, event_timestamp="at"))
     document["sources"]["rows"] = document["sources"]["s"] | {"row_key": ["user"]}

@@ -8,6 +8,7 @@ use featuregrid_actors::tables::TableStaging;
 use featuregrid_archive::PastError;
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::log::LocalLog;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_files::event_files::ImportReader;
 use featuregrid_files::import::StoredImport;
@@ -26,7 +27,7 @@ use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::time::Timestamp;
 
 use super::ChangePlanner;
-use super::local_topics::{check_compacted, unshared_topics};
+use super::local_topics::{check_compacted, check_rejected_rows, unshared_topics};
 use super::past::PastEvents;
 use crate::ingest::log_start::{newest_deleted, partitions_of};
 use crate::services::NodeServices;
@@ -134,6 +135,23 @@ impl ChangePlanner {
         Ok(())
     }
 
+    async fn check_compacted_topics(&self, served: &Arc<Plan>, target: &Plan) -> Result<(), ClassifiedError> {
+        let retention = self.services.log.local().map(LocalLog::tombstone_retention).transpose()?.flatten();
+        if retention.is_none() {
+            return Ok(());
+        }
+        check_compacted(&self.services.plans.history(), target)?;
+
+        let services = Arc::clone(&self.services);
+        let served = Arc::clone(served);
+        let target = Arc::new(target.clone());
+        let check = move || {
+            let tables = new_or_changed_tables(&served, &target);
+            tables.iter().try_for_each(|table| check_rejected_rows(&services, &served, &target, table.source))
+        };
+        background::run(check).await.map_err(ClassifiedError::internal)?
+    }
+
     /// With another schema for its id, a stored row would be retracted with other values than it has added.
     async fn check_added_schemas(&self, served: &Plan, target: &Plan) -> Result<(), ClassifiedError> {
         for (before, now) in served.sources.iter().zip(&target.sources).filter(|(it, _)| it.row_key().is_some()) {
@@ -187,11 +205,8 @@ impl ChangePlanner {
 
         check_refill(&target, &change.fill)?;
         self.check_table_sources(&served, &target).await?;
-        if let Some(log) = self.services.log.local()
-            && !change.allow_gap
-            && log.tombstone_retention()?.is_some()
-        {
-            check_compacted(&self.services.plans.history(), &target)?;
+        if !change.allow_gap {
+            self.check_compacted_topics(&served, &target).await?;
         }
         self.check_added_schemas(&served, &target).await?;
         draft.stage_tables(&target);
@@ -331,7 +346,7 @@ impl BackfillDraft<'_> {
             let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
             required.await.map_err(ClassifiedError::internal)??;
         } else {
-            self.losses.extend(unshared_topics(self.served, &target.sources[known..]));
+            self.losses.extend(unshared_topics(&self.served.sources, &target.sources[known..]));
         }
         let open_log = Arc::clone(&self.services.open_log);
         let plan = target.clone();

@@ -101,12 +101,7 @@ impl RetentionTask {
         }
         self.services.plans.format_level().require(FormatLevel::FIVE, "--log-keep")?;
 
-        // The tables by the source whose partitions have their records.
-        let mut readers: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
-        for table in plan.tables().filter(|table| plan.source_of(table).files().is_none()) {
-            let (_, holder) = self.services.table_sources.producer(&plan, table.source)?;
-            readers.entry(holder).or_default().push(table.source);
-        }
+        let readers = self.services.table_sources.local_readers(&plan)?;
         let has_only_events =
             |source| plan.source(source).is_some_and(|it| !it.has_segments()) && !readers.contains_key(&source);
         self.trim_events(&plan, has_only_events, clock::wall() - keep).await?;

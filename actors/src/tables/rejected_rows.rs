@@ -1,0 +1,108 @@
+//! Finds the rows of a compacted topic that a new or changed table would lack.
+//!
+//! A table that rejects a record keeps the previous version of its row. But if the tables in force accept that record,
+//! a compaction may have deleted all previous versions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::schema::ParsedSchema;
+use featuregrid_protocol::time::Timestamp;
+
+use super::spool::RowEffect;
+use super::trial::VersionDecoder;
+use crate::decode::RawRecord;
+use crate::schemas::NeededSchema;
+
+pub struct NewlyRejectedRows {
+    served: Vec<VersionDecoder>,
+    new: VersionDecoder,
+    /// The key is empty if the new table cannot read it.
+    rows: BTreeSet<(PartitionId, Vec<u8>)>,
+}
+
+impl NewlyRejectedRows {
+    /// `readers` are the tables of `served` that read the topic, and `table` is the new one of `target`.
+    #[must_use]
+    pub fn new(served: &Arc<Plan>, readers: &[SourceId], target: &Arc<Plan>, table: SourceId, now: Timestamp) -> Self {
+        Self {
+            served: readers.iter().map(|reader| VersionDecoder::new(served, *reader, now)).collect(),
+            new: VersionDecoder::new(target, table, now),
+            rows: BTreeSet::new(),
+        }
+    }
+
+    /// Takes all records of the topic, in the order of each partition.
+    pub fn add<E>(
+        &mut self,
+        partition: PartitionId,
+        record: &RawRecord<'_>,
+        mut get_schema: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
+    ) -> Result<(), E> {
+        if record.is_erased() {
+            return Ok(());
+        }
+        let row = self.new.decode_local(record, &mut get_schema)?;
+        if row.effect != RowEffect::Nothing {
+            self.rows.remove(&(partition, row.key));
+            return Ok(());
+        }
+
+        for table in &mut self.served {
+            if table.decode_local(record, &mut get_schema)?.effect == RowEffect::Nothing {
+                // This record has replaced nothing, so the version before it is still there.
+                return Ok(());
+            }
+        }
+        self.rows.insert((partition, row.key));
+        Ok(())
+    }
+
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.rows.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::definition::compile;
+    use featuregrid_protocol::ids::ControlIndex;
+    use featuregrid_protocol::table_log::TableRecord;
+
+    use super::*;
+
+    const DEFINITIONS: &str = "
+project: p
+entities: { e: { join_keys: [k] } }
+tables:
+  texts: { entity: e, kafka: { topic: t }, format: json, fields: { k: k, x: { path: x, type: text } } }
+  numbers: { entity: e, kafka: { topic: t }, format: json, fields: { k: k, x: { path: x, type: int } } }
+";
+    const WORD: &str = r#"{"k": "a", "x": "many"}"#;
+    const NUMBER: &str = r#"{"k": "a", "x": 1}"#;
+
+    fn rejected_as_numbers(payloads: &[&str]) -> usize {
+        let plan = Arc::new(compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap());
+        let [texts, numbers] = ["texts", "numbers"].map(|name| plan.source_id(name).unwrap());
+        let mut rows = NewlyRejectedRows::new(&plan, &[texts], &plan, numbers, Timestamp(0));
+        for payload in payloads {
+            let record = TableRecord { payload: Some((*payload).into()), ..TableRecord::default() };
+            rows.add(PartitionId(0), &RawRecord::from(&record), |_| Err("JSON has no schemas")).unwrap();
+        }
+        rows.count()
+    }
+
+    #[test]
+    fn row_counts_until_it_has_a_later_valid_version() {
+        assert_eq!(rejected_as_numbers(&[NUMBER, WORD, WORD]), 1);
+        assert_eq!(rejected_as_numbers(&[WORD, NUMBER]), 0);
+    }
+
+    #[test]
+    fn record_that_was_rejected_before_does_not_count() {
+        assert_eq!(rejected_as_numbers(&[NUMBER, "{"]), 0);
+    }
+}

@@ -4,7 +4,7 @@ use clap::builder::RangedU64ValueParser;
 
 use super::{CliError, Format, enable_mutation, find_mutation, parse_number};
 use crate::windows::case::{CaseDifference, WindowsCase};
-use crate::windows::{WindowsReport, compare, run_case};
+use crate::windows::{WindowsReport, compare, compare_until, run_case};
 
 /// Maximum number of differences printed per case; all are counted.
 const SHOWN_MAX: usize = 5;
@@ -50,7 +50,7 @@ pub(super) fn run(arguments: &WindowsArguments) -> Result<bool, CliError> {
 
 /// Describes the first case that detects the enabled mutation.
 pub(super) fn caught(seed: u64) -> Option<String> {
-    let report = compare(seed, MUTATION_VALUES);
+    let report = compare_until(seed, MUTATION_VALUES, 1);
     let first = report.differences.first()?;
     Some(format!("windows seed {seed} case {}", first.case.number))
 }

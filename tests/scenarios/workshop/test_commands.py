@@ -98,7 +98,7 @@ def test_demo_installs_the_dev_profile_and_the_gate_lints_in_its_only_build(copy
     assert {call.split()[0] for call in calls} == {"fmt", "deny", "build", "test"}
     assert not any("release" in call or "--profile" in call for call in calls)
     compiling = [call for call in calls if call.startswith(("build", "test"))]
-    assert all("--workspace --locked --features plants" in it and it.endswith("| 1 clippy-driver") for it in compiling)
+    assert all(re.search(r"--workspace --locked --features plants.*\| 1 .*/\.ci/compile$", it) for it in compiling)
     for stage in copy.run("test", "--list").stdout.split():
         assert re.search(rf"^\[\d+/\d+\] {stage}$.*^{stage} +\d+ +\d+$", output, re.MULTILINE | re.DOTALL)
     assert re.search(r"\n\d+ passed, 0 failed\n$", output)

@@ -25,7 +25,8 @@ fn run(seed: u64) -> (EngineTestCounters, Vec<String>) {
 fn random_worlds_keep_the_invariants() {
     let _one = ONE_AT_A_TIME.lock();
     let mut total = EngineTestCounters::default();
-    let seeds = option_env!("SEEDS").and_then(|seeds| seeds.parse().ok()).unwrap_or(45);
+    let seeds =
+        option_env!("SEEDS").and_then(|seeds| seeds.parse().ok()).unwrap_or_else(|| featuregrid_fixtures::cases(45));
     for seed in 0..seeds {
         let (counters, violations) = run(seed);
         assert_eq!(violations, Vec::<String>::new(), "seed {seed}");

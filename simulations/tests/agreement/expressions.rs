@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use featuregrid_actors::expression::{
     CompiledExpression, CompiledFilter, CompiledList, ExpressionCell, ExpressionInputs, ExpressionRow,
 };
+use featuregrid_fixtures::cases;
 use featuregrid_oracle::expression::{ReferenceValue, evaluate};
 use featuregrid_protocol::expression::{Expression, ExpressionKind, ResultType, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
@@ -327,8 +328,9 @@ fn compiled_expressions_match_reference() {
     let mut refused = 0u64;
     let names: Vec<(&str, ResultType)> =
         INPUTS.into_iter().map(|(name, of)| (name, of.into())).chain(lists::INPUTS).collect();
-    let rows: Vec<DrawnRow> = (0..EXPRESSIONS).map(|_| DrawnRow::draw(&mut random)).collect();
-    for at in 0..EXPRESSIONS {
+    let count = cases(EXPRESSIONS);
+    let rows: Vec<DrawnRow> = (0..count).map(|_| DrawnRow::draw(&mut random)).collect();
+    for at in 0..count {
         let depth = at % 5;
         let text = if random.chance(50) { lists::any(&mut random, depth).0 } else { any(&mut random, depth) };
         let Ok(expression) = read(&text, &names, true) else {
@@ -367,8 +369,8 @@ fn compiled_expressions_match_reference() {
         }
     }
     println!("refused {refused}\noperations {drawn:#?}\nanswers {answers:#?}");
-    assert!(refused < EXPRESSIONS / 3, "{refused} of {EXPRESSIONS} were refused");
+    assert!(refused < count / 3, "{refused} of {count} were refused");
     assert_eq!(drawn.len(), 69, "every operation but those of records was drawn: {drawn:?}");
-    assert!(drawn.values().all(|times| *times > 20), "{drawn:?}");
-    assert!(answers.len() == 8 && answers.values().all(|times| *times > 300), "{answers:?}");
+    assert!(drawn.values().all(|times| *times > cases(20)), "{drawn:?}");
+    assert!(answers.len() == 8 && answers.values().all(|times| *times > cases(300)), "{answers:?}");
 }

@@ -12,6 +12,7 @@ mod field_rules;
 mod sequences;
 mod wide_decimals;
 
+use featuregrid_fixtures::cases;
 use featuregrid_simulations::windows::case::WindowsCase;
 use featuregrid_simulations::windows::{WindowsReport, compare, run_case};
 
@@ -22,7 +23,7 @@ fn differences(report: &WindowsReport) -> String {
 
 #[test]
 fn product_matches_reference() {
-    let report = compare(3, 1_300_000);
+    let report = compare(3, cases(1_300_000));
     assert_eq!(report.differing, 0, "{}", differences(&report));
     let drawn = &report.drawn;
     for (name, histogram) in drawn.histograms() {
@@ -31,7 +32,7 @@ fn product_matches_reference() {
     // 6 operators over all four input types, 16 over numbers, 2 over booleans and 14 over any value type; less one,
     // because distinct texts are counted as numbers; plus 5 over records, and derived features.
     assert_eq!(drawn.operators.len(), 6 * 4 + 16 + 2 + 14 * 3 - 1 + 5 + 1, "{:?}", drawn.operators);
-    assert!(drawn.operators.values().all(|times| *times > 400), "{:?}", drawn.operators);
+    assert!(drawn.operators.values().all(|times| *times > cases(400)), "{:?}", drawn.operators);
     let often = [
         (&drawn.windows, 7, 1_000),
         (&drawn.window_lengths, 6, 1_000),
@@ -50,7 +51,7 @@ fn product_matches_reference() {
     ];
     for (at, (histogram, names, least)) in often.into_iter().enumerate() {
         assert!(histogram.len() >= names, "{at}: {histogram:?}");
-        assert!(histogram.values().all(|times| *times > least), "{at}: {histogram:?}");
+        assert!(histogram.values().all(|times| *times > cases(least)), "{at}: {histogram:?}");
     }
 }
 

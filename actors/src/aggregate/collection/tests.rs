@@ -68,7 +68,7 @@ fn collect<'e>(collects: CollectionKind, events: impl IntoIterator<Item = &'e Ev
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(200)))]
 
     #[test]
     fn result_is_independent_of_order_and_splitting(list in events(), parts in 1usize..6, seed: u64) {

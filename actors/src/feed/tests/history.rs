@@ -99,7 +99,11 @@ impl RandomHistory {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, max_shrink_iters: 20_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: featuregrid_fixtures::cases(200),
+        max_shrink_iters: 20_000,
+        ..ProptestConfig::default()
+    })]
     #[test]
     fn any_history_applies_the_log_exactly(events in proptest::collection::vec(event(), 0..1000)) {
         let mut history = RandomHistory::new(2);

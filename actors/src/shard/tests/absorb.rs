@@ -10,7 +10,7 @@ use crate::entity::{EntityPage, decode, encode};
 use crate::window::{LadderBounds, LadderShape};
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(200)))]
 
     #[test]
     fn absorbing_a_page_equals_applying_its_rows(plan in plans(), list in events()) {

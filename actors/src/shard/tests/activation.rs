@@ -63,7 +63,7 @@ fn split(cuts: &Cuts, at: &BTreeMap<u32, u64>) -> (Cuts, Cuts) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(150)))]
 
     #[test]
     fn columns_begin_at_their_activation(

@@ -43,7 +43,7 @@ fn snapshots(shard: &mut Shard) -> Vec<RangeSnapshot> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(200)))]
 
     #[test]
     fn state_is_independent_of_schedule_and_ranges(

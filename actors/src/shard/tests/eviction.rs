@@ -155,7 +155,7 @@ impl ShardPair {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(200)))]
 
     #[test]
     fn eviction_is_not_observable(

@@ -151,7 +151,7 @@ async fn reads_are_answered_between_the_slices_of_a_restore() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(100)))]
 
     /// Children that are split in memory, and children that are restored from their parent's part, continue like it.
     #[test]

@@ -64,7 +64,7 @@ const CACHED_FEATURES: [&str; 8] = [
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(24)))]
 
     /// Some events are late, some follow a gap, and some make the cells wide.
     #[test]

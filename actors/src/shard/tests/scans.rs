@@ -86,7 +86,7 @@ impl StoredRange {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(150)))]
 
     #[test]
     fn scan_captures_the_state_at_its_start(

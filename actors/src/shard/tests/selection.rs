@@ -53,7 +53,7 @@ fn groups() -> Arc<Plan> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(64)))]
 
     #[test]
     fn every_selection_matches_the_full_read(

@@ -268,7 +268,7 @@ async fn a_restart_that_fails_is_another_failure_of_the_child() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(100)))]
 
     #[test]
     fn actor_replies_match_a_plain_shard(

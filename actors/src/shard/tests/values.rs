@@ -132,7 +132,7 @@ fn sample_features(plan: &Plan, first: usize) -> Arc<Plan> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(256)))]
 
     #[test]
     fn every_value_equals_the_naive_reading(
@@ -164,7 +164,7 @@ fn crowd(steps: &[(u32, i64, i64)]) -> Vec<ShardTestEvent> {
 
 proptest! {
     // Few cases, because each value rescans hundreds of events.
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(64)))]
 
     /// Many events of one key within a few seconds: more than stay raw.
     #[test]
@@ -181,7 +181,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(12))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(12)))]
 
     /// Enough events that some exact windows are rounded and some are not.
     #[test]

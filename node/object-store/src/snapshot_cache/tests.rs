@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use featuregrid_actors::ports::{MonotonicTime, PutCondition, RequestId};
-use featuregrid_fixtures::TestRng;
 use featuregrid_fixtures::sim_disk::{DiskFault, SimDisk};
+use featuregrid_fixtures::{TestRng, cases};
 use featuregrid_protocol::range::RangeId;
 
 use super::file::{CachedPart, WRITE_BACKOFF, builder};
@@ -60,7 +60,7 @@ fn copies_are_right_or_gone_after_any_power_cut() {
     let mut crashes = 0;
     let mut survived = 0;
     let mut in_opening = 0;
-    for seed in 0..60 {
+    for seed in 0..cases(60) {
         let disk = SimDisk::new(seed);
         let mut random = TestRng::new(seed).fork("test");
         let mut number = 0;
@@ -85,7 +85,7 @@ fn copies_are_right_or_gone_after_any_power_cut() {
         }
     }
     assert!(
-        crashes == 1200 && survived > crashes / 4 && in_opening > 10,
+        crashes == cases(1200) && survived > crashes / 4 && in_opening > cases(10),
         "{survived} of {crashes} kept, {in_opening} in opening"
     );
 }

@@ -55,7 +55,7 @@ fn readings() -> impl Strategy<Value = ReadingVersion> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(featuregrid_fixtures::cases(2000)))]
 
     #[test]
     fn valid_objects_are_accepted_with_the_same_fields(text in objects(), reading in readings()) {

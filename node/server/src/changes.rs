@@ -14,7 +14,6 @@ mod seam;
 use std::sync::Arc;
 
 pub use self::import::PlannedImport;
-pub use self::local_topics::unshared_topics;
 pub use self::planner::{ChangeRequest, NewImport, PlannedChange, truncation_warning};
 use crate::services::NodeServices;
 

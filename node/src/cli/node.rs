@@ -20,7 +20,6 @@ use featuregrid_object_store::snapshot_cache::SnapshotCache;
 use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_server::changes::unshared_topics;
 use featuregrid_server::cluster::gossip::ClusterKeyring;
 use featuregrid_server::cluster::joining::has_cluster;
 use featuregrid_server::cluster::peers::ClusterMembers;
@@ -167,9 +166,6 @@ impl<'c> PreparedNode<'c> {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),
             None => {
                 data.require_log()?;
-                for warning in unshared_topics(&[], &plan.sources) {
-                    tracing::warn!("{warning}");
-                }
                 EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans()
             }
         };

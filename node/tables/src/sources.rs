@@ -1,6 +1,8 @@
 //! Reads the sources of tables: a `topic`, or `files` below a connection. Everything here blocks, within a tokio runtime.
+//! Without Kafka, `local` finds a topic in the embedded log.
 
 mod files;
+mod local;
 mod topic;
 
 use std::collections::BTreeMap;
@@ -12,12 +14,12 @@ use featuregrid_base::error::{ClassifiedError, ErrorKind};
 use featuregrid_base::log::{EventLog, LogError, OpenLog};
 use featuregrid_kafka::{KafkaCluster, KafkaLog, SourceTopics, require_topic};
 use featuregrid_object_store::settings::S3Options;
-use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{Plan, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{Plan, ViewPlan};
 use parking_lot::{Mutex, RwLock};
 
 pub use self::files::FileSource;
+pub use self::local::LocalTopics;
 pub use self::topic::TopicSource;
 
 pub struct TableSources {
@@ -39,7 +41,8 @@ impl TableSources {
     fn open_topic(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
         let Some(cluster) = &self.kafka else {
             let log = (self.embedded)(plan)?;
-            return embedded_source(&*log, plan, table).map(|source| (log, source));
+            let holder = LocalTopics::of(&*log)?.holder(plan, table);
+            return Ok((log, holder));
         };
         let topic = SourceTopics::one(&plan.sources[usize::from(table.0)].topic);
         Ok((Arc::new(KafkaLog::new(cluster, topic)?), SourceId(0)))
@@ -57,14 +60,9 @@ impl TableSources {
         Ok((log, SourceId(0)))
     }
 
-    /// Groups the tables by the source whose partitions in the embedded log have their records.
-    pub fn local_readers(&self, plan: &Plan) -> Result<BTreeMap<SourceId, Vec<SourceId>>, LogError> {
-        let mut readers: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
-        for table in plan.tables().filter(|table| plan.source_of(table).files().is_none()) {
-            let (_, holder) = self.open_topic(plan, table.source)?;
-            readers.entry(holder).or_default().push(table.source);
-        }
-        Ok(readers)
+    /// Only for a node without Kafka.
+    pub fn local_topics(&self, plan: &Plan) -> Result<LocalTopics, LogError> {
+        LocalTopics::of(&*(self.embedded)(plan)?)
     }
 
     /// Refuses a table whose topic, files or connection are missing.
@@ -73,7 +71,7 @@ impl TableSources {
         if let Some(files) = source.files() {
             return FileSource::open(self, files).map_err(ClassifiedError::refused)?.check(source);
         }
-        let Some(cluster) = &self.kafka else { return self.check_untrimmed(plan, table.source) };
+        let Some(cluster) = &self.kafka else { return Ok(()) };
         let state = TopicSource::open(self, plan, table.source).and_then(|mut topic| topic.state());
         state.map(drop).map_err(|error| match require_topic(cluster, &source.topic) {
             Err(missing) if missing.kind() == ErrorKind::Refused => ClassifiedError::refused(error),
@@ -82,7 +80,7 @@ impl TableSources {
     }
 
     /// A source with `row_key` shares the records of an event source, whose oldest ones `--log-keep` may have deleted.
-    fn check_untrimmed(&self, plan: &Plan, table: SourceId) -> Result<(), ClassifiedError> {
+    pub fn check_untrimmed(&self, plan: &Plan, table: SourceId) -> Result<(), ClassifiedError> {
         let earliest = TopicSource::open(self, plan, table).and_then(|mut topic| topic.earliest_offsets());
         if earliest.map_err(ClassifiedError::unavailable)?.values().all(|offset| *offset == 0) {
             return Ok(());
@@ -91,23 +89,6 @@ impl TableSources {
             "--log-keep has deleted records of its topic, so rows would be missing; give it a new topic name, and push its rows to it",
         ))
     }
-}
-
-/// The embedded log has partitions for each source, not for each topic. So a table without records of its own, such as
-/// a renamed one, shares those of the last table of its topic that has any, or else those of the first one.
-fn embedded_source(log: &dyn EventLog, plan: &Plan, table: SourceId) -> Result<SourceId, LogError> {
-    let own = &plan.sources[usize::from(table.0)];
-    let shares_topic = |other: &SourcePlan| {
-        other.topic == own.topic && (other.table.is_some() || own.row_key().is_some() && other.derived.is_none())
-    };
-    let sharing = (0..).map(SourceId).zip(&plan.sources).filter(|(_, other)| shares_topic(other));
-    let mut sharing: Vec<SourceId> = sharing.map(|(id, _)| id).filter(|_| own.level >= FormatLevel::FOUR).collect();
-    // A source of events reads only its own partitions.
-    sharing.sort_by_key(|source| plan.is_table(*source));
-    let ends = log.ends(&log.partitions()?)?;
-    let has_records = |source: &&SourceId| ends.0.iter().any(|(it, end)| it.source() == **source && *end > 0);
-    let filled = sharing.iter().chain([&table]).rfind(has_records);
-    Ok(*filled.or(sharing.first()).unwrap_or(&table))
 }
 
 pub fn waiting(error: impl std::fmt::Display) -> LoadError {

@@ -178,19 +178,10 @@ def test_table_that_cannot_read_the_last_version_of_a_compacted_row_is_refused(s
         node.command("push", "t", json.dumps({"x": value}), "--key", "u1")
     until("the topic is compacted", lambda: trimmed(node))
     assert "rejects the last record of at least 1 of them" in apply(with_table("int")).stderr
-    assert "another key or format" in apply(with_table("text", "cells", format={"csv": {"columns": ["x"]}})).stderr
+    assert "whose key has another" in apply(with_table("text", "cells", format={"csv": {"columns": ["x"]}})).stderr
 
     node.command("push", "t", json.dumps({"x": 2}), "--key", "u1")
     assert apply(with_table("int")).returncode == 0
-
-
-def test_start_without_kafka_warns_of_a_table_with_the_topic_of_an_event_source(servers):
-    document = events_and_rows()
-    table = {"entity": "user", "format": "json", "kafka": {"topic": "s"}, "fields": {"user": "user"} | AMOUNT}
-    document["tables"] = {"twin": table}
-    log = start_node(servers, json.dumps(document)).ready().log()
-    assert log.count("does not get the records") == 1
-    assert "`twin` does not get the records that were pushed to `s`" in log
 
 
 def events_and_rows():
@@ -213,9 +204,10 @@ def test_source_that_would_lack_records_of_its_topic_is_refused_or_named(servers
     document["sources"]["rows"]["kafka"] = {"topic": "rows"}
     assert apply().returncode == 0
 
+    node.command("push", "rows", json.dumps({"user": "u1", "amount": 1, "at": "2026-01-01T00:00:00Z"}))
     document["sources"]["later"] = document["sources"]["s"] | {"kafka": {"topic": "rows"}}
     document["feature_views"]["all"] = document["feature_views"]["v"] | {"source": "later"}
-    assert "`later` does not get the records that were pushed to `rows`" in apply().stderr
+    assert "`rows` and `later` do not share their records" in apply().stderr
 
 
 def test_topic_of_both_events_and_rows_keeps_its_records_with_a_warning(servers):

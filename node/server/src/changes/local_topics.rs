@@ -2,115 +2,207 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::tables::NewlyRejectedRows;
-use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::log::LocalLog;
+use featuregrid_base::{background, clock};
 use featuregrid_files::schemas::OfflineSchemas;
+use featuregrid_protocol::expression::{Expression, ExpressionKind};
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{FieldPlan, JoinKey, Plan, RecordFormat, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{FieldPlan, JoinKey, Plan, RecordFormat, ViewPlan};
+use featuregrid_tables::sources::LocalTopics;
 
+use super::ChangePlanner;
+use super::planner::{ChangeRequest, PlannedChange, new_or_changed_tables};
 use crate::services::NodeServices;
 
-/// Warns of the added sources that name the topic of another source, but get their own partitions in the local log.
-#[must_use]
-pub fn unshared_topics(existing: &[SourcePlan], added: &[SourcePlan]) -> Vec<String> {
-    // A new source with `row_key` reads the partitions of the other source.
-    let may_be_separate =
-        |source: &&SourcePlan| source.derived.is_none() && source.row_key().is_none() && source.files().is_none();
-    let mut earlier = Vec::from_iter(existing);
-    let mut warnings = Vec::new();
-    for source in added.iter().filter(may_be_separate) {
-        let is_separate = |other: &SourcePlan| source.table.is_none() || other.table.is_none();
-        if let Some(other) = earlier.iter().find(|other| other.topic == source.topic && is_separate(other)) {
-            warnings.push(format!(
-                "without Kafka, `{}` does not get the records that were pushed to `{}`, although both have the topic `{}`; push them to it too",
-                source.name, other.name, source.topic
+impl ChangePlanner {
+    /// Refuses a change that needs records which `--log-keep` has deleted, and adds warnings of other missing ones.
+    pub(super) async fn check_local_topics(
+        &self,
+        mut planned: PlannedChange,
+        change: &ChangeRequest,
+    ) -> Result<PlannedChange, ClassifiedError> {
+        if self.services.kafka.is_some() {
+            return Ok(planned);
+        }
+        let services = Arc::clone(&self.services);
+        let allow_gap = change.allow_gap;
+        let check = move || {
+            let Some(log) = services.log.local() else { return Ok(planned) };
+            let topics = services.table_sources.local_topics(&planned.served)?;
+            let target = Arc::new(planned.target.clone());
+            let change = LocalChange { services: &services, log, topics, served: &planned.served, target };
+            change.check_untrimmed()?;
+            if !allow_gap && log.tombstone_retention()?.is_some() {
+                change.check_compacted()?;
+            }
+            planned.losses.extend(change.losses());
+            Ok::<_, ClassifiedError>(planned)
+        };
+        background::run(check).await.map_err(ClassifiedError::internal)?
+    }
+}
+
+struct LocalChange<'a> {
+    services: &'a NodeServices,
+    log: &'a dyn LocalLog,
+    topics: LocalTopics,
+    served: &'a Arc<Plan>,
+    target: Arc<Plan>,
+}
+
+impl LocalChange<'_> {
+    fn holder(&self, table: &ViewPlan) -> SourceId {
+        self.topics.holder(&self.target, table.source)
+    }
+
+    /// `None` if the table is new or keeps its holder.
+    fn former_holder(&self, table: &ViewPlan) -> Option<SourceId> {
+        self.served.table_of(table.source)?;
+        Some(self.topics.holder(self.served, table.source)).filter(|former| *former != self.holder(table))
+    }
+
+    /// The tables that read other records of the log than before, or read them in another way.
+    fn affected_tables(&self) -> impl Iterator<Item = &ViewPlan> {
+        let changed = new_or_changed_tables(self.served, &self.target);
+        let with_topic = self.target.tables().filter(|table| self.target.source_of(table).files().is_none());
+        with_topic.filter(move |table| {
+            changed.contains(table)
+                || self.former_holder(table).is_some()
+                || !self.has_same_key(table, self.served, table.source)
+        })
+    }
+
+    fn describe(&self, table: &ViewPlan) -> String {
+        let source = self.target.source_of(table);
+        format!("{} `{}`", source.noun(), source.name)
+    }
+
+    fn losses(&self) -> Vec<String> {
+        let mut losses = Vec::from_iter(&self.topics.unshared(&self.target) - &self.topics.unshared(self.served));
+        for table in self.affected_tables() {
+            let Some(former) = self.former_holder(table).filter(|it| self.topics.has_records(*it)) else { continue };
+            losses.push(format!(
+                "without Kafka, {} loses the records that it has shared with `{}`; push its rows again after this change",
+                self.describe(table),
+                self.served.sources[usize::from(former.0)].name
             ));
         }
-        earlier.push(source);
+        losses
     }
-    warnings
-}
 
-/// Refuses a table of `target` that may need records which a compaction has deleted. Each compaction has kept the rows
-/// of the tables that were in force at its time.
-pub(super) fn check_compacted(history: &ActivationHistory, target: &Plan) -> Result<(), ClassifiedError> {
-    for table in target.tables().filter(|table| target.source_of(table).files().is_none()) {
-        let source = target.source_of(table);
-        let needed = RowIdentity::of(target, table);
-        let served = &history.latest().plan;
-        if served.table_of(table.source).is_some_and(|before| RowIdentity::of(served, before) == needed) {
-            continue;
-        }
+    fn check_untrimmed(&self) -> Result<(), ClassifiedError> {
+        self.affected_tables().try_for_each(|table| {
+            let checked = self.services.table_sources.check_untrimmed(&self.target, table.source);
+            checked.map_err(|error| error.context(self.describe(table)))
+        })
+    }
 
-        let may_have_lost_rows = |plan: &Plan| {
-            let shares_records =
-                |other: &&ViewPlan| other.source == table.source || plan.source_of(other).topic == source.topic;
-            let protected =
-                Vec::from_iter(plan.tables().filter(shares_records).map(|other| RowIdentity::of(plan, other)));
-            !protected.is_empty() && !protected.contains(&needed)
-        };
-        if history.iter().any(|activation| may_have_lost_rows(&activation.plan)) {
+    fn check_compacted(&self) -> Result<(), ClassifiedError> {
+        for table in self.affected_tables() {
+            let holder = self.holder(table);
+            if !self.topics.has_records(holder) || !self.served.is_table(holder) {
+                continue;
+            }
+            let cause = if self.has_unprotected_key(table) {
+                "--log-keep keeps only the last record for each key of the earlier tables of its topic, whose key has another path, type, format or setting".to_owned()
+            } else if let rows @ 1.. = self.count_rejected_rows(table)? {
+                format!(
+                    "it rejects the last record of at least {rows} of them, and --log-keep deletes the earlier ones"
+                )
+            } else {
+                continue;
+            };
             return Err(ClassifiedError::refused(format!(
-                "{} `{}` may lack rows, because --log-keep keeps only the last record for each key of the earlier tables of topic `{}`, which have another key or format; add --allow-gap, and then push its rows again",
-                source.noun(),
-                source.name,
-                source.topic
+                "{} may lack rows, because {cause}; add it with a new name and topic, and push its rows there, or accept the gap with `apply --allow-gap`",
+                self.describe(table)
             )));
         }
-    }
-    Ok(())
-}
-
-/// Refuses a new or changed table that rejects the only version which a compaction has left of a row. Blocks.
-pub(super) fn check_rejected_rows(
-    services: &NodeServices,
-    served: &Arc<Plan>,
-    target: &Arc<Plan>,
-    table: SourceId,
-) -> Result<(), ClassifiedError> {
-    let source = &target.sources[usize::from(table.0)];
-    let Some(log) = services.log.local().filter(|_| source.files().is_none()) else { return Ok(()) };
-    let (_, holder) = services.table_sources.producer(target, table)?;
-    if !served.is_table(holder) {
-        return Ok(());
+        Ok(())
     }
 
-    let readers = services.table_sources.local_readers(served)?.remove(&holder).unwrap_or_default();
-    let mut rejected = NewlyRejectedRows::new(served, &readers, target, table, clock::wall());
-    let mut schemas = OfflineSchemas::new(Some(Arc::clone(&services.objects)), None);
-    log.for_each(holder, &mut |partition, record| rejected.add(partition, record, |needed| schemas.get(needed)))
-        .map_err(|error| ClassifiedError::of(&error))?;
-    if rejected.count() == 0 {
-        return Ok(());
+    /// Each compaction has protected only the rows of the tables that were in force at its time.
+    fn has_unprotected_key(&self, table: &ViewPlan) -> bool {
+        let holder = self.holder(table);
+        let protects =
+            |plan: &Plan| self.readers(plan, holder).iter().any(|reader| self.has_same_key(table, plan, *reader));
+        let may_have_compacted = |plan: &Plan| {
+            let topic = plan.source(holder).map(|source| &source.topic);
+            plan.tables().any(|other| Some(&plan.source_of(other).topic) == topic)
+        };
+
+        // A table in force has passed this check itself.
+        let history = self.services.plans.history();
+        !protects(self.served) && history.iter().any(|it| may_have_compacted(&it.plan) && !protects(&it.plan))
     }
-    Err(ClassifiedError::refused(format!(
-        "{} `{}` may lack rows, because it rejects the last record of at least {} of them, and --log-keep deletes the earlier ones; correct the types of its fields, or add --allow-gap and push the rows again that `featuregrid dlq ls` then shows",
-        source.noun(),
-        source.name,
-        rejected.count()
-    )))
+
+    fn has_same_key(&self, table: &ViewPlan, plan: &Plan, other: SourceId) -> bool {
+        plan.table_of(other).is_some_and(|other| RowIdentity::of(plan, other) == RowIdentity::of(&self.target, table))
+    }
+
+    fn readers(&self, plan: &Plan, holder: SourceId) -> Vec<SourceId> {
+        self.topics.readers(plan).remove(&holder).unwrap_or_default()
+    }
+
+    fn count_rejected_rows(&self, table: &ViewPlan) -> Result<usize, ClassifiedError> {
+        let holder = self.holder(table);
+        let readers = self.readers(self.served, holder);
+        let mut rejected = NewlyRejectedRows::new(self.served, &readers, &self.target, table.source, clock::wall());
+        let mut schemas = OfflineSchemas::new(Some(Arc::clone(&self.services.objects)), None);
+        self.log
+            .for_each(holder, &mut |partition, record| rejected.add(partition, record, |needed| schemas.get(needed)))
+            .map_err(|error| ClassifiedError::of(&error))?;
+        Ok(rejected.count())
+    }
 }
 
 /// What decides whether a record replaces an earlier one. Types matter too: as numbers, `01` and `1` are one key.
 #[derive(PartialEq, Eq)]
-struct RowIdentity<'p> {
-    format: &'p RecordFormat,
-    /// The fields of the key, without their names.
+struct RowIdentity {
+    format: RecordFormat,
+    /// The fields of the key in the order of their use, without their names.
     fields: Vec<FieldPlan>,
-    expressions: Vec<&'p JoinKey>,
+    /// For each part of the key, its expression if it is computed. The inputs are positions in `fields`.
+    expressions: Vec<Option<Expression>>,
 }
 
-impl<'p> RowIdentity<'p> {
-    fn of(plan: &'p Plan, table: &'p ViewPlan) -> Self {
-        let source = plan.source_of(table);
-        let parts = || table.keys.iter().map(|(_, part)| part);
-        let fields = parts().flat_map(JoinKey::slots).filter_map(|slot| source.slots().nth(slot));
-        Self {
-            format: &source.format,
-            fields: fields.map(|field| FieldPlan { name: String::new(), ..field.clone() }).collect(),
-            expressions: parts().filter(|part| matches!(part, JoinKey::Computed(_))).collect(),
+impl RowIdentity {
+    fn of(plan: &Plan, table: &ViewPlan) -> Self {
+        let mut slots = Vec::new();
+        let mut expressions = Vec::new();
+        for (_, part) in &table.keys {
+            match part.clone() {
+                JoinKey::Field(slot) => {
+                    slots.push(slot);
+                    expressions.push(None);
+                }
+                JoinKey::Computed(mut expression) => {
+                    renumber_inputs(&mut expression, &mut slots);
+                    expressions.push(Some(expression));
+                }
+            }
         }
+
+        let source = plan.source_of(table);
+        let fields = slots.into_iter().filter_map(|slot| source.slots().nth(slot));
+        let fields = fields.map(|field| FieldPlan { name: String::new(), ..field.clone() }).collect();
+        Self { format: source.format.clone(), fields, expressions }
+    }
+}
+
+/// Moves the slots of the inputs to `slots`, because they change when an unrelated field is added.
+fn renumber_inputs(expression: &mut Expression, slots: &mut Vec<usize>) {
+    match &mut expression.kind {
+        ExpressionKind::Input(slot) => {
+            slots.push(*slot);
+            *slot = slots.len() - 1;
+        }
+        ExpressionKind::Call(_, arguments) => {
+            for argument in arguments {
+                renumber_inputs(argument, slots);
+            }
+        }
+        ExpressionKind::EventTime | ExpressionKind::Literal(_) => {}
     }
 }

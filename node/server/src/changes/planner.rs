@@ -8,7 +8,6 @@ use featuregrid_actors::tables::TableStaging;
 use featuregrid_archive::PastError;
 use featuregrid_base::background;
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_base::log::LocalLog;
 use featuregrid_base::log::outage::OutagePolicy;
 use featuregrid_files::event_files::ImportReader;
 use featuregrid_files::import::StoredImport;
@@ -27,7 +26,6 @@ use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::time::Timestamp;
 
 use super::ChangePlanner;
-use super::local_topics::{check_compacted, check_rejected_rows, unshared_topics};
 use super::past::PastEvents;
 use crate::ingest::log_start::{newest_deleted, partitions_of};
 use crate::services::NodeServices;
@@ -69,7 +67,7 @@ impl PlannedChange {
 
     /// The change to `target`, which has the definitions `text`, without a backfill.
     #[must_use]
-    pub fn immediate(served: Arc<Plan>, target: Plan, text: &str) -> Self {
+    fn immediate(served: Arc<Plan>, target: Plan, text: &str) -> Self {
         let definitions = text.to_owned();
         let change = match definition::is_amendment(&served, &target) {
             true => ControlChange::Amendment { definitions },
@@ -94,6 +92,23 @@ struct BackfillDraft<'a> {
 impl ChangePlanner {
     /// Changes nothing. The entry is a backfill only if the state lacks something.
     pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
+        let planned = self.plan_entry(served, change).await?;
+        self.check_local_topics(planned, change).await
+    }
+
+    /// Like [`Self::plan`], but new features begin at the activation.
+    pub async fn plan_from_now(
+        &self,
+        served: Arc<Plan>,
+        change: &ChangeRequest,
+    ) -> Result<PlannedChange, ClassifiedError> {
+        let target = change.definitions.plan_from_now(&served, self.services.plans.format_level())?;
+        self.check_added_schemas(&served, &target).await?;
+        let planned = PlannedChange::immediate(served, target, change.definitions.text());
+        self.check_local_topics(planned, change).await
+    }
+
+    async fn plan_entry(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
         // Unlike other changes, an amendment does not complete partial features.
         if change.rebuild.is_empty()
             && change.fill.is_empty()
@@ -133,23 +148,6 @@ impl ChangePlanner {
             })?;
         }
         Ok(())
-    }
-
-    async fn check_compacted_topics(&self, served: &Arc<Plan>, target: &Plan) -> Result<(), ClassifiedError> {
-        let retention = self.services.log.local().map(LocalLog::tombstone_retention).transpose()?.flatten();
-        if retention.is_none() {
-            return Ok(());
-        }
-        check_compacted(&self.services.plans.history(), target)?;
-
-        let services = Arc::clone(&self.services);
-        let served = Arc::clone(served);
-        let target = Arc::new(target.clone());
-        let check = move || {
-            let tables = new_or_changed_tables(&served, &target);
-            tables.iter().try_for_each(|table| check_rejected_rows(&services, &served, &target, table.source))
-        };
-        background::run(check).await.map_err(ClassifiedError::internal)?
     }
 
     /// With another schema for its id, a stored row would be retracted with other values than it has added.
@@ -205,9 +203,6 @@ impl ChangePlanner {
 
         check_refill(&target, &change.fill)?;
         self.check_table_sources(&served, &target).await?;
-        if !change.allow_gap {
-            self.check_compacted_topics(&served, &target).await?;
-        }
         self.check_added_schemas(&served, &target).await?;
         draft.stage_tables(&target);
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
@@ -252,7 +247,7 @@ fn check_refill(target: &Plan, fill: &FillRequest) -> Result<(), ClassifiedError
 }
 
 /// The tables of `target` that must be loaded from their sources.
-fn new_or_changed_tables<'p>(served: &Plan, target: &'p Plan) -> Vec<&'p ViewPlan> {
+pub(super) fn new_or_changed_tables<'p>(served: &Plan, target: &'p Plan) -> Vec<&'p ViewPlan> {
     let rules = |plan: &Plan, name: &str| plan.view(name).map(|table| plan.source_of(table).loading_rules());
     let differs = |table: &ViewPlan| rules(served, &table.name) != rules(target, &table.name);
     target.tables().filter(|table| table.is_backfilled_at(target.index) || differs(table)).collect()
@@ -345,8 +340,6 @@ impl BackfillDraft<'_> {
             let topics: Vec<String> = new.map(|source| source.topic.clone()).collect();
             let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
             required.await.map_err(ClassifiedError::internal)??;
-        } else {
-            self.losses.extend(unshared_topics(&self.served.sources, &target.sources[known..]));
         }
         let open_log = Arc::clone(&self.services.open_log);
         let plan = target.clone();

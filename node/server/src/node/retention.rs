@@ -101,7 +101,7 @@ impl RetentionTask {
         }
         self.services.plans.format_level().require(FormatLevel::FIVE, "--log-keep")?;
 
-        let readers = self.services.table_sources.local_readers(&plan)?;
+        let readers = self.services.table_sources.local_topics(&plan)?.readers(&plan);
         let has_only_events =
             |source| plan.source(source).is_some_and(|it| !it.has_segments()) && !readers.contains_key(&source);
         self.trim_events(&plan, has_only_events, clock::wall() - keep).await?;

@@ -157,8 +157,7 @@ impl ApplyAttempt<'_> {
         let mut planned = if request.backfill {
             ChangePlanner::new(&node.services).plan(Arc::clone(served), &change).await?
         } else {
-            let target = change.definitions.plan_from_now(served, node.plans.format_level())?;
-            PlannedChange::immediate(Arc::clone(served), target, change.definitions.text())
+            ChangePlanner::new(&node.services).plan_from_now(Arc::clone(served), &change).await?
         };
         self.check_rights(|limits| {
             limits.check_effects(served, &planned.target)?;

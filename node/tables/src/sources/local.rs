@@ -1,0 +1,114 @@
+//! Decides where the records of a table are on a node without Kafka.
+//!
+//! The embedded log has partitions for each source, not for each topic. The *holder* of a table is the source whose
+//! partitions it reads and appends to. An append never changes a holder; only a change of the definitions can.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use featuregrid_base::log::{EventLog, LogError};
+use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::plan::Plan;
+
+pub struct LocalTopics {
+    /// The sources whose partitions have ever had a record.
+    filled: BTreeSet<SourceId>,
+}
+
+impl LocalTopics {
+    pub(super) fn of(log: &dyn EventLog) -> Result<Self, LogError> {
+        let ends = log.ends(&log.partitions()?)?;
+        let filled = ends.0.into_iter().filter(|(_, end)| *end > 0).map(|(partition, _)| partition.source());
+        Ok(Self { filled: filled.collect() })
+    }
+
+    #[must_use]
+    pub fn has_records(&self, holder: SourceId) -> bool {
+        self.filled.contains(&holder)
+    }
+
+    /// An event source is its own holder. A table without records of its own, such as a renamed one, shares those of
+    /// another table of its topic. If none has any, and one has `row_key`, they all share those of the event source.
+    #[must_use]
+    pub fn holder(&self, plan: &Plan, source: SourceId) -> SourceId {
+        let own = &plan.sources[usize::from(source.0)];
+        if own.table.is_none() || own.level < FormatLevel::FOUR || self.has_records(source) {
+            return source;
+        }
+
+        let of_topic = (0..).map(SourceId).zip(&plan.sources).filter(|(_, other)| other.topic == own.topic);
+        let (tables, events): (Vec<_>, Vec<_>) =
+            of_topic.filter(|(_, other)| other.derived.is_none()).partition(|(_, other)| other.table.is_some());
+        let filled = tables.iter().rfind(|(table, _)| self.has_records(*table));
+        let has_row_key = tables.iter().any(|(_, table)| table.row_key().is_some());
+        let shared_events = events.first().filter(|_| has_row_key);
+        filled.or(shared_events).or(tables.first()).map_or(source, |(holder, _)| *holder)
+    }
+
+    /// Groups the tables with a topic by their holder.
+    #[must_use]
+    pub fn readers(&self, plan: &Plan) -> BTreeMap<SourceId, Vec<SourceId>> {
+        let mut readers: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
+        for table in plan.tables().filter(|table| plan.source_of(table).files().is_none()) {
+            readers.entry(self.holder(plan, table.source)).or_default().push(table.source);
+        }
+        readers
+    }
+
+    /// Warns of the sources that name one topic, but do not share its records.
+    #[must_use]
+    pub fn unshared(&self, plan: &Plan) -> BTreeSet<String> {
+        let mut sources = Vec::from_iter((0..).map(SourceId).zip(&plan.sources));
+        sources.retain(|(_, source)| source.derived.is_none() && source.files().is_none() && !source.past.is_pending);
+
+        let mut warnings = BTreeSet::new();
+        for (number, (id, source)) in sources.iter().enumerate() {
+            for (other_id, other) in &sources[..number] {
+                if other.topic == source.topic && self.holder(plan, *other_id) != self.holder(plan, *id) {
+                    warnings.insert(format!(
+                        "without Kafka, `{}` and `{}` do not share their records, although both have the topic `{}`; push to each of them",
+                        other.name, source.name, source.topic
+                    ));
+                }
+            }
+        }
+        warnings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::definition::compile;
+    use featuregrid_protocol::ids::ControlIndex;
+
+    use super::*;
+
+    const DEFINITIONS: &str = "
+project: p
+entities: { e: { join_keys: [k] } }
+sources:
+  rows: { kafka: { topic: t }, format: json, row_key: [k], fields: { k: k }, event_timestamp: at }
+  events: { kafka: { topic: t }, format: json, fields: { k: k }, event_timestamp: at }
+tables:
+  first: { entity: e, kafka: { topic: t }, format: json, fields: { k: k, x: { path: x, type: int } } }
+  second: { entity: e, kafka: { topic: t }, format: json, fields: { k: k, x: { path: x, type: int } } }
+feature_views:
+  of_rows: { entity: e, source: rows, features: { n: { count: true, window: lifetime } } }
+  of_events: { entity: e, source: events, features: { n: { count: true, window: lifetime } } }
+";
+
+    #[test]
+    fn append_changes_no_holder() {
+        let plan = compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap();
+        let sources = [0, 1, 2, 3].map(SourceId);
+        for subset in 0..16 {
+            for pushed in sources {
+                let filled = sources.into_iter().filter(|source| (subset >> source.0) & 1 == 1);
+                let mut topics = LocalTopics { filled: filled.collect() };
+                let before = topics.readers(&plan);
+                topics.filled.insert(topics.holder(&plan, pushed));
+                assert_eq!(topics.readers(&plan), before, "{subset:04b}, {pushed:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,103 @@
+"""Without Kafka, a change of the definitions gives each table the records of its topic, or says why it does not."""
+
+import json
+
+import pytest
+
+from one_view import AMOUNT, NOON, definitions, start_node
+from servers import WAIT, until
+
+TRIMMING = ["--log-keep", "1s", "--snapshot-interval", "1s"]
+
+
+def table(topic, fields=None):
+    fields = fields or {"user": "user"} | AMOUNT
+    return {"entity": "user", "format": "json", "kafka": {"topic": topic}, "fields": fields}
+
+
+def source(topic, **settings):
+    return json.loads(definitions(kafka={"topic": topic}, event_timestamp="at", **settings))["sources"]["s"]
+
+
+def text(**objects):
+    """Beside the event source `s`. Each source has a view `of_NAME` with the total amount."""
+    document = json.loads(definitions(event_timestamp="at"))
+    features = {"amount": {"sum": "amount", "window": "lifetime"}}
+    for name, settings in objects.items():
+        if "entity" in settings:
+            document.setdefault("tables", {})[name] = settings
+        else:
+            document["sources"][name] = settings
+            document["feature_views"][f"of_{name}"] = {"entity": "user", "source": name, "features": features}
+    return json.dumps(document)
+
+
+def push(node, name, amount=1, user="u1"):
+    node.command("push", name, json.dumps({"user": user, "amount": amount, "at": NOON}), "--key", user)
+
+
+def push_until_deleted(node, name):
+    for amount in (1, 2, 3):
+        push(node, name, amount)
+    until("records are deleted", lambda: node.metric("featuregrid_local_log_deleted_records_total"))
+
+
+def apply(servers, node, *flags, **objects):
+    return node.command("apply", servers.write("new.yaml", text(**objects)), *flags, *WAIT, input="", check=False)
+
+
+@pytest.mark.parametrize("topic, refusal", [("rows", "may lack rows"), ("s", "has deleted records of its topic")])
+def test_source_cannot_move_to_a_topic_whose_records_were_deleted(servers, topic, refusal):
+    rows = source("rows", row_key=["user"])
+    node = start_node(servers, text(rows=rows, other=source("other", row_key=["amount"])), *TRIMMING).ready()
+    push_until_deleted(node, topic)
+
+    for flags in ([], ["--from-now"]):
+        done = apply(servers, node, *flags, rows=rows, other=source(topic, row_key=["amount"]))
+        assert done.returncode == 1 and refusal in done.stderr
+
+
+def test_field_can_be_added_before_those_of_a_computed_key(servers):
+    fields = {"raw": {"path": "user", "type": "text"}, "user": {"expr": "lower(raw)"}}
+    node = start_node(servers, text(t=table("t", fields)), *TRIMMING).ready()
+    push_until_deleted(node, "t")
+
+    assert apply(servers, node, t=table("t", AMOUNT | fields)).returncode == 0
+    assert node.json("get", "t", "user=u1")[0]["features"]["amount"] == 3
+
+
+def test_table_rows_and_events_of_one_topic_share_all_pushes_also_after_a_restart(servers):
+    node = start_node(servers, text(t=table("s"), rows=source("s", row_key=["user"]))).ready()
+    for amount in (1, 2):
+        for name in ("t", "rows", "s"):
+            push(node, name, amount, user=name)
+        for name, view in (("t", "t"), ("rows", "of_rows")):
+            node.command("tables", "sync", name)
+            assert node.online_features([f"{view}:amount"], {"user": ["t", "rows", "s"]}) == [[amount] * 3]
+        node.kill()
+        node.start().ready()
+    assert "do not share" not in node.log()
+
+
+@pytest.mark.parametrize("has_rows", [True, False])
+def test_apply_and_start_warn_only_if_the_records_are_separate(servers, has_rows):
+    rows = source("rows", row_key=["user"])
+    node = start_node(servers, text(rows=rows)).ready()
+    if has_rows:
+        push(node, "rows")
+
+    warning = "`rows` and `later` do not share their records"
+    done = apply(servers, node, rows=rows, later=source("rows"))
+    assert (done.returncode, warning in done.stderr) == (0, has_rows)
+    node.kill()
+    assert (warning in node.start().ready().log()) == has_rows
+
+
+@pytest.mark.parametrize("moved", ["a", "b"])
+def test_apply_names_the_table_that_loses_shared_records(servers, moved):
+    tables = {"a": table("t"), "b": table("t")}
+    node = start_node(servers, text(**tables)).ready()
+    push(node, "b")
+
+    done = apply(servers, node, **tables | {moved: table("new")})
+    assert "table `b` loses the records that it has shared with `a`" in done.stderr

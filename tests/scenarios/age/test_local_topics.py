@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from one_view import AMOUNT, NOON, definitions, start_node
-from servers import WAIT, until
+from one_view import AMOUNT, FIELDS, NOON, definitions, start_node
+from servers import PROGRAM, WAIT, until
 
 TRIMMING = ["--log-keep", "1s", "--snapshot-interval", "1s"]
 
@@ -101,3 +101,30 @@ def test_apply_names_the_table_that_loses_shared_records(servers, moved):
 
     done = apply(servers, node, **tables | {moved: table("new")})
     assert "table `b` loses the records that it has shared with `a`" in done.stderr
+
+
+def test_table_can_join_the_compacted_topic_of_a_source_with_the_same_key(servers):
+    rows = source("rows", row_key=["user"])
+    node = start_node(servers, text(rows=rows), *TRIMMING).ready()
+    push_until_deleted(node, "rows")
+
+    assert apply(servers, node, rows=rows, t=table("rows", FIELDS)).returncode == 0
+    assert node.json("get", "t", "user=u1")[0]["features"] == {"amount": 3}
+
+
+def test_refusal_names_the_source_that_makes_a_table_share_deleted_events(servers):
+    node = start_node(servers, text(t=table("s")), *TRIMMING).ready()
+    push_until_deleted(node, "s")
+    assert "`rows`: --log-keep" in apply(servers, node, t=table("s"), rows=source("s", row_key=["user"])).stderr
+
+
+def test_source_whose_records_the_last_release_has_switched_is_compared(servers, released):
+    node = start_node(servers, text(t=table("s"), rows=source("s", row_key=["user"])), program=released).ready()
+    push(node, "s", 1000)
+    node.command("tables", "sync", "rows")
+    push(node, "t", 1)
+
+    node.kill()
+    node.program = PROGRAM
+    node.start().ready().command("tables", "sync", "rows")
+    assert node.online_features(["of_rows:amount"], {"user": ["u1"]}) == [[1]]

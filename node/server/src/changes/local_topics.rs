@@ -9,7 +9,7 @@ use featuregrid_base::{background, clock};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::expression::{Expression, ExpressionKind};
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{FieldPlan, JoinKey, Plan, RecordFormat, ViewPlan};
+use featuregrid_protocol::plan::{ErrorPolicy, FieldPlan, JoinKey, Plan, RecordFormat, ViewPlan};
 use featuregrid_tables::sources::LocalTopics;
 
 use super::ChangePlanner;
@@ -93,7 +93,9 @@ impl LocalChange<'_> {
     }
 
     fn check_untrimmed(&self) -> Result<(), ClassifiedError> {
-        self.affected_tables().try_for_each(|table| {
+        // A table shares the records of events only because of a source with `row_key`, so the error names that one.
+        let (with_row_key, others): (Vec<_>, Vec<_>) = self.affected_tables().partition(|table| table.is_row_view());
+        with_row_key.into_iter().chain(others).try_for_each(|table| {
             let checked = self.services.table_sources.check_untrimmed(&self.target, table.source);
             checked.map_err(|error| error.context(self.describe(table)))
         })
@@ -106,7 +108,7 @@ impl LocalChange<'_> {
                 continue;
             }
             let cause = if self.has_unprotected_key(table) {
-                "--log-keep keeps only the last record for each key of the earlier tables of its topic, whose key has another path, type, format or setting".to_owned()
+                "--log-keep keeps only the last record for each key of the earlier tables of its topic, whose key has another path, type, format, `reading` or `nulls`".to_owned()
             } else if let rows @ 1.. = self.count_rejected_rows(table)? {
                 format!(
                     "it rejects the last record of at least {rows} of them, and --log-keep deletes the earlier ones"
@@ -186,7 +188,14 @@ impl RowIdentity {
 
         let source = plan.source_of(table);
         let fields = slots.into_iter().filter_map(|slot| source.slots().nth(slot));
-        let fields = fields.map(|field| FieldPlan { name: String::new(), ..field.clone() }).collect();
+        let mut fields = Vec::from_iter(fields.cloned());
+        for field in &mut fields {
+            field.name.clear();
+            // Only an expression can make a key of a value that was ignored.
+            if expressions.iter().all(Option::is_none) {
+                field.rules.on_error = ErrorPolicy::Reject;
+            }
+        }
         Self { format: source.format.clone(), fields, expressions }
     }
 }

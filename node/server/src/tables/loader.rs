@@ -11,6 +11,7 @@ use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
 use featuregrid_protocol::erasure::{ErasureRequest, HeldTable};
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::table_log::SourcePosition;
 use featuregrid_protocol::time::Span;
 use featuregrid_tables::sources::waiting;
 use parking_lot::{Condvar, Mutex};
@@ -248,7 +249,10 @@ fn with_loader<T>(
     let current = match loader {
         Some(current) => current,
         None => {
-            let head = background::handle().block_on(ports.log.refresh()).map_err(waiting)?;
+            let mut head = background::handle().block_on(ports.log.refresh()).map_err(waiting)?;
+            if may_have_read_other_records(ports, table)? {
+                head.cursor.position = SourcePosition::Unknown;
+            }
             loader.insert(TableLoader::new(
                 Arc::clone(ports.plan),
                 table,
@@ -263,6 +267,17 @@ fn with_loader<T>(
         *loader = None;
     }
     outcome
+}
+
+/// Without Kafka, a stored position does not tell whose partitions its offsets belong to.
+fn may_have_read_other_records(ports: &NodePorts<'_>, table: &ViewPlan) -> Result<bool, LoadError> {
+    if ports.services.log.local().is_none() || ports.plan.source_of(table).files().is_some() {
+        return Ok(false);
+    }
+    let topics = ports.services.table_sources.local_topics(ports.plan).map_err(waiting)?;
+    let holder = topics.holder(ports.plan, table.source);
+    let history = ports.services.plans.history();
+    Ok(history.iter().any(|activation| topics.may_have_had_another_holder(&activation.plan, table.source, holder)))
 }
 
 fn log_change(table: &str, outcome: &Result<(), LoadError>) {

@@ -45,6 +45,15 @@ impl LocalTopics {
         filled.or(shared_events).or(tables.first()).map_or(source, |(holder, _)| *holder)
     }
 
+    /// Whether a table that now shares the records of `holder` may have read others under an earlier plan. Any source
+    /// of its topic counts, because in release 0.3.0 an append could change a holder.
+    #[must_use]
+    pub fn may_have_had_another_holder(&self, earlier: &Plan, table: SourceId, holder: SourceId) -> bool {
+        let topic = |source: SourceId| earlier.source(source).map(|source| &source.topic);
+        let is_other = |other: &SourceId| *other != holder && topic(*other) == topic(table);
+        holder != table && topic(table).is_some() && self.filled.iter().any(is_other)
+    }
+
     /// Groups the tables with a topic by their holder.
     #[must_use]
     pub fn readers(&self, plan: &Plan) -> BTreeMap<SourceId, Vec<SourceId>> {

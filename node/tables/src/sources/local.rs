@@ -45,13 +45,14 @@ impl LocalTopics {
         filled.or(shared_events).or(tables.first()).map_or(source, |(holder, _)| *holder)
     }
 
-    /// Whether a table that now shares the records of `holder` may have read others under an earlier plan. Any source
-    /// of its topic counts, because in release 0.3.0 an append could change a holder.
+    /// Whether a table that now reads the records of `holder` may have read others under an earlier plan.
     #[must_use]
     pub fn may_have_had_another_holder(&self, earlier: &Plan, table: SourceId, holder: SourceId) -> bool {
         let topic = |source: SourceId| earlier.source(source).map(|source| &source.topic);
         let is_other = |other: &SourceId| *other != holder && topic(*other) == topic(table);
-        holder != table && topic(table).is_some() && self.filled.iter().any(is_other)
+        // In release 0.3.0, a push to a table could move a source with `row_key` from the events to its own partitions.
+        let may_have_shared = holder != table || earlier.has_row_key(table);
+        may_have_shared && topic(table).is_some() && self.filled.iter().any(is_other)
     }
 
     /// Groups the tables with a topic by their holder.

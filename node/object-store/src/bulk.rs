@@ -14,7 +14,7 @@ pub const DELETE_BATCH_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
 pub struct ListedPage {
-    /// In ascending order of their paths.
+    /// S3 sorts them by path, but not every compatible server does.
     pub objects: Vec<ListedObject>,
     /// The continuation token; `None` on the last page.
     pub next: Option<String>,

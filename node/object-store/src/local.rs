@@ -23,12 +23,13 @@ use featuregrid_actors::ports::{
 };
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
+use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
 use super::bulk::BulkRequests;
-use super::object::{BoxFuture, ObjectStore};
+use super::object::{BoxFuture, ObjectStore, request_timeout};
 
 /// The writers' lock file. No key has this name.
 const LOCK: &str = "LOCK";
@@ -76,16 +77,16 @@ impl LocalStore {
 
 impl ObjectStore for LocalStore {
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
+        let timeout = request_timeout(&request, timeout);
         if let StoreRequest::List { id, prefix } = &request {
             let id = *id;
-            let listing = self.list(prefix.clone(), request.deadline());
+            let listing = self.list(prefix.clone(), Span(timeout.as_micros() as i64));
             return Box::pin(async move {
                 StoreReply::List { id, outcome: listing.await.map_or(ListOutcome::Unavailable, ListOutcome::Objects) }
             });
         }
         let folder = Arc::clone(&self.0);
         let late = request.unanswered();
-        let deadline = request.deadline();
         Box::pin(async move {
             let done = async {
                 let _permit = match request {
@@ -97,8 +98,7 @@ impl ObjectStore for LocalStore {
                 };
                 tokio::task::spawn_blocking(move || folder.perform(request)).await
             };
-            let deadline = timeout.max(Duration::from_micros(deadline.0.unsigned_abs()));
-            match tokio::time::timeout(deadline, done).await {
+            match tokio::time::timeout(timeout, done).await {
                 Ok(Ok(reply)) => reply,
                 // The thread ended by a panic, or the disk hangs: the write may still land.
                 Ok(Err(_)) | Err(_) => late,

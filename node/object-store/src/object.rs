@@ -53,6 +53,12 @@ pub trait ObjectStore: Send + Sync + Debug {
     }
 }
 
+/// The timeout that [`ObjectStore::perform_within`] applies to a request.
+#[must_use]
+pub fn request_timeout(request: &StoreRequest, at_least: Duration) -> Duration {
+    at_least.max(Duration::from_micros(request.deadline().0.unsigned_abs()))
+}
+
 /// Ids for a caller that awaits each reply, and so needs no number for its state machine.
 #[must_use]
 pub fn request_ids() -> RequestIdAllocator {

@@ -36,7 +36,7 @@ use self::failure_log::FailureLog;
 use self::write::{EtagForm, UnansweredWrites};
 use super::bulk::BulkRequests;
 use super::meter::StoreMeter;
-use super::object::{BoxFuture, ObjectStore};
+use super::object::{BoxFuture, ObjectStore, request_timeout};
 use super::settings::{S3Encryption, StoreLocation};
 
 #[derive(Clone, Debug)]
@@ -87,7 +87,7 @@ impl S3Store {
 
 impl ObjectStore for S3Store {
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
-        let timeout = timeout.max(Duration::from_micros(request.deadline().0.unsigned_abs()));
+        let timeout = request_timeout(&request, timeout);
         Box::pin(async move {
             self.execute(&request, timeout).await.unwrap_or_else(|failure| {
                 self.failure_log.log(&self.location(), &failure, "the object store does not answer");

@@ -17,7 +17,7 @@ use featuregrid_base::log::{
     TopicIdentity,
 };
 use featuregrid_base::retry::wait_until;
-use featuregrid_object_store::object::{BoxFuture, ObjectStore};
+use featuregrid_object_store::object::{BoxFuture, ObjectStore, request_timeout};
 use featuregrid_protocol::ids::{Offset, PartitionId, TopicId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -180,7 +180,7 @@ impl Faulty<Arc<dyn ObjectStore>> {
 impl ObjectStore for Faulty<Arc<dyn ObjectStore>> {
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         let unanswered = request.unanswered();
-        let deadline = timeout.max(Duration::from_micros(request.deadline().0.unsigned_abs()));
+        let deadline = request_timeout(&request, timeout);
         Box::pin(async move {
             tokio::time::timeout(deadline, self.perform_or_fail(request, timeout))
                 .await

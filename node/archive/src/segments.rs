@@ -322,3 +322,44 @@ impl KnownSegments {
             .map(|_| PartitionBounds { earliest: self.names.first().copied().unwrap_or(0), end: self.last.end })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_actors::ports::{ListOutcome, StoreReply, StoreRequest};
+    use featuregrid_object_store::memory::MemoryStore;
+    use featuregrid_object_store::object::BoxFuture;
+    use featuregrid_object_store::write::create;
+    use featuregrid_protocol::format_level::FormatLevel;
+
+    use super::*;
+
+    #[derive(Debug, Default)]
+    struct ReversedListings(MemoryStore);
+
+    impl ObjectStore for ReversedListings {
+        fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
+            Box::pin(async move {
+                let mut reply = self.0.perform_within(request, timeout).await;
+                if let StoreReply::List { outcome: ListOutcome::Objects(objects), .. } = &mut reply {
+                    objects.reverse();
+                }
+                reply
+            })
+        }
+
+        fn location(&self) -> String {
+            self.0.location()
+        }
+    }
+
+    #[tokio::test]
+    async fn end_after_a_lost_segment_is_found_in_an_unordered_listing() {
+        let log = TableLog::new(Arc::new(ReversedListings::default()), SourceId(0));
+        for first in [0, 2, 3] {
+            let head = SegmentHead { first, end: first + 1, ..SegmentHead::default() };
+            let bytes = TableSegment { head, ..TableSegment::default() }.encode(FormatLevel::FOUR).unwrap();
+            create(&*log.store, &log.key(first), bytes.into(), Duration::MAX).await.unwrap();
+        }
+        assert_eq!(log.refresh().await.unwrap().end, 4);
+    }
+}

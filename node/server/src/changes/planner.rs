@@ -103,8 +103,12 @@ impl ChangePlanner {
         change: &ChangeRequest,
     ) -> Result<PlannedChange, ClassifiedError> {
         let target = change.definitions.plan_from_now(&served, self.services.plans.format_level())?;
-        self.check_added_schemas(&served, &target).await?;
-        let planned = PlannedChange::immediate(served, target, change.definitions.text());
+        // Release 0.3.0 accepted this conflict with `--from-now`, so a script only gets a warning.
+        let conflict = self.find_schema_conflict(&served, &target).await?;
+        let mut planned = PlannedChange::immediate(served, target, change.definitions.text());
+        planned
+            .losses
+            .extend(conflict.map(|conflict| format!("updates and deletions may give wrong values: {conflict}")));
         self.check_local_topics(planned, change).await
     }
 
@@ -151,21 +155,21 @@ impl ChangePlanner {
     }
 
     /// With another schema for its id, a stored row would be retracted with other values than it has added.
-    async fn check_added_schemas(&self, served: &Plan, target: &Plan) -> Result<(), ClassifiedError> {
+    async fn find_schema_conflict(&self, served: &Plan, target: &Plan) -> Result<Option<String>, ClassifiedError> {
         for (before, now) in served.sources.iter().zip(&target.sources).filter(|(it, _)| it.row_key().is_some()) {
             let (RecordFormat::Binary(was), RecordFormat::Binary(is)) = (&before.format, &now.format) else { continue };
             for (id, schema) in is.overrides.iter().filter(|it| !was.overrides.contains(it)) {
                 let stored = stored_for_topic(&*self.services.objects, *id, &now.topic).await;
                 let stored = stored.map_err(|error| ClassifiedError::of(&error))?.and_then(|known| known.parse().ok());
                 if stored.is_some_and(|stored| stored != ParsedSchema::Unknown && stored != *schema) {
-                    return Err(ClassifiedError::refused(format!(
+                    return Ok(Some(format!(
                         "source `{}` has `row_key`, and its rows were read with another schema {id}; remove it from `schemas`, or rename the source, which loads its topic again",
                         now.name
                     )));
                 }
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Also returns the views that keep features, although the backfill may accept rows that these have rejected.
@@ -203,7 +207,9 @@ impl ChangePlanner {
 
         check_refill(&target, &change.fill)?;
         self.check_table_sources(&served, &target).await?;
-        self.check_added_schemas(&served, &target).await?;
+        if let Some(conflict) = self.find_schema_conflict(&served, &target).await? {
+            return Err(ClassifiedError::refused(conflict));
+        }
         draft.stage_tables(&target);
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
         let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);

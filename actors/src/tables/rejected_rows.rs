@@ -1,7 +1,7 @@
 //! Finds the rows of a compacted topic that a new or changed table would lack.
 //!
-//! A table that rejects a record keeps the previous version of its row. But if the tables in force accept that record,
-//! a compaction may have deleted all previous versions.
+//! A table that rejects a record keeps the previous version of its row. But if all tables of some earlier plan accept
+//! that record, a compaction may have deleted all previous versions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,21 +17,31 @@ use crate::decode::RawRecord;
 use crate::schemas::NeededSchema;
 
 pub struct NewlyRejectedRows {
-    served: Vec<VersionDecoder>,
+    /// For each plan that may have compacted the topic, its tables of that topic.
+    compactions: Vec<Vec<VersionDecoder>>,
+    previous: Option<VersionDecoder>,
+    now: Timestamp,
     new: VersionDecoder,
     /// The key is empty if the new table cannot read it.
     rows: BTreeSet<(PartitionId, Vec<u8>)>,
 }
 
 impl NewlyRejectedRows {
-    /// `readers` are the tables of `served` that read the topic, and `table` is the new one of `target`.
+    /// `table` is the new or changed table of `target`.
     #[must_use]
-    pub fn new(served: &Arc<Plan>, readers: &[SourceId], target: &Arc<Plan>, table: SourceId, now: Timestamp) -> Self {
-        Self {
-            served: readers.iter().map(|reader| VersionDecoder::new(served, *reader, now)).collect(),
-            new: VersionDecoder::new(target, table, now),
-            rows: BTreeSet::new(),
-        }
+    pub fn new(target: &Arc<Plan>, table: SourceId, now: Timestamp) -> Self {
+        let new = VersionDecoder::new(target, table, now);
+        Self { compactions: Vec::new(), previous: None, now, new, rows: BTreeSet::new() }
+    }
+
+    /// Declares that the topic may have been compacted for the tables `readers` of `plan`.
+    pub fn add_compaction(&mut self, plan: &Arc<Plan>, readers: &[SourceId]) {
+        self.compactions.push(readers.iter().map(|reader| VersionDecoder::new(plan, *reader, self.now)).collect());
+    }
+
+    /// Leaves out the records that the table already rejects before the change.
+    pub fn ignore_rejected_by(&mut self, served: &Arc<Plan>, table: SourceId) {
+        self.previous = Some(VersionDecoder::new(served, table, self.now));
     }
 
     /// Takes all records of the topic, in the order of each partition.
@@ -50,13 +60,23 @@ impl NewlyRejectedRows {
             return Ok(());
         }
 
-        for table in &mut self.served {
-            if table.decode_local(record, &mut get_schema)?.effect == RowEffect::Nothing {
-                // This record has replaced nothing, so the version before it is still there.
-                return Ok(());
+        let mut is_accepted_by_all = |tables: &mut [VersionDecoder]| -> Result<bool, E> {
+            for table in tables {
+                if table.decode_local(record, &mut get_schema)?.effect == RowEffect::Nothing {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        };
+        if !is_accepted_by_all(self.previous.as_mut_slice())? {
+            return Ok(());
+        }
+        for tables in &mut self.compactions {
+            if is_accepted_by_all(tables)? {
+                self.rows.insert((partition, row.key));
+                break;
             }
         }
-        self.rows.insert((partition, row.key));
         Ok(())
     }
 
@@ -87,7 +107,9 @@ tables:
     fn rejected_as_numbers(payloads: &[&str]) -> usize {
         let plan = Arc::new(compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap());
         let [texts, numbers] = ["texts", "numbers"].map(|name| plan.source_id(name).unwrap());
-        let mut rows = NewlyRejectedRows::new(&plan, &[texts], &plan, numbers, Timestamp(0));
+        let mut rows = NewlyRejectedRows::new(&plan, numbers, Timestamp(0));
+        rows.add_compaction(&plan, &[texts]);
+        rows.add_compaction(&plan, &[texts, numbers]);
         for payload in payloads {
             let record = TableRecord { payload: Some((*payload).into()), ..TableRecord::default() };
             rows.add(PartitionId(0), &RawRecord::from(&record), |_| Err("JSON has no schemas")).unwrap();

@@ -10,7 +10,7 @@ mod loader;
 mod logged_rows;
 mod ports;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,13 +84,32 @@ impl NodeTables {
 
     async fn supervise(self: Arc<Self>) {
         let _guard = LoaderGuard(&self);
+        let mut checked = None;
+        let mut warnings = BTreeSet::new();
         loop {
             let plan = self.services.plans.latest();
+            if checked != Some(plan.index) {
+                self.warn_of_unshared_topics(&plan, &mut warnings);
+                checked = Some(plan.index);
+            }
             if let Some((backfill, why)) = plan.backfill().zip(self.run_loaders(&plan)) {
                 self.backfills.fail(backfill, why).await;
             }
             clock::next_tick(CHECK_INTERVAL).await;
         }
+    }
+
+    /// `apply` warns too, but a first push to a table between its check and the activation can still separate a topic.
+    fn warn_of_unshared_topics(&self, plan: &Plan, logged: &mut BTreeSet<String>) {
+        if self.services.log.local().is_none() {
+            return;
+        }
+        let Ok(topics) = self.services.table_sources.local_topics(plan) else { return };
+        let warnings = topics.unshared(plan);
+        for warning in warnings.difference(logged) {
+            tracing::warn!("{warning}");
+        }
+        *logged = warnings;
     }
 
     /// Starts the loaders that this node should run. Returns why the source of a staged table is refused.

@@ -7,9 +7,9 @@ import pytest
 
 from kafka_topics import BAD, Topic, millis
 from mock_http import serve
-from one_view import AMOUNT, definitions, pay, sink, start_node
+from one_view import definitions, pay, sink, start_node
 from past_payments import write_history
-from servers import WAIT, featuregrid, until
+from servers import WAIT, until
 
 TOTAL = {"spend": {"sum": "amount", "window": "lifetime"}}
 # The filter makes this feature need a backfill.
@@ -110,116 +110,6 @@ def test_log_is_trimmed_only_at_level_5_and_a_backfill_flags_the_gap(servers):
     node.command("apply", more, *WAIT)
     [reply] = node.json("get", "v", "user=u1")
     assert reply["features"] == {"spend": 2, "payments": 1} and reply["flags"]["payments"] == ["partial_coverage"]
-
-
-def test_compacted_table_keeps_its_rows_and_an_old_copy_misses_no_deletion(servers):
-    def rows():
-        return [node.json("get", "t", f"user=u{key}")[0]["features"]["x"] for key in range(3)]
-
-    def push(version, keys):
-        for key in keys:
-            node.command("push", "t", json.dumps({"x": version}), "--key", f"u{key}")
-        node.command("tables", "sync", "t")
-
-    fields = {"user": {"from": "key"}, "x": {"path": "x", "type": "int"}}
-    table = {"entity": "user", "format": "json", "fields": fields, "kafka": {"topic": "t"}}
-    store, copy = (f"file://{servers.path(name)}" for name in ("store", "copy"))
-    text = json.dumps(json.loads(definitions()) | {"tables": {"t": table}})
-    node = start_node(servers, text, "--store", store, *TRIMMING).ready()
-    push(1, range(3))
-    node.command("snapshot", "wait", *WAIT)
-    featuregrid("store", "copy", store, copy)
-
-    push(2, [0, 1])
-    node.command("push", "t", "--delete", "--key", "u0")
-    # The last record of a partition stays, so each partition gets a later one.
-    push(3, [1, *range(3, 15)])
-    until("four versions and the tombstone are deleted", lambda: trimmed(node) == 5)
-    node.kill()
-    node.start().ready().command("tables", "sync", "t", "--compare")
-    assert rows() == [None, 3, 1]
-
-    node.stop()
-    del node.flags[-len(TRIMMING) :]
-    node.flags[node.flags.index(store)] = copy
-    node.start().ready().command("tables", "sync", "t")
-    assert rows() == [None, 3, 1]
-
-
-def test_compacted_topic_is_read_with_another_key_only_on_request(servers):
-    def with_tables(**keys):
-        table = {"entity": "user", "format": "json", "kafka": {"topic": "t"}}
-        tables = {name: table | {"fields": {"user": path} | AMOUNT} for name, path in keys.items()}
-        return json.dumps(json.loads(definitions()) | {"tables": tables})
-
-    node = start_node(servers, with_tables(by_buyer="buyer"), *TRIMMING).ready()
-    for seller in range(5):
-        node.command("push", "by_buyer", json.dumps({"buyer": "u1", "seller": seller, "amount": 1}))
-    until("the topic is compacted", lambda: trimmed(node))
-    node.command("apply", servers.write("same.yaml", with_tables(by_buyer="buyer", copy="buyer")), *WAIT)
-
-    for key in ({"path": "buyer", "type": "int"}, "seller"):
-        other = servers.write("other.yaml", with_tables(by_buyer="buyer", copy="buyer", other=key))
-        assert "table `other` may lack rows" in node.command("apply", other, check=False).stderr
-    node.command("apply", other, "--allow-gap", *WAIT)
-
-
-def test_table_that_cannot_read_the_last_version_of_a_compacted_row_is_refused(servers):
-    def with_table(kind, name="t", **settings):
-        fields = {"user": {"from": "key"}, "x": {"path": "x", "type": kind}}
-        table = {"entity": "user", "format": "json", "fields": fields, "kafka": {"topic": "t"}}
-        return json.dumps(json.loads(definitions()) | {"tables": {name: table | settings}})
-
-    def apply(text):
-        return node.command("apply", servers.write("new.yaml", text), *WAIT, check=False)
-
-    node = start_node(servers, with_table("text"), *TRIMMING).ready()
-    for value in (1, "many"):
-        node.command("push", "t", json.dumps({"x": value}), "--key", "u1")
-    until("the topic is compacted", lambda: trimmed(node))
-    assert "rejects the last record of at least 1 of them" in apply(with_table("int")).stderr
-    assert "whose key has another" in apply(with_table("text", "cells", format={"csv": {"columns": ["x"]}})).stderr
-
-    node.command("push", "t", json.dumps({"x": 2}), "--key", "u1")
-    assert apply(with_table("int")).returncode == 0
-
-
-def events_and_rows():
-    document = json.loads(definitions(TOTAL, event_timestamp="at"))
-    document["sources"]["rows"] = document["sources"]["s"] | {"row_key": ["user"]}
-    document["feature_views"]["current"] = document["feature_views"]["v"] | {"source": "rows"}
-    return document
-
-
-def test_source_that_would_lack_records_of_its_topic_is_refused_or_named(servers):
-    node = start_node(servers, definitions(TOTAL, event_timestamp="at"), *TRIMMING).ready()
-    pay(node)
-    until("the log is trimmed", lambda: trimmed(node) == 1)
-    document = events_and_rows()
-
-    def apply():
-        return node.command("apply", servers.write("more.yaml", json.dumps(document)), *WAIT, input="", check=False)
-
-    assert "--log-keep has deleted records of its topic" in apply().stderr
-    document["sources"]["rows"]["kafka"] = {"topic": "rows"}
-    assert apply().returncode == 0
-
-    node.command("push", "rows", json.dumps({"user": "u1", "amount": 1, "at": "2026-01-01T00:00:00Z"}))
-    document["sources"]["later"] = document["sources"]["s"] | {"kafka": {"topic": "rows"}}
-    document["feature_views"]["all"] = document["feature_views"]["v"] | {"source": "later"}
-    assert "`rows` and `later` do not share their records" in apply().stderr
-
-
-def test_topic_of_both_events_and_rows_keeps_its_records_with_a_warning(servers):
-    node = start_node(servers, json.dumps(events_and_rows()), *TRIMMING).ready()
-    for _ in range(3):
-        pay(node, "u1", 1, "--key", "u1")
-    node.command("snapshot", "wait", *WAIT)
-
-    warning = "it is read both as events and as rows"
-    passes = node.log().count(warning)
-    until("more passes have run", lambda: node.log().count(warning) >= passes + 3)
-    assert trimmed(node) == 0
 
 
 def test_usage_of_more_features_than_fit_is_stored(servers):

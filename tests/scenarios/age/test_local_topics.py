@@ -5,7 +5,7 @@ import json
 import pytest
 
 from one_view import AMOUNT, FIELDS, NOON, definitions, start_node
-from servers import PROGRAM, WAIT, until
+from servers import PROGRAM, WAIT, featuregrid, until
 
 TRIMMING = ["--log-keep", "1s", "--snapshot-interval", "1s"]
 
@@ -36,10 +36,14 @@ def push(node, name, amount=1, user="u1"):
     node.command("push", name, json.dumps({"user": user, "amount": amount, "at": NOON}), "--key", user)
 
 
+def deleted(node):
+    return node.metric("featuregrid_local_log_deleted_records_total")
+
+
 def push_until_deleted(node, name):
     for amount in (1, 2, 3):
         push(node, name, amount)
-    until("records are deleted", lambda: node.metric("featuregrid_local_log_deleted_records_total"))
+    until("records are deleted", lambda: deleted(node))
 
 
 def apply(servers, node, *flags, **objects):
@@ -128,3 +132,114 @@ def test_source_whose_records_the_last_release_has_switched_is_compared(servers,
     node.program = PROGRAM
     node.start().ready().command("tables", "sync", "rows")
     assert node.online_features(["of_rows:amount"], {"user": ["u1"]}) == [[1]]
+
+
+def test_compacted_table_keeps_its_rows_and_an_old_copy_misses_no_deletion(servers):
+    def rows():
+        return [node.json("get", "t", f"user=u{key}")[0]["features"]["x"] for key in range(3)]
+
+    def push_rows(version, keys):
+        for key in keys:
+            node.command("push", "t", json.dumps({"x": version}), "--key", f"u{key}")
+        node.command("tables", "sync", "t")
+
+    fields = {"user": {"from": "key"}, "x": {"path": "x", "type": "int"}}
+    store, copy = (f"file://{servers.path(name)}" for name in ("store", "copy"))
+    node = start_node(servers, text(t=table("t", fields)), "--store", store, *TRIMMING).ready()
+    push_rows(1, range(3))
+    node.command("snapshot", "wait", *WAIT)
+    featuregrid("store", "copy", store, copy)
+
+    push_rows(2, [0, 1])
+    node.command("push", "t", "--delete", "--key", "u0")
+    # The last record of a partition stays, so each partition gets a later one.
+    push_rows(3, [1, *range(3, 15)])
+    until("four versions and the tombstone are deleted", lambda: deleted(node) == 5)
+    node.kill()
+    node.start().ready().command("tables", "sync", "t", "--compare")
+    assert rows() == [None, 3, 1]
+
+    node.stop()
+    del node.flags[-len(TRIMMING) :]
+    node.flags[node.flags.index(store)] = copy
+    node.start().ready().command("tables", "sync", "t")
+    assert rows() == [None, 3, 1]
+
+
+def test_each_table_with_another_key_than_the_compaction_needs_its_own_consent(servers):
+    def keyed_by(key):
+        return table("t", {"user": key} | AMOUNT)
+
+    tables = {"by_buyer": keyed_by("buyer")}
+    node = start_node(servers, text(**tables), *TRIMMING).ready()
+    for seller in range(5):
+        node.command("push", "by_buyer", json.dumps({"buyer": "u1", "seller": seller, "amount": 1}))
+    until("the topic is compacted", lambda: deleted(node))
+    tables["copy"] = keyed_by("buyer")
+    assert apply(servers, node, **tables).returncode == 0
+
+    for key in ({"path": "buyer", "type": "int"}, "seller"):
+        assert "table `other` may lack rows" in apply(servers, node, **tables, other=keyed_by(key)).stderr
+    tables["other"] = keyed_by("seller")
+    assert apply(servers, node, "--allow-gap", **tables).returncode == 0
+    assert "table `second` may lack rows" in apply(servers, node, **tables, second=keyed_by("seller")).stderr
+    assert (
+        apply(servers, node, **tables | {"other": table("t", {"user": "seller", "n": AMOUNT["amount"]})}).returncode
+        == 0
+    )
+
+
+def test_table_that_cannot_read_the_last_version_of_a_compacted_row_is_refused(servers):
+    texts, numbers = (
+        table("t", {"user": {"from": "key"}, "x": {"path": "amount", "type": kind}}) for kind in ("text", "int")
+    )
+    node = start_node(servers, text(t=texts), *TRIMMING).ready()
+    for amount in (1, "many"):
+        push(node, "t", amount)
+    until("the topic is compacted", lambda: deleted(node))
+
+    refusal = "rejects the last record of at least 1 of them"
+    assert refusal in apply(servers, node, t=numbers).stderr
+    cells = texts | {"format": {"csv": {"columns": ["amount"]}}}
+    assert "whose key has another" in apply(servers, node, cells=cells).stderr
+    assert apply(servers, node, "--allow-gap", t=texts, first=numbers).returncode == 0
+    assert refusal in apply(servers, node, t=texts, first=numbers, second=numbers).stderr
+
+    push(node, "t", 2)
+    assert apply(servers, node, t=numbers | {"max_rejected": "100%"}).returncode == 0
+
+
+def test_source_that_would_lack_deleted_events_can_have_its_own_topic(servers):
+    node = start_node(servers, text(), *TRIMMING).ready()
+    push_until_deleted(node, "s")
+    assert "--log-keep has deleted records" in apply(servers, node, rows=source("s", row_key=["user"])).stderr
+    assert apply(servers, node, rows=source("rows", row_key=["user"])).returncode == 0
+
+
+def test_topic_of_both_events_and_rows_keeps_its_records_with_a_warning(servers):
+    node = start_node(servers, text(rows=source("s", row_key=["user"])), *TRIMMING).ready()
+    for _ in range(3):
+        push(node, "s")
+    node.command("snapshot", "wait", *WAIT)
+
+    warning = "it is read both as events and as rows"
+    passes = node.log().count(warning)
+    until("more passes have run", lambda: node.log().count(warning) >= passes + 3)
+    assert deleted(node) == 0
+
+
+def test_first_push_to_a_table_during_a_backfill_does_not_take_the_events_from_a_new_source(servers):
+    node = start_node(servers, text(t=table("s")), "--backfill-rate", 1).ready()
+    events = [{"user": "event", "amount": 1, "at": NOON}] * 3000
+    node.command("push", "s", "--events", "-", input="\n".join(map(json.dumps, events)))
+    changed = servers.write("new.yaml", text(t=table("s"), rows=source("s", row_key=["user"])))
+    node.command("apply", changed, "--rebuild", "v", "--detach")
+    push(node, "t", 2, user="row")
+    assert node.status()["backfill"]
+
+    node.kill()
+    node.flags[node.flags.index("--backfill-rate") + 1] = 100_000
+    node.start().ready().command("apply", changed, *WAIT)
+    for name, view in (("t", "t"), ("rows", "of_rows")):
+        node.command("tables", "sync", name)
+        assert node.online_features([f"{view}:amount"], {"user": ["event", "row"]}) == [[1, 2]]

@@ -1,5 +1,6 @@
 //! Checks a change for a node without Kafka, whose log may lack records that a topic would have.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_actors::tables::NewlyRejectedRows;
@@ -33,11 +34,12 @@ impl ChangePlanner {
             let topics = services.table_sources.local_topics(&planned.served)?;
             let target = Arc::new(planned.target.clone());
             let change = LocalChange { services: &services, log, topics, served: &planned.served, target };
-            change.check_untrimmed()?;
+            let tables = change.affected_tables();
+            change.check_untrimmed(&tables)?;
             if !allow_gap && log.tombstone_retention()?.is_some() {
-                change.check_compacted()?;
+                change.check_compacted(&tables)?;
             }
-            planned.losses.extend(change.losses());
+            planned.losses.extend(change.losses(&tables));
             Ok::<_, ClassifiedError>(planned)
         };
         background::run(check).await.map_err(ClassifiedError::internal)?
@@ -64,14 +66,15 @@ impl LocalChange<'_> {
     }
 
     /// The tables that read other records of the log than before, or read them in another way.
-    fn affected_tables(&self) -> impl Iterator<Item = &ViewPlan> {
+    fn affected_tables(&self) -> Vec<&ViewPlan> {
         let changed = new_or_changed_tables(self.served, &self.target);
         let with_topic = self.target.tables().filter(|table| self.target.source_of(table).files().is_none());
-        with_topic.filter(move |table| {
+        let affected = with_topic.filter(|table| {
             changed.contains(table)
                 || self.former_holder(table).is_some()
                 || !self.has_same_key(table, self.served, table.source)
-        })
+        });
+        affected.collect()
     }
 
     fn describe(&self, table: &ViewPlan) -> String {
@@ -79,9 +82,9 @@ impl LocalChange<'_> {
         format!("{} `{}`", source.noun(), source.name)
     }
 
-    fn losses(&self) -> Vec<String> {
+    fn losses(&self, tables: &[&ViewPlan]) -> Vec<String> {
         let mut losses = Vec::from_iter(&self.topics.unshared(&self.target) - &self.topics.unshared(self.served));
-        for table in self.affected_tables() {
+        for table in tables {
             let Some(former) = self.former_holder(table).filter(|it| self.topics.has_records(*it)) else { continue };
             losses.push(format!(
                 "without Kafka, {} loses the records that it has shared with `{}`; push its rows again after this change",
@@ -92,17 +95,17 @@ impl LocalChange<'_> {
         losses
     }
 
-    fn check_untrimmed(&self) -> Result<(), ClassifiedError> {
+    fn check_untrimmed(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {
         // A table shares the records of events only because of a source with `row_key`, so the error names that one.
-        let (with_row_key, others): (Vec<_>, Vec<_>) = self.affected_tables().partition(|table| table.is_row_view());
+        let (with_row_key, others): (Vec<_>, Vec<_>) = tables.iter().copied().partition(|table| table.is_row_view());
         with_row_key.into_iter().chain(others).try_for_each(|table| {
             let checked = self.services.table_sources.check_untrimmed(&self.target, table.source);
             checked.map_err(|error| error.context(self.describe(table)))
         })
     }
 
-    fn check_compacted(&self) -> Result<(), ClassifiedError> {
-        for table in self.affected_tables() {
+    fn check_compacted(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {
+        for table in tables {
             let holder = self.holder(table);
             if !self.topics.has_records(holder) || !self.served.is_table(holder) {
                 continue;
@@ -134,9 +137,14 @@ impl LocalChange<'_> {
             plan.tables().any(|other| Some(&plan.source_of(other).topic) == topic)
         };
 
-        // A table in force has passed this check itself.
         let history = self.services.plans.history();
-        !protects(self.served) && history.iter().any(|it| may_have_compacted(&it.plan) && !protects(&it.plan))
+        !self.was_checked(table) && history.iter().any(|it| may_have_compacted(&it.plan) && !protects(&it.plan))
+    }
+
+    /// Whether this table already reads the same rows. Another table with its key proves nothing, because that one may
+    /// have been accepted with `--allow-gap`.
+    fn was_checked(&self, table: &ViewPlan) -> bool {
+        self.former_holder(table).is_none() && self.has_same_key(table, self.served, table.source)
     }
 
     fn has_same_key(&self, table: &ViewPlan, plan: &Plan, other: SourceId) -> bool {
@@ -149,8 +157,20 @@ impl LocalChange<'_> {
 
     fn count_rejected_rows(&self, table: &ViewPlan) -> Result<usize, ClassifiedError> {
         let holder = self.holder(table);
-        let readers = self.readers(self.served, holder);
-        let mut rejected = NewlyRejectedRows::new(self.served, &readers, &self.target, table.source, clock::wall());
+        let mut rejected = NewlyRejectedRows::new(&self.target, table.source, clock::wall());
+        if self.was_checked(table) {
+            rejected.ignore_rejected_by(self.served, table.source);
+        }
+        let mut definitions = BTreeSet::new();
+        for activation in self.services.plans.history().iter() {
+            let plan = &activation.plan;
+            let readers = self.readers(plan, holder);
+            let is_new = definitions.insert((self.services.plans.text(plan.index), readers.clone()));
+            if is_new && !readers.is_empty() {
+                rejected.add_compaction(plan, &readers);
+            }
+        }
+
         let mut schemas = OfflineSchemas::new(Some(Arc::clone(&self.services.objects)), None);
         self.log
             .for_each(holder, &mut |partition, record| rejected.add(partition, record, |needed| schemas.get(needed)))

@@ -219,7 +219,6 @@ impl Node {
                 dead_letter_file: Arc::clone(&dead_letter_file),
             };
             first_tasks.push(retention.start());
-            warn_of_unshared_topics(&services);
             first_tasks.extend(derived.start());
             first_tasks.extend([erasures.start(), janitor.start()]);
         }
@@ -268,17 +267,6 @@ impl Node {
                 .push(super::edited_file::start(Arc::clone(&node.services), settings.definitions, record).await);
         }
         Ok(node)
-    }
-}
-
-fn warn_of_unshared_topics(services: &NodeServices) {
-    let plan = services.plans.latest();
-    if services.log.local().is_some()
-        && let Ok(topics) = services.table_sources.local_topics(&plan)
-    {
-        for warning in topics.unshared(&plan) {
-            tracing::warn!("{warning}");
-        }
     }
 }
 

@@ -7,7 +7,7 @@ from one_view import NOON, definitions, start_node
 from servers import WAIT
 
 
-def test_override_of_a_used_schema_is_refused_and_from_now_warns(servers):
+def test_override_of_a_used_schema_is_refused_also_from_now(servers):
     def orders(form):
         return definitions(format=form, row_key=["user"], event_timestamp="at")
 
@@ -22,6 +22,6 @@ def test_override_of_a_used_schema_is_refused_and_from_now_warns(servers):
     node.command("tables", "sync", "s")
 
     changed = servers.write("new.yaml", orders({"avro": {"schemas": {"1": json.dumps(swapped)}}}))
-    for flags, code in (([], 1), (["--from-now"], 0)):
+    for flags, cause in (([], "its rows were read with another schema 1"), (["--from-now"], "needs all its rows")):
         done = node.command("apply", changed, *flags, *WAIT, input="", check=False)
-        assert done.returncode == code and "its rows were read with another schema 1" in done.stderr
+        assert done.returncode == 1 and cause in done.stderr

@@ -16,7 +16,7 @@ def feast_reads(node, tokens):
     run(ROOT / "tests/servers/peers/run", "--prepare", "feast")
     pinned = (ROOT / "tests/servers/peers/requirements-feast.txt").read_text() + run("python3", "--version").stdout
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    python = cache / f"featuregrid/peers-{hashlib.sha256(pinned.encode()).hexdigest()[:12]}/bin/python"
+    python = cache / f"featuregrid/python-{hashlib.sha256(pinned.encode()).hexdigest()[:12]}/bin/python"
     return json_lines(run(python, __file__, node.feast_url, node.ca, input="\n".join(tokens)).stdout)
 
 

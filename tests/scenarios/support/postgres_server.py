@@ -25,6 +25,11 @@ class Postgres:
         if os.geteuid() == 0:
             shutil.chown(folder, "nobody")
             options["user"] = "nobody"
+            # That user cannot enter root's tools folder either, into which .ci/setup unpacks the server.
+            if self.programs.match("tools/postgresql/usr/lib/postgresql/*/bin"):
+                prefix = self.programs.parents[3]
+                copy = shutil.copytree(prefix, Path(folder, "usr"), symlinks=True)
+                self.programs = copy / self.programs.relative_to(prefix)
         settings = ["--no-sync", "--auth=trust", "--username=shop", "--encoding=UTF8", "--locale=C"]
         run(self.programs / "initdb", *settings, "data", **options)
         command = [self.programs / "postgres", "-D", "data", "-h", self.host, "-p", self.port, "-k", "", *flags]

@@ -5,6 +5,9 @@ on:
   push:
     branches: [main]
     tags: ['v*']
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -17,11 +20,54 @@ jobs:
         with:
           fetch-depth: 0 # tests read files of earlier releases
           persist-credentials: false
+      - uses: Swatinem/rust-cache@v2
+        with:
+          shared-key: tests
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/featuregrid
+          key: tools-${{ hashFiles('.ci/setup', '**/requirements*.txt', 'tests/servers/**') }}
       - run: .ci/run
+
+  # The stages of `.ci/test --full` run as separate jobs, because together they exceed the time limit of one.
+  stages:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # `packages` tests the output of `release`. `kubernetes` needs a cluster, see docs/internals/tests.md.
+      - id: list
+        run: |
+          names=$(.ci/test --full --list | grep -vxE 'setup|build|release|packages|kubernetes' | xargs -n 4)
+          echo "names=$(jq -cnR '[inputs, "release packages"]' <<< "$names")" >> "$GITHUB_OUTPUT"
+
+  full:
+    needs: stages
+    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        stages: ${{ fromJSON(needs.stages.outputs.names) }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: Swatinem/rust-cache@v2
+        with:
+          shared-key: tests
+          save-if: false
+      - uses: mamba-org/setup-micromamba@v2
+      # Network namespaces need root.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/test --full ${{ matrix.stages }}
 
   release:
     if: github.ref_type == 'tag'
-    needs: test
+    needs: [test, full]
     runs-on: ubuntu-24.04
     environment: release
     permissions:

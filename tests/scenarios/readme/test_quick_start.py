@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 
 import pytest
 
@@ -31,21 +30,18 @@ def test_init_prints_what_the_readme_shows(servers):
 
 
 def check_demo(servers, clone):
-    """Returns the installed program."""
     root = servers.path("installed")
     output = run(clone / ".ci/demo", "--for", "3s", env={"CARGO_INSTALL_ROOT": str(root)}).stdout
     assert all(word in output for word in ("spend_1h", "purchases_24h", "freshness"))
     featuregrid("--version", program=root / "bin/featuregrid", cwd="/")
-    return root / "bin/featuregrid"
 
 
-def test_demo_installs_a_program_without_mutations_and_shows_features(servers):
-    # The installation replaces the debug binary, which later tests need.
-    debug = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug/featuregrid"
-    if debug.exists():
-        servers.callback(shutil.move, shutil.copy(debug, servers.path("debug")), debug)
-        servers.callback(debug.unlink)
-    installed = check_demo(servers, ROOT)
+def test_demo_shows_features_and_the_tests_reuse_its_build(servers):
+    check_demo(servers, ROOT)
+    assert "Compiling featuregrid-server" not in run(ROOT / ".ci/cargo", "build", "--bins").stderr
+
+
+def check_no_test_hooks(servers, installed):
     refused = featuregrid("demo", "--verify", "--plant", "tail_off_by_one", program=installed, check=False)
     assert refused.returncode != 0 and "--features plants" in refused.stderr
     node = servers.node("--definitions", PUSH, program=installed, env={"FEATUREGRID_CRASH_AT": "in_recovery:1"})
@@ -62,4 +58,4 @@ def test_both_commands_and_both_ways_to_install_work_in_a_fresh_clone(servers):
         root = servers.path("installed")
         folders = ["--root", root, "--target-dir", clone / "target"]
         run("cargo", "install", "--locked", *source, "--profile", "demo", *folders, cwd=clone)
-        featuregrid("--version", program=root / "bin/featuregrid")
+        check_no_test_hooks(servers, root / "bin/featuregrid")

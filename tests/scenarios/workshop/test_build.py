@@ -17,6 +17,12 @@ def test_demo_and_tests_use_the_same_features_of_third_party_packages():
     assert len(demo) > 300 and demo <= tests
 
 
+@pytest.mark.quick
+def test_default_build_has_no_test_hooks():
+    tree = run("cargo", "tree", "--locked", "--format={f}", "--package=featuregrid-node", "--edges=normal", cwd=ROOT)
+    assert "wire" in tree.stdout and "plants" not in tree.stdout
+
+
 def test_debug_binary_links_the_openssl_of_the_system():
     assert "libssl.so.3" in run("ldd", PROGRAM).stdout
 

@@ -91,7 +91,7 @@ def test_demo_installs_the_dev_profile_and_the_gate_lints_in_its_only_build(copy
     copy.stub("bin/pkg-config")
     assert "cargo install --locked --path node" in copy.run("demo").stderr
     (install,) = copy.cargo_calls()
-    assert re.fullmatch(r"install .*--profile dev .*\| 1 rustc", install)
+    assert re.fullmatch(r"install .*--profile dev --locked --features plants .*\| 1 .*/\.ci/compile", install)
 
     output = copy.run("run").stdout
     calls = copy.cargo_calls()[1:]
@@ -117,6 +117,50 @@ def test_setup_gets_only_the_parts_of_the_chosen_stages(copy):
     assert (copy.root / "setup.log").read_text() == "build kafka lints s3\n"
 
 
+def test_quick_tier_needs_no_spark_feast_go_or_helm(copy):
+    output = copy.run("test", "--quick").stdout
+    assert (copy.root / "setup.log").read_text() == "build kafka lints scenarios scripts\n"
+    assert {"clippy", "unit", "cluster"} <= set(re.findall(r"^\[\d+/\d+\] (\w+)$", output, re.MULTILINE))
+    assert copy.run("test", "--quick", "--full", check=False).returncode == 2
+
+
+def test_one_crate_is_tested_without_the_workspace(copy):
+    copy.run("cargo", "test", "-p", "featuregrid-protocol")
+    assert "--workspace" not in copy.cargo_calls()[0]
+
+
+def test_only_a_crate_that_was_built_before_is_compiled_incrementally(copy):
+    def flags(ci=""):
+        arguments = ["rustc", "--out-dir", copy.root / "debug/deps", "-C", "extra-filename=-1"]
+        return copy.run("compile", *arguments, env={"CARGO_CRATE_NAME": "a", "CI": ci}).stdout
+
+    copy.stub("bin/clippy-driver", 'echo "$*"')
+    assert "incremental=" not in flags()
+    copy.stub("debug/deps/a-1.d")
+    assert "incremental=" in flags() and "incremental=" not in flags(ci="true")
+
+
+def test_topics_run_side_by_side_with_more_jobs(copy):
+    # The first topic ends only after the second one has begun.
+    copy.stub("tests/scenarios/run", 'touch "$COPY/$1"; until [ -e "$COPY/input" ]; do sleep 0.1; done')
+    assert copy.run("test", "windows", "input", env={"TEST_JOBS": "2"}).stdout.endswith("4 passed, 0 failed\n")
+
+
+def test_setup_installs_no_package_with_a_service(copy):
+    shutil.copy(ROOT / ".ci/setup", copy.root / ".ci")
+    for name in ("bash", "dirname", "env", "git", "sed", "rm", "mkdir", "ln", "touch"):
+        (copy.root / "bin" / name).symlink_to(shutil.which(name))
+    install = 'ln -s id "$COPY/bin/redis-check-rdb"'
+    copy.stub("bin/apt-get", f'echo "$*"; case $* in *download*) touch a.deb ;; *install*) {install} ;; esac')
+    for name, commands in {"id": "echo 0", "apt-cache": "", "dpkg-deb": ""}.items():
+        copy.stub(f"bin/{name}", commands)
+
+    env = {"PATH": str(copy.root / "bin"), "XDG_CACHE_HOME": str(copy.root)}
+    calls = copy.run("setup", "prometheus", "redis", env=env).stderr
+    assert re.findall(r" (install|download) (.*)", calls) == [("install", "redis-tools"), ("download", "prometheus")]
+    assert set(os.listdir(copy.root / "featuregrid/tools/bin")) == {"prometheus", "promtool", "redis-server"}
+
+
 def test_finding_of_clippy_fails_its_stage_but_not_the_build(copy):
     copy.stub("bin/cargo", "echo 'warning: unused variable'")
     done = copy.run("test", "clippy", check=False)
@@ -140,7 +184,7 @@ def test_build_uses_the_vendored_openssl_without_headers_and_root(copy):
     for name, commands in {"pkg-config": "exit 1", "sudo": "exit 1", "id": "echo 1000", "apt-get": "exit 1"}.items():
         copy.stub(f"bin/{name}", commands)
     assert re.search("vendored OpenSSL.* longer", copy.run("demo").stderr)
-    assert copy.cargo_calls()[0].endswith("| vendored rustc")
+    assert "| vendored " in copy.cargo_calls()[0]
 
 
 @pytest.mark.parametrize("stop", [os.killpg, os.kill], ids=["ctrl_c", "timeout"])

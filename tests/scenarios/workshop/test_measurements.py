@@ -93,8 +93,8 @@ class Repository:
 
 def test_cost_keeps_its_results_and_reports_a_missed_target_without_failing(servers):
     repository = Repository(servers)
-    first, second = (repository.cost("HEAD", "demo") for _ in range(2))
-    assert first == second and "| 100 %, missed | 70 % |" in first and first.count("not measured") == 10
+    first, second = (repository.cost("HEAD", "test") for _ in range(2))
+    assert first == second and "| 100 %, missed | 70 % |" in first and first.count("not measured") == 9
     assert repository.log.read_text().count(".ci/demo") == 1
 
 

@@ -28,7 +28,7 @@ impl TestAuthority {
         Ok(Self { pem, issuer: Issuer::new(parameters, key) })
     }
 
-    /// A certificate for a name, and its key.
+    /// Issues a certificate for `name`. Returns the certificate and its private key, both as PEM.
     pub fn sign(&self, name: &str, is_expired: bool) -> anyhow::Result<(String, String)> {
         let mut parameters = CertificateParams::new([name.to_owned()]).context("a certificate")?;
         if is_expired {
@@ -50,9 +50,9 @@ impl TestAuthority {
     ) -> anyhow::Result<TlsSettings> {
         fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         let [ca, certificate, key] = ["ca.crt", "tls.crt", "tls.key"].map(|name| folder.join(name));
-        let (certificate_pem, secret) = self.sign(name, is_expired)?;
+        let (certificate_pem, key_pem) = self.sign(name, is_expired)?;
         let trusted: String = trusted.iter().map(|authority| authority.pem.as_str()).collect();
-        for (path, text) in [(&ca, &trusted), (&certificate, &certificate_pem), (&key, &secret)] {
+        for (path, text) in [(&ca, &trusted), (&certificate, &certificate_pem), (&key, &key_pem)] {
             output_file::write(path, |mut file| Ok(file.write_all(text.as_bytes())?))?;
         }
         Ok(TlsSettings { ca, identity: Some(TlsIdentity { certificate, key }), name: NODE.to_owned() })

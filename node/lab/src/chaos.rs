@@ -1,4 +1,4 @@
-//! Faults for real processes.
+//! Chaos testing: injects faults into a cluster of real processes, and checks the values that the cluster serves.
 //!
 //! A [`run`] of `featuregrid chaos` takes a [`plan`] of faults and a [`sample`] of records. It rewrites the
 //! `definitions` for its own `servers`, and starts a cluster in which the [`injector`] causes the faults, some of them

@@ -30,14 +30,17 @@ pub fn used_by_this_thread() -> Duration {
     from_stat("/proc/thread-self/stat")
 }
 
-/// The time of the living threads of a process, by their names without a final number.
+/// The name and CPU time of each running thread of a process. A trailing number is removed from the name.
 pub(crate) fn by_thread(process: u32) -> impl Iterator<Item = (String, Duration)> {
     std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().filter_map(|task| {
         let folder = task.ok()?.path();
         let name = std::fs::read_to_string(folder.join("comm")).ok()?;
-        // Unlike `stat`, it has nanoseconds.
+        // Unlike `stat`, `schedstat` has nanosecond resolution.
         let nanos = std::fs::read_to_string(folder.join("schedstat")).ok()?.split(' ').next()?.parse().ok()?;
-        Some((name.trim_end_matches(|it: char| !it.is_alphabetic()).to_owned(), Duration::from_nanos(nanos)))
+        Some((
+            name.trim_end_matches(|character: char| !character.is_alphabetic()).to_owned(),
+            Duration::from_nanos(nanos),
+        ))
     })
 }
 
@@ -45,11 +48,12 @@ fn from_stat(path: &str) -> Duration {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     // The command name may contain any character, so parse from its closing parenthesis.
     let fields = text.rsplit_once(')').map_or("", |(_, rest)| rest);
+    // The 12th and 13th fields after the name are `utime` and `stime`.
     let ticks: u64 = fields.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
     TICK * ticks.min(u64::from(u32::MAX)) as u32
 }
 
-/// The machine's CPU counters at the start of a measurement.
+/// The machine's CPU counters at the start of a measurement: user, nice, system, idle, iowait, irq, softirq and steal.
 #[derive(Clone, Copy, Debug)]
 pub struct MachineCpuTimes([u64; 8]);
 

@@ -41,7 +41,7 @@ use crate::outcome::CheckOutcome;
 use crate::processes::local_cluster::LocalClusterSettings;
 use crate::statistics::percentile_ms;
 
-/// The flags of `featuregrid demo`, which describes them.
+/// The flags of `featuregrid demo`. See that command's help for their meaning.
 pub struct DemoSettings {
     pub workload: SimulatedWorkload,
     pub events: Option<u64>,
@@ -56,13 +56,14 @@ pub struct DemoSettings {
     pub store: Option<StoreSettings>,
     /// The flags behind [`Self::store`], for nodes in other processes.
     pub store_flags: Vec<FlagValue>,
+    /// How long the demo runs.
     pub lasts: Option<Duration>,
-    /// Without it, each mode has its own deadline of a read.
+    /// The deadline of a read. `None` selects the default of the demo's mode.
     pub deadline: Option<Duration>,
     /// Whether the live demo prints JSON lines instead of a table.
     pub prints_lines: bool,
     pub opens_browser: bool,
-    /// When the amounts of payments triple.
+    /// The time after which payment amounts triple, to demonstrate drift detection.
     pub drift_after: Duration,
 }
 
@@ -71,7 +72,7 @@ impl DemoSettings {
         self.topic.as_deref().unwrap_or(self.workload.topic())
     }
 
-    /// Counts from now.
+    /// The time at which the drift begins: `drift_after` from now.
     fn drift_start(&self) -> Timestamp {
         clock::wall() + Span(self.drift_after.as_micros().try_into().unwrap_or(i64::MAX))
     }
@@ -80,7 +81,7 @@ impl DemoSettings {
         self.workload.definitions_for_topic(self.topic())
     }
 
-    /// For nodes in other processes.
+    /// The settings for running the demo's nodes as child processes.
     fn processes<'a>(&'a self, folder: &'a Path, definitions: &'a str) -> LocalClusterSettings<'a> {
         let brokers = self.brokers.as_deref().unwrap_or_default();
         LocalClusterSettings { folder, definitions, brokers, store: self.store_flags.clone(), tls: None }
@@ -117,12 +118,14 @@ pub async fn run(settings: &DemoSettings, stop: impl Future<Output = ()>) -> any
         None => None,
     };
     let resources = DemoResources { data, log, objects };
+
     if let Some(nodes) = settings.nodes {
         return folder.keep_on_error(until(stop, nodes::run(settings, resources, nodes)).await);
     }
     if !settings.verify {
         return live::run(settings, resources, stop).await.map(|()| DemoEnd::Stopped);
     }
+
     if !is_empty(&*resources.log)? {
         bail!("`{}` already has records; choose another --topic or --data", resources.log.name(PartitionId(0)));
     }
@@ -133,6 +136,7 @@ pub async fn run(settings: &DemoSettings, stop: impl Future<Output = ()>) -> any
     }
 }
 
+/// Runs `check` to its end, unless `stop` completes first.
 async fn until(
     stop: impl Future<Output = ()>,
     check: impl Future<Output = anyhow::Result<CheckOutcome>>,
@@ -149,6 +153,7 @@ async fn open_log(settings: &DemoSettings, data: &DataDir) -> anyhow::Result<Arc
         let log = EmbeddedLog::open(&data.log(), 1)?;
         return Ok(Arc::new(log));
     };
+
     let topic = settings.topic();
     if create_topic(brokers, topic, PARTITIONS).await? {
         eprintln!("created topic `{topic}` with {PARTITIONS} partitions");

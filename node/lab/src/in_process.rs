@@ -23,14 +23,14 @@ use featuregrid_server::routing::{EntityLookup, RoutedRead};
 /// How long a node may take to read a log. The largest benchmarks need minutes.
 pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Those of a single node with the default ranges and memory.
+/// The settings of a single node with the default range count and memory budget.
 pub(crate) fn node_settings(definitions: String, log: Arc<dyn EventLog>, data: Arc<DataDir>) -> NodeSettings {
     let open_log = Box::new(move |_: &_| Ok(Arc::clone(&log)));
     let settings = NodeSettings::new(definitions, "the built-in definitions", open_log, data, RANGES);
     NodeSettings { memory_budget: memory_budget(None), ..settings }
 }
 
-/// Definitions and a temporary log, for nodes that follow each other.
+/// Definitions and a temporary log, shared by nodes that run one after the other.
 pub(crate) struct NodeSeries {
     definitions: String,
     pub(crate) log: Arc<dyn EventLog>,
@@ -44,7 +44,7 @@ impl NodeSeries {
         Ok(Self { definitions, log, folder })
     }
 
-    /// Starts a node in an empty folder. It evicts the entities beyond `memory_budget` bytes.
+    /// Starts a node in an empty folder. The node evicts entities to disk when its state exceeds `memory_budget` bytes.
     pub(crate) async fn start(
         &self,
         store: &StoreSettings,
@@ -75,7 +75,7 @@ pub(crate) fn entity_now(name: &str) -> EntityLookup {
     EntityLookup { key: key.into(), as_of: AsOf::Now { clock: clock::wall() } }
 }
 
-/// A read of all features of a view, from any state.
+/// A read of all features of a view that requires no minimum offsets.
 pub(crate) fn view_read(
     plan: &Plan,
     view: usize,

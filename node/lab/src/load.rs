@@ -1,9 +1,9 @@
 //! The load generator of all tools in the lab, and [`run`], which is `featuregrid load`.
 //!
 //! - Events: the [`producer`] appends those of a [`workload`], in which `drift` may change the amounts.
-//! - Reads: `pace` sends them in an open loop, and `read_log` records what becomes of them.
-//! - Reads of a workload: `clients`, each with a [`session`], which also measure the `lag` of their replies.
-//! - Of a running cluster: its [`definitions`], and the changes of its `owners`.
+//! - Reads: `pace` sends them in an open loop, and `read_log` records their outcomes.
+//! - Clients: `clients` read a workload's entities, each in a [`session`], and measure the `lag` of the replies.
+//! - Cluster state: [`definitions`] fetches a running cluster's definitions, and `owners` counts ownership changes.
 
 pub(crate) mod clients;
 pub mod definitions;

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 #[derive(Debug)]
 pub struct CheckOutcome {
-    /// One object with stable keys.
+    /// The report, as a JSON object with stable keys.
     pub report: Value,
     pub has_passed: bool,
 }

@@ -52,12 +52,12 @@ impl ReservedPort {
     }
 }
 
-/// Starts node processes that do not outlive it.
+/// Starts node processes, which exit when the launcher is dropped or this process ends.
 pub struct NodeLauncher {
     program: PathBuf,
     /// The command and the flags that begin the arguments of a node.
     pub command: Vec<OsString>,
-    /// Variables of this process that the nodes do not get.
+    /// The environment variables that the nodes must not inherit.
     pub hidden_variables: Vec<OsString>,
     /// Standard input of all children. The pipe closes when this process exits, which ends them.
     input: PipeReader,
@@ -83,8 +83,11 @@ impl NodeLauncher {
             .append(true)
             .open(log_file)
             .with_context(|| log_file.display().to_string())?;
+
         let mut command = Command::new(&self.program);
-        self.hidden_variables.iter().for_each(|name| _ = command.env_remove(name));
+        for name in &self.hidden_variables {
+            command.env_remove(name);
+        }
         command.args(&self.command).args(flags.iter().flat_map(|(name, value)| [OsString::from(name), value.clone()]));
         command.stdin(self.input.try_clone()?).stdout(Stdio::null()).stderr(log_file);
         command.env(ENDS_WITH_INPUT, "1").envs(environment);

@@ -64,13 +64,13 @@ pub struct ValueComparison {
     pub compared: u64,
     /// Values that differ.
     pub differing: u64,
-    /// The features of which a reply was compared with a value other than null.
+    /// The features for which at least one non-null value was compared.
     pub present: BTreeSet<String>,
     /// The first mismatches.
     pub mismatches: Vec<ValueMismatch>,
 }
 
-/// What the values of one answer belong to.
+/// Identifies the read whose values are being compared.
 struct ComparedEntity<'a> {
     view: &'a str,
     key: &'a [u8],
@@ -101,7 +101,9 @@ impl ValueComparison {
 /// A reference implementation with all these definitions, and no records yet.
 pub(crate) fn with_definitions(history: &ActivationHistory) -> ReferenceModel {
     let mut reference = ReferenceModel::new();
-    history.iter().for_each(|it| reference.activate(it.index, it.at.clone(), Arc::clone(&it.plan)));
+    for activation in history.iter() {
+        reference.activate(activation.index, activation.at.clone(), Arc::clone(&activation.plan));
+    }
     reference
 }
 
@@ -110,34 +112,39 @@ pub(crate) fn copy_of(record: &RawRecord<'_>) -> ReferenceRecord {
     ReferenceRecord { offset, log_timestamp, admit, payload: payload.map(<[u8]>::to_vec) }
 }
 
-/// Loads a node's log up to `v` into the reference implementation.
-pub fn load_reference(node: &Node, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
-    read_log(&*node.log, &node.plans.history(), v)
+/// Loads a node's log up to `offsets` into the reference implementation.
+pub fn load_reference(node: &Node, offsets: &OffsetVector) -> anyhow::Result<ReferenceModel> {
+    read_log(&*node.log, &node.plans.history(), offsets)
 }
 
-/// Loads a log up to `v` into the reference implementation, with the given history of definitions.
-pub fn read_log(log: &dyn EventLog, history: &ActivationHistory, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
+/// Loads a log up to `offsets` into the reference implementation, with the given history of definitions.
+pub fn read_log(
+    log: &dyn EventLog,
+    history: &ActivationHistory,
+    offsets: &OffsetVector,
+) -> anyhow::Result<ReferenceModel> {
     let mut reference = with_definitions(history);
     let mut from: BTreeMap<PartitionId, u64> = BTreeMap::new();
     for partition in log.partitions()? {
         from.insert(partition, log.bounds(partition)?.earliest);
     }
     let mut reader = log.open(&from.iter().map(|(partition, next)| (*partition, *next)).collect::<Vec<_>>())?;
+
     let deadline = Instant::now() + Duration::from_secs(300);
-    let mut wrong = None;
-    while from.iter().any(|(partition, next)| *next < v.get(*partition)) {
+    let mut push_error = None;
+    while from.iter().any(|(partition, next)| *next < offsets.get(*partition)) {
         reader.poll(Duration::from_millis(100), &mut |event| match event {
             LogEvent::Record(partition, record) => {
                 from.insert(partition, record.offset + 1);
                 if let Err(error) = reference.push(partition, copy_of(&record)) {
-                    wrong = Some(error);
+                    push_error = Some(error);
                 }
             }
             LogEvent::End(partition, end) => {
                 from.insert(partition, end);
             }
         })?;
-        if let Some(error) = wrong {
+        if let Some(error) = push_error {
             return Err(error).context("reading the log for the reference implementation");
         }
         if Instant::now() >= deadline {
@@ -159,35 +166,42 @@ fn evaluation_times(t_max: Timestamp) -> Vec<Timestamp> {
     ]
 }
 
-/// Compares all values at `v`, which must be the node's current offsets.
+/// Compares all values at `offsets`, which must be the node's current offsets.
 ///
 /// # Errors
 /// A read fails, or the reference implementation lacks the node's definitions or records.
-pub async fn compare(node: &Node, reference: &mut ReferenceModel, v: &OffsetVector) -> anyhow::Result<ValueComparison> {
+pub async fn compare(
+    node: &Node,
+    reference: &mut ReferenceModel,
+    offsets: &OffsetVector,
+) -> anyhow::Result<ValueComparison> {
     let index = node.plans.latest().index;
-    let cut = reference.state_at(index, v)?;
-    let plan = Arc::clone(cut.plan());
+    let state = reference.state_at(index, offsets)?;
+    let plan = Arc::clone(state.plan());
     let mut comparison = ValueComparison::default();
+
     for (at, view) in plan.views.iter().enumerate() {
-        let mut keys: Vec<Arc<[u8]>> = cut.keys(&view.name)?.map(Arc::from).collect();
+        let mut keys: Vec<Arc<[u8]>> = state.keys(&view.name)?.map(Arc::from).collect();
         comparison.keys += keys.len() as u64;
         let mut unknown_key = Vec::new();
         key::encode(view.keys.iter().map(|_| "no node has this key"), &mut unknown_key);
         keys.push(unknown_key.into());
-        for as_of in evaluation_times(cut.t_max(view.source)) {
+
+        for as_of in evaluation_times(state.t_max(view.source)) {
             let asked = |key: &Arc<[u8]>| EntityLookup { key: Arc::clone(key), as_of: AsOf::At(as_of) };
             for keys in keys.chunks(BATCH) {
                 let read = view_read(&plan, at, keys.iter().map(asked), READ_TIMEOUT);
-                let answers = node.router.read(RoutedRead { index, at_least: v.clone(), ..read }).await?;
+                let answers = node.router.read(RoutedRead { index, at_least: offsets.clone(), ..read }).await?;
                 for (key, answer) in keys.iter().zip(answers.of_selection(0)) {
                     let got = answer.to_reading();
                     let token = answer.token;
-                    if !(token.covers(v) && v.covers(token)) {
+                    if !(token.covers(offsets) && offsets.covers(token)) {
                         bail!(
-                            "the node advanced to {token:?} while {v:?} was compared; stop producing records, then try again"
+                            "the node advanced to {token:?} while {offsets:?} was compared; stop producing records, then try again"
                         );
                     }
-                    let want = cut.read(&view.name, key, ReferenceAsOf::At(as_of))?;
+
+                    let want = state.read(&view.name, key, ReferenceAsOf::At(as_of))?;
                     let entity = ComparedEntity { view: &view.name, key, as_of };
                     let wanted_time = format!("{} {:?}", want.evaluation_time, want.edge);
                     let served_time = format!("{} {:?}", got.evaluation_time, got.edge);
@@ -202,7 +216,8 @@ pub async fn compare(node: &Node, reference: &mut ReferenceModel, v: &OffsetVect
     Ok(comparison)
 }
 
-/// With status and flags, and with the bits of a float, because 0.0 is not -0.0.
+/// Formats a reading for comparison, including its status, its flags and the bits of a float, so that 0.0 differs from
+/// -0.0.
 fn shown(reading: &FeatureReading) -> String {
     let bits = match &reading.value {
         featuregrid_protocol::value::Value::Float(float) => format!("/{:016x}", float.to_bits()),
@@ -228,19 +243,20 @@ pub fn accounting(
     status: &NodeStatus,
     reference: &mut ReferenceModel,
     node: &Node,
-    v: &OffsetVector,
+    offsets: &OffsetVector,
     expected: Option<ExpectedCounts>,
 ) -> anyhow::Result<Result<(), String>> {
-    let cut = reference.state_at(node.plans.latest().index, v)?;
-    let totals = cut.totals();
+    let state = reference.state_at(node.plans.latest().index, offsets)?;
+    let totals = state.totals();
     if !status.accounting_holds {
         return Ok(Err(format!("the accounting of the node does not hold: {:?} {:?}", status.totals, status.views)));
     }
     if let Some(wrong) = differ("the reference implementation", &status.totals, &totals) {
         return Ok(Err(wrong));
     }
+
     for view in &status.views {
-        let want = (cut.applied(&view.name)?, cut.duplicates(&view.name)?);
+        let want = (state.applied(&view.name)?, state.duplicates(&view.name)?);
         let got = (view.applied, view.duplicate);
         if got != want {
             return Ok(Err(format!(
@@ -249,6 +265,7 @@ pub fn accounting(
             )));
         }
     }
+
     let Some(expected) = expected else { return Ok(Ok(())) };
     let generated = PartitionCounters {
         records: expected.records,

@@ -1,4 +1,7 @@
 //! Exports a simulated run as input files and expected results for training sets.
+//!
+//! The spine lists the keys and times of the run's reads. The values "as known" are those that were served, while the
+//! values "as happened" also include events that arrived after the read.
 
 use std::collections::BTreeSet;
 use std::fs::create_dir_all;
@@ -28,7 +31,7 @@ use parquet::arrow::ArrowWriter;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json, json};
 
-/// Records of one file of the history: few, so that there are several.
+/// The records per history file. The number is small, so that a run produces several files.
 const FILE_RECORDS: usize = 500;
 
 /// Writes definitions, events, spine and the expected values (as known and as happened) into a folder.
@@ -51,8 +54,9 @@ pub fn write_history(run: &ServingRun, history: &HistoryReader) -> anyhow::Resul
     let partitions: BTreeSet<PartitionId> = run.log.iter().map(|recorded| recorded.partition).collect();
     for partition in partitions {
         let source = run.plan.source(partition.source()).context("a partition has no source")?;
-        let mut own = run.log.iter().filter(|recorded| recorded.partition == partition).peekable();
-        let Some(first) = own.peek() else { continue };
+        let mut records = run.log.iter().filter(|recorded| recorded.partition == partition).peekable();
+        let Some(first) = records.peek() else { continue };
+
         let begin =
             HistoryLink { next: 0, max: Timestamp::MIN, logged: first.record.log_timestamp, applied: Timestamp::MIN };
         let chain = HistoryChain::begin(Arc::clone(store), &source.name, partition, begin);
@@ -61,10 +65,11 @@ pub fn write_history(run: &ServingRun, history: &HistoryReader) -> anyhow::Resul
         if chain.end() != begin {
             bail!("{} already has an event history; choose an empty one", history.place());
         }
-        while own.peek().is_some() {
-            let mut draft = HistoryFileBuilder::new(&run.plan, partition, chain.end(), usize::MAX)?;
+
+        while records.peek().is_some() {
+            let mut file = HistoryFileBuilder::new(&run.plan, partition, chain.end(), usize::MAX)?;
             for _ in 0..FILE_RECORDS {
-                let Some(AppliedRecord { record, applied_at, .. }) = own.peek() else { break };
+                let Some(AppliedRecord { record, applied_at, .. }) = records.peek() else { break };
                 let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
                 let record = decode::RawRecord {
                     offset,
@@ -74,12 +79,14 @@ pub fn write_history(run: &ServingRun, history: &HistoryReader) -> anyhow::Resul
                     ..decode::RawRecord::default()
                 };
                 // The first record of a new day goes into the next file.
-                if !draft.record(&record, *applied_at) {
+                let is_added = file.record(&record, *applied_at);
+                if !is_added {
                     break;
                 }
-                own.next();
+                records.next();
             }
-            if !runtime.block_on(chain.append(draft.finish()?))? {
+
+            if !runtime.block_on(chain.append(file.finish()?))? {
                 bail!("{}: another process writes there", history.place());
             }
         }
@@ -120,6 +127,7 @@ fn answer(plan: &Plan, views: &[ServedView]) -> String {
             }
         }
     }
+
     format!(
         r#"{{"features":{{{}}},"status":{},"flags":{}}}"#,
         features.join(","),
@@ -146,6 +154,7 @@ fn events(log: &[AppliedRecord], path: &Path) -> anyhow::Result<()> {
         ("admit", Arc::new(admit.collect::<BooleanArray>())),
         ("payload", Arc::new(payload.collect::<BinaryArray>())),
     ];
+
     let fields = columns.iter().map(|(name, array)| Field::new(*name, array.data_type().clone(), true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     let batch = RecordBatch::try_new(Arc::clone(&schema), columns.into_iter().map(|(_, array)| array).collect())?;

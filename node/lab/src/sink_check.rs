@@ -1,5 +1,5 @@
-//! Compares the topic of a sink with its source. Which events were accepted, and all features, come from the reference
-//! implementation; `source` reads them, and `message` checks one record.
+//! Verifies a sink by comparing its output topic with its source topic. The reference implementation determines the
+//! accepted events and their features: `source` loads them, and `message` checks one output record.
 
 mod message;
 mod source;
@@ -21,21 +21,23 @@ const EXAMPLES_MAX: usize = 5;
 
 #[derive(Debug, Default, Serialize)]
 pub struct SinkCheckReport {
-    /// Events that must have a record or a dead letter. Unknown if features, a prediction or intervals decide that.
+    /// The number of events that must have an output record or a dead letter. `None` if that depends on features, a
+    /// prediction or intervals.
     pub expected: Option<u64>,
     pub missing: Option<u64>,
     pub dead: u64,
     pub compared: u64,
     pub repeated: u64,
     pub differing: u64,
-    /// From the timestamp of the log record to that of its first record.
+    /// The median latency from the timestamp of a source record to that of its first output record.
     pub p50_ms: Option<i64>,
     pub p99_ms: Option<i64>,
     #[serde(skip)]
     pub examples: Vec<String>,
 }
 
-/// Blocks, and holds both topics in memory. `dead` must be listed after `summary` was taken.
+/// Verifies the sink of `summary`. Blocks, and holds both topics in memory. The dead letters in `dead` must have been
+/// listed after `summary` was taken.
 pub fn check(
     cluster: &KafkaCluster,
     history: &ActivationHistory,
@@ -58,16 +60,20 @@ pub fn check(
         !summary.offsets.is_empty(),
         "some ranges of the sink are starting; try again when `featuregrid sinks` shows `running`"
     );
+
     let mut messages = Vec::new();
     read_topic(cluster, topic, |_, record| messages.extend(SentMessage::parse(sink, record)))?;
     let mut source = SourceEvents::read(cluster, history, sink)?;
+
     let mut report = SinkCheckReport { compared: messages.len() as u64, ..SinkCheckReport::default() };
     let mut seen = BTreeSet::new();
     let mut latencies = Vec::new();
     for message in &messages {
-        if seen.insert(&message.identity) {
-            let event = message.event.and_then(|place| source.events.get(&place));
-            latencies.extend(event.map(|event| (message.logged_at - event.logged_at).0 / 1000));
+        let is_first_delivery = seen.insert(&message.identity);
+        if is_first_delivery {
+            if let Some(event) = message.event.and_then(|place| source.events.get(&place)) {
+                latencies.push((message.logged_at - event.logged_at).0 / 1000);
+            }
         } else {
             report.repeated += 1;
         }
@@ -76,9 +82,12 @@ pub fn check(
             report.note(format!("{}: {error:#}", message.identity));
         }
     }
+
     latencies.sort_unstable();
     [report.p50_ms, report.p99_ms] = [50, 99].map(|percent| latencies.get(latencies.len() * percent / 100).copied());
-    if sink.trigger == SinkTrigger::Event && sink.conditions.iter().all(|it| it.stage == ConditionStage::Event) {
+    if sink.trigger == SinkTrigger::Event
+        && sink.conditions.iter().all(|condition| condition.stage == ConditionStage::Event)
+    {
         report.count_missing(&source, &messages, summary, dead);
     }
     Ok(report)
@@ -86,9 +95,12 @@ pub fn check(
 
 impl SinkCheckReport {
     fn note(&mut self, example: String) {
-        self.examples.extend((self.examples.len() < EXAMPLES_MAX).then_some(example));
+        if self.examples.len() < EXAMPLES_MAX {
+            self.examples.push(example);
+        }
     }
 
+    /// Counts the events before the sink's offsets that have neither an output record nor a dead letter.
     fn count_missing(
         &mut self,
         source: &SourceEvents,
@@ -100,15 +112,21 @@ impl SinkCheckReport {
             summary.offsets.get(partition).is_some_and(|next| offset < next)
         };
         let due = source.events.iter().filter(|(place, event)| is_due(place) && source.passes(event));
-        let mut open: BTreeSet<_> = due.map(|(place, _)| *place).collect();
-        self.expected = Some(open.len() as u64);
-        messages.iter().filter_map(|message| message.event).for_each(|place| _ = open.remove(&place));
-        for (partition, dead) in dead.iter().filter_map(|dead| Some((dead.partition?, dead))) {
-            self.dead +=
-                open.extract_if((partition, dead.offset, 0)..(partition, dead.end_offset, 0), |_| true).count() as u64;
+        let mut missing: BTreeSet<_> = due.map(|(place, _)| *place).collect();
+        self.expected = Some(missing.len() as u64);
+
+        for place in messages.iter().filter_map(|message| message.event) {
+            missing.remove(&place);
         }
-        self.missing = Some(open.len() as u64);
-        open.iter()
-            .for_each(|(partition, offset, _)| self.note(format!("partition {partition}, offset {offset}: no record")));
+        for (partition, dead) in dead.iter().filter_map(|dead| Some((dead.partition?, dead))) {
+            let dead_places = (partition, dead.offset, 0)..(partition, dead.end_offset, 0);
+            let removed = missing.extract_if(dead_places, |_| true).count();
+            self.dead += removed as u64;
+        }
+
+        self.missing = Some(missing.len() as u64);
+        for (partition, offset, _) in &missing {
+            self.note(format!("partition {partition}, offset {offset}: no record"));
+        }
     }
 }

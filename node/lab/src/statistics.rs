@@ -21,17 +21,17 @@ impl LatencyPercentiles {
     /// The median of each percentile on its own.
     pub(crate) fn median(rounds: &[Self]) -> Self {
         let of = |percentile: fn(&Self) -> f64| median(rounds.iter().map(percentile).collect());
-        Self { p50_ms: of(|it| it.p50_ms), p99_ms: of(|it| it.p99_ms), p999_ms: of(|it| it.p999_ms) }
+        Self { p50_ms: of(|round| round.p50_ms), p99_ms: of(|round| round.p99_ms), p999_ms: of(|round| round.p999_ms) }
     }
 }
 
-/// Uses the nearest-rank method, so the result is a measured time. It reorders `times`.
+/// A percentile in milliseconds, by the nearest-rank method, so the result is a measured time. Reorders `times`.
 pub(crate) fn percentile_ms(times: &mut [Duration], per_mille: usize) -> Option<f64> {
     let rank = (times.len() * per_mille).div_ceil(1000).checked_sub(1)?;
     Some(times.select_nth_unstable(rank).1.as_micros() as f64 / 1000.0)
 }
 
-/// For an even count, the larger of the two middle values.
+/// The median. For an even count, returns the larger of the two middle values.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_unstable_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! A topic with events for benchmarks and self-tests.
+//! Creates Kafka topics for benchmarks and self-tests, either empty or filled with events of the standard workload W1.
 
 use std::time::Instant;
 

@@ -41,18 +41,24 @@ pub fn run(events: u64, rows: u64) -> anyhow::Result<Value> {
     let path = |name: &str| folder.path().join(name);
     write_events(&path("events.parquet"), events)?;
     write_spine(&path("spine.parquet"), rows)?;
-    let limit = events as f64 / cpu_seconds(|| decode(&path("events.parquet")))?.1;
+
+    // The baseline: events per CPU second when the file is only decoded.
+    let ((), decode_seconds) = cpu_seconds(|| decode(&path("events.parquet")))?;
+    let limit = events as f64 / decode_seconds;
+
     let case = |name: &str, known| -> anyhow::Result<Value> {
         let memory = usize::MAX;
-        let given = [EventInput::File(path("events.parquet").display().to_string())];
+        let inputs = [EventInput::File(path("events.parquet").display().to_string())];
         let notation = TableNotation::default();
         let options = TrainingOptions { known, order: None, registry: None, notation, memory, threads: cores() };
+
         let begin = Instant::now();
-        let (set, built) = cpu_seconds(|| {
-            build(plan, Spine::read(&path("spine.parquet"), plan, memory, &options.notation)?, &given, options)
+        let (set, build_seconds) = cpu_seconds(|| {
+            build(plan, Spine::read(&path("spine.parquet"), plan, memory, &options.notation)?, &inputs, options)
         })?;
-        let written = cpu_seconds(|| output::write(&set, &path("table.parquet")))?.1;
-        let seconds = built + written;
+        let write_seconds = cpu_seconds(|| output::write(&set, &path("table.parquet")))?.1;
+
+        let seconds = build_seconds + write_seconds;
         let value = events as f64 / seconds;
         Ok(json!({
             "workload": format!("W1's view from Parquet to Parquet, {events} events, {rows} rows, {name}"),
@@ -61,16 +67,18 @@ pub fn run(events: u64, rows: u64) -> anyhow::Result<Value> {
             "value": value.round(),
             "unit": "events/s of CPU",
             "rows_per_second": (rows as f64 / seconds).round(),
-            "written_s": round(written, 2),
+            "written_s": round(write_seconds, 2),
             "whole_s": round(seconds, 2),
             "wall_s": round(begin.elapsed().as_secs_f64(), 2),
             "limit": limit.round(),
             "ratio": round(limit / value, 1),
         }))
     };
+
     Ok(json!({ "cases": [case("as happened", TrainingMode::AsHappened)?, case("as known", TrainingMode::AsKnown)?] }))
 }
 
+/// Runs `work`, and returns its result with the CPU seconds that it used.
 fn cpu_seconds<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, f64)> {
     let (result, used) = cpu::timed(work);
     Ok((result?, used.as_secs_f64()))
@@ -89,10 +97,11 @@ fn user(random: &mut RandomStream) -> u64 {
     random.below(among)
 }
 
-fn timestamp_array(of: impl Iterator<Item = Timestamp>) -> ArrayRef {
-    Arc::new(of.map(|at| Some(at.0)).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
+fn timestamp_array(times: impl Iterator<Item = Timestamp>) -> ArrayRef {
+    Arc::new(times.map(|at| Some(at.0)).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
 }
 
+/// Writes a Parquet file of `count` rows. `batch(from, to)` generates the rows `from..to`.
 fn write(
     path: &Path,
     count: u64,
@@ -125,6 +134,7 @@ fn write_events(path: &Path, events: u64) -> anyhow::Result<()> {
         let amounts = users.iter().map(|_| i128::from(random.between(1, 50_000))).collect::<Vec<_>>();
         let kinds = users.iter().map(|_| KINDS[random.below(5) as usize]);
         let partitions = users.iter().map(|user| (user % PARTITIONS) as i64).collect::<Int64Array>();
+
         let columns: [(&str, ArrayRef); 8] = [
             ("partition", Arc::new(partitions)),
             ("offset", Arc::new(offsets)),

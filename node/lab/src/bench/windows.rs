@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::statistics::round;
 use crate::{cpu, statistics};
 
-/// Runs of each loop; odd, so that one is in the middle.
+/// The number of runs of each loop. An odd number makes the median an actual measurement.
 const RUNS: usize = 5;
 
 /// A result and its baseline from the same run.

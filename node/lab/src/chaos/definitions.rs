@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlStyle, YamlValue};
 use serde_json::json;
 
-/// The connection of all tables of files.
+/// The name of the connection that all file-backed tables use during a run.
 pub(super) const CONNECTION: &str = "chaos";
 
 pub(super) fn topic(run: &str, source: &str) -> String {
@@ -16,7 +16,8 @@ pub(super) fn table_file(table: &str) -> String {
     format!("{table}.jsonl")
 }
 
-/// `text` has compiled. The result has no sinks, and the topics and files of the run with this name.
+/// Returns the definitions without their sinks, and with the topics and table files of the run named `run`. `text` must
+/// be valid definitions.
 pub(super) fn rewrite(text: &str, run: &str) -> String {
     let mut out = String::new();
     if let Some(root) = YamlFile::parse(text.trim_start_matches('\u{feff}')).documents.first() {
@@ -25,7 +26,8 @@ pub(super) fn rewrite(text: &str, run: &str) -> String {
     out
 }
 
-/// Writes in block style, in which each scalar keeps its meaning. `path` has the keys that lead to the node.
+/// Appends `node` to `out` as block-style YAML, in which each scalar keeps its meaning. `path` lists the keys that lead
+/// to the node.
 fn write_node(node: &YamlNode, path: &[&str], run: &str, out: &mut String) {
     let indent = "  ".repeat(path.len());
     let inline = match (path, &node.value) {
@@ -46,6 +48,7 @@ fn write_node(node: &YamlNode, path: &[&str], run: &str, out: &mut String) {
             return;
         }
         (_, YamlValue::Map(entries)) => {
+            // Omit the top-level `sinks` section.
             for (key, value) in entries.iter().filter(|(key, _)| !path.is_empty() || key.value != "sinks") {
                 let _ = write!(out, "\n{indent}{}:", json!(key.value));
                 write_node(value, &[path, &[key.value.as_str()]].concat(), run, out);

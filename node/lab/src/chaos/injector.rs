@@ -1,5 +1,8 @@
-//! The one runner of faults. It causes one after the other in local processes, and waits for its effect and for the
-//! recovery. Like a process supervisor, it starts a node again that has ended by itself.
+//! Injects faults into a cluster of local processes, one at a time, and waits for each fault's effect and for the
+//! recovery. Like a process supervisor, the injector restarts any node that exits unexpectedly.
+//!
+//! The cluster has recovered when it is *whole*: every running node responds, sees all members, and reports that all
+//! ranges are owned and replicated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -20,15 +23,16 @@ use super::node_faults::FaultFiles;
 use super::plan::{ChaosFault, ChaosMembers, ChaosStep};
 use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, OwnershipSummary, SINGLE_NODE, name};
 
-/// Longer than it takes to fence a node.
+/// The minimum duration of a fault, which is longer than it takes to fence a node.
 pub const FAULT_DURATION_MIN: Duration = Duration::from_secs(8);
-/// It is fixed, because it is the resolution of the timeline and of the times that are reported.
+/// Polling does not back off, because this interval is the resolution of the timeline and of the reported times.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Of a call that waits for the cluster. It is repeated.
+/// The timeout of one attempt of a call that waits for the cluster.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A process that has not reached its crash point after this time is killed.
 const CRASH_TIMEOUT: Duration = Duration::from_secs(60);
+/// What a node logs when it exits because another node has ended its lease.
 const FENCED: &str = "the lease is lost";
 
 pub struct FaultInjector {
@@ -37,20 +41,22 @@ pub struct FaultInjector {
     pub began: Instant,
     /// How long each fault lasts at least.
     pub fault_duration: Duration,
-    /// The limit of each wait.
+    /// The timeout of each wait.
     pub patience: Duration,
     pub poll_interval: Duration,
-    /// Whether a recovery includes the snapshots of all events.
+    /// Whether a recovery also waits until all events are in snapshots.
     pub is_thorough: bool,
-    /// How much longer that takes for derived sources. A shorter call would chase the ends of their parents.
+    /// The extra time allowed for the snapshots of derived sources. With a shorter timeout, each retry would wait for a
+    /// newer end of their parent sources, and none would succeed.
     pub derived_delay: Duration,
     /// For each kill and freeze, the time until other nodes owned all ranges.
     pub takeovers: Vec<Duration>,
+    /// The number of processes that exited because they were fenced.
     pub fenced: u32,
-    /// Why nodes have ended that were neither stopped nor fenced.
+    /// A description of each exit of a node that was neither stopped nor fenced.
     pub crashes: Vec<String>,
     members: ChaosMembers,
-    /// What each node that answered has last reported.
+    /// The ownership report of each node that responded to the last poll.
     pub views: BTreeMap<usize, OwnershipSummary>,
     channels: BTreeMap<usize, Channel>,
     stopping: BTreeSet<usize>,
@@ -60,7 +66,7 @@ pub struct FaultInjector {
 }
 
 impl FaultInjector {
-    /// `nodes` are to run between the faults.
+    /// `nodes` is the number of nodes that should run between faults.
     #[must_use]
     pub fn new(cluster: LocalCluster, nodes: usize) -> Self {
         Self {
@@ -93,7 +99,9 @@ impl FaultInjector {
 
     /// Starts these nodes, and waits until the cluster is whole with them.
     pub async fn start_nodes(&mut self, nodes: impl IntoIterator<Item = usize>) -> anyhow::Result<()> {
-        nodes.into_iter().try_for_each(|node| self.start(node))?;
+        for node in nodes {
+            self.start(node)?;
+        }
         self.await_recovery().await
     }
 
@@ -115,7 +123,7 @@ impl FaultInjector {
         Ok(())
     }
 
-    /// Adds a fault to the timeline.
+    /// Injects the fault of `step`, heals it, and waits for the recovery. Returns the fault's entry in the timeline.
     ///
     /// # Errors
     /// The cluster does not recover.
@@ -123,7 +131,8 @@ impl FaultInjector {
         let target = step.node.map_or_else(|| "all nodes".to_owned(), name);
         let what = format!("{} of {target}", step.fault.name());
         self.await_target(step).await.with_context(|| format!("before {what}"))?;
-        let at = self.timeline.faults.len();
+
+        let index = self.timeline.faults.len();
         let at_ms = self.now_ms();
         self.timeline.faults.push(FaultSpan {
             fault: step.fault.name(),
@@ -132,26 +141,30 @@ impl FaultInjector {
             ended_ms: at_ms,
             ..FaultSpan::default()
         });
+
         let ends =
             Instant::now() + if step.fault == ChaosFault::Freeze { FAULT_DURATION_MIN } else { self.fault_duration };
         let nodes = step.node.map_or_else(|| self.cluster.nodes(), |node| vec![node]);
-        self.timeline.faults[at].effect = self.inject(step.fault, &nodes, ends).await.context(what.clone())?;
+        self.timeline.faults[index].effect = self.inject(step.fault, &nodes, ends).await.context(what.clone())?;
         self.wait_until(|_| Instant::now() >= ends).await?;
+
         let ended_ms = self.now_ms();
-        self.timeline.faults[at].ended_ms = ended_ms;
+        self.timeline.faults[index].ended_ms = ended_ms;
         self.heal(step, &nodes).await.context(what.clone())?;
         self.await_recovery().await.with_context(|| format!("after {what}"))?;
-        self.timeline.faults[at].recovery_ms = Some(self.now_ms() - ended_ms);
-        Ok(&self.timeline.faults[at])
+        self.timeline.faults[index].recovery_ms = Some(self.now_ms() - ended_ms);
+        Ok(&self.timeline.faults[index])
     }
 
-    /// A node that has just returned would lose no range. With few ranges, the placement may give it none at all.
+    /// Waits until the target node owns ranges, because a fault in a node that has just returned would affect none.
+    /// With few ranges, the placement may assign it none at all, so a balanced cluster is accepted too.
     async fn await_target(&mut self, step: ChaosStep) -> anyhow::Result<()> {
         let target = step.node.filter(|_| step.fault != ChaosFault::Join);
-        let has_ranges =
-            |it: &Self| target.is_none_or(|node| it.views.values().all(|view| view.owned_by(node) > Some(0)));
-        self.wait_until(|it| it.is_balanced() && has_ranges(it)).await?;
-        self.require(|it| it.is_balanced() || has_ranges(it), "the node gets no ranges").await
+        let has_ranges = |injector: &Self| {
+            target.is_none_or(|node| injector.views.values().all(|view| view.owned_by(node) > Some(0)))
+        };
+        self.wait_until(|injector| injector.is_balanced() && has_ranges(injector)).await?;
+        self.require(|injector| injector.is_balanced() || has_ranges(injector), "the node gets no ranges").await
     }
 
     /// Runs one incarnation of the [`SINGLE_NODE`] for each kill. Before each, `on_start` gets the number of kills that
@@ -172,10 +185,11 @@ impl FaultInjector {
         Ok(())
     }
 
-    /// Returns whether it has ended as scheduled. If not, it was killed after a timeout.
+    /// Runs one process until `trigger` ends it. Returns `false` if the process missed its crash point and was killed
+    /// after a timeout.
     async fn run_incarnation(&mut self, trigger: KillTrigger) -> anyhow::Result<bool> {
         let begin = Instant::now();
-        let (how, timeout, last_words) = match trigger {
+        let (how, timeout, crash_message) = match trigger {
             KillTrigger::At(point, nth) => {
                 self.cluster.environment.insert(CRASH_AT.to_owned(), format!("{}:{nth}", point.name()));
                 (format!("{}, occurrence {nth}", point.name()), CRASH_TIMEOUT, Some(point.crash_message()))
@@ -184,11 +198,12 @@ impl FaultInjector {
         };
         self.start(SINGLE_NODE)?;
         self.cluster.environment.remove(CRASH_AT);
+
         let ended = self.cluster.wait_for_exit(SINGLE_NODE, timeout).await?;
         if let Some(status) = ended {
             let log = self.process_log(SINGLE_NODE)?;
             ensure!(
-                log.lines().any(|line| Some(line) == last_words.as_deref()),
+                log.lines().any(|line| Some(line) == crash_message.as_deref()),
                 "{}; its log is in {}",
                 describe_exit(SINGLE_NODE, status, &log),
                 self.cluster.log_file(SINGLE_NODE).display()
@@ -196,17 +211,19 @@ impl FaultInjector {
         } else {
             self.cluster.kill(SINGLE_NODE).await?;
         }
-        let is_as_scheduled = ended.is_some() || last_words.is_none();
+
+        let is_as_scheduled = ended.is_some() || crash_message.is_none();
         let missed = if is_as_scheduled { "" } else { ", which was not reached" };
         eprintln!("killed after {:.1} s: {how}{missed}", begin.elapsed().as_secs_f64());
         Ok(is_as_scheduled)
     }
 
-    /// Returns the effect, if there was one in time.
+    /// Starts the fault. Returns a description of its effect, or `None` if no effect was observed in time.
     async fn inject(&mut self, fault: ChaosFault, nodes: &[usize], ends: Instant) -> anyhow::Result<Option<String>> {
         let node = nodes[0];
         let owned = self.views.values().find_map(|view| view.owned_by(node)).unwrap_or(0);
         let since = Instant::now();
+
         Ok(match fault {
             ChaosFault::Kill | ChaosFault::Freeze => {
                 if fault == ChaosFault::Kill {
@@ -216,7 +233,9 @@ impl FaultInjector {
                     self.frozen = Some(node);
                 }
                 let is_replaced = self
-                    .wait_until(|it| it.is_missed(node) && it.views.values().all(OwnershipSummary::is_owned))
+                    .wait_until(|injector| {
+                        injector.is_missed(node) && injector.views.values().all(OwnershipSummary::is_owned)
+                    })
                     .await?;
                 self.takeovers.push(since.elapsed());
                 is_replaced.then(|| {
@@ -241,8 +260,8 @@ impl FaultInjector {
                 Some(format!("it handed over {owned} ranges"))
             }
             ChaosFault::Isolate | ChaosFault::OneWay => {
-                let is_missed = self.inject_inside(fault, nodes, ends, |it| it.is_missed(node)).await?;
-                is_missed.map(|count| format!("{count} messages were lost, and others took it for down"))
+                let lost_messages = self.inject_inside(fault, nodes, ends, |injector| injector.is_missed(node)).await?;
+                lost_messages.map(|count| format!("{count} messages were lost, and others took it for down"))
             }
             ChaosFault::StoreCut | ChaosFault::StoreOutage | ChaosFault::StoreErrors | ChaosFault::LogStall => self
                 .inject_inside(fault, nodes, ends, |_| true)
@@ -251,7 +270,8 @@ impl FaultInjector {
         })
     }
 
-    /// Returns the number of effects when there are some and the fault is noticed.
+    /// Injects a fault that the nodes simulate internally, and waits until `ends`. Returns the number of affected
+    /// messages or requests, or `None` if there were none or `is_noticed` did not hold in time.
     async fn inject_inside(
         &mut self,
         fault: ChaosFault,
@@ -260,9 +280,12 @@ impl FaultInjector {
         is_noticed: impl Fn(&Self) -> bool,
     ) -> anyhow::Result<Option<u64>> {
         let files: Vec<FaultFiles> = nodes.iter().map(|node| self.fault_files(*node)).collect();
-        files.iter().try_for_each(|files| files.inject(fault))?;
+        for node_files in &files {
+            node_files.inject(fault)?;
+        }
+
         let effects = || files.iter().map(FaultFiles::effects).sum::<u64>();
-        let has_effect = self.wait_until(|it| effects() > 0 && is_noticed(it)).await?;
+        let has_effect = self.wait_until(|injector| effects() > 0 && is_noticed(injector)).await?;
         self.wait_until(|_| Instant::now() >= ends).await?;
         Ok(has_effect.then(effects))
     }
@@ -285,7 +308,7 @@ impl FaultInjector {
         Ok(())
     }
 
-    /// Also deletes their data folders.
+    /// Kills all nodes and deletes their data folders.
     pub async fn kill_all(&mut self) -> anyhow::Result<()> {
         for node in self.cluster.nodes() {
             self.cluster.kill(node).await?;
@@ -301,19 +324,26 @@ impl FaultInjector {
         }
         self.stopping.insert(node);
         self.cluster.signal(node, Signal::TERM)?;
-        self.require(|it| it.stopping.is_empty(), &format!("{} does not stop", name(node))).await
+        self.require(|injector| injector.stopping.is_empty(), &format!("{} does not stop", name(node))).await
     }
 
+    /// Waits until the cluster is whole and, with `is_thorough`, until all events are in snapshots.
+    ///
     /// # Errors
     /// The cluster is not whole in time.
     async fn await_recovery(&mut self) -> anyhow::Result<()> {
         let deadline = Instant::now() + self.patience;
         let mut obstacle = String::new();
-        while Instant::now() < deadline && self.wait_until(|it| it.is_whole() || Instant::now() >= deadline).await? {
+        while Instant::now() < deadline {
+            let is_met = self.wait_until(|injector| injector.is_whole() || Instant::now() >= deadline).await?;
+            if !is_met {
+                break;
+            }
             let Some(&node) = self.views.keys().next().filter(|_| self.is_whole()) else { break };
             if !self.is_thorough {
                 return Ok(());
             }
+
             let mut request = tonic::Request::new(WaitDurableRequest::default());
             let timeout = CALL_TIMEOUT + self.derived_delay;
             request.set_timeout(timeout);
@@ -325,6 +355,7 @@ impl FaultInjector {
                 Err(status) => obstacle = format!("; the snapshots lag: {}", status.message()),
             }
         }
+
         let limit = seconds(self.patience.as_millis() as u64);
         bail!(
             "the cluster is not whole within {limit}: {} of {} nodes answer, {}{obstacle}",
@@ -344,7 +375,7 @@ impl FaultInjector {
         self.is_whole() && self.views.values().all(|view| view.misplaced == 0)
     }
 
-    /// Whether others answer, and none of them counts the node as a live member.
+    /// Whether other nodes respond, and none of them considers `node` a live member.
     fn is_missed(&self, node: usize) -> bool {
         let mut others = self.views.iter().filter(|(other, _)| **other != node).peekable();
         others.peek().is_some() && others.all(|(_, view)| view.owned_by(node).is_none())
@@ -374,15 +405,19 @@ impl FaultInjector {
         Ok(())
     }
 
+    /// Handles exited processes, fetches the ownership report of each node, and records the node states in the
+    /// timeline.
     async fn poll(&mut self) -> anyhow::Result<()> {
         for (node, status) in self.cluster.reap() {
             self.on_exit(node, status)?;
         }
+
         let running = self.cluster.nodes();
         let asked = self.channels.iter().filter(|(node, _)| running.contains(node) && self.frozen != Some(**node));
         let views =
             asked.map(|(node, channel)| async move { Some((*node, OwnershipSummary::fetch(channel.clone()).await?)) });
         self.views = join_all(views).await.into_iter().flatten().collect();
+
         let at_ms = self.now_ms();
         for &node in self.channels.keys() {
             let (state, owned) = match self.views.get(&node).and_then(|view| view.owned_by(node)) {
@@ -409,6 +444,7 @@ impl FaultInjector {
             }
             self.crashes.push(crash);
         }
+
         if was_stopped { Ok(()) } else { self.start(node) }
     }
 

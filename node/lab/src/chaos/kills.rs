@@ -1,5 +1,5 @@
-//! The plan of `demo --kills`: a deterministic schedule of how a node's incarnations are killed, and of how many
-//! records are appended meanwhile.
+//! The plan of `demo --kills`: a deterministic schedule of how a node's incarnations (successive processes) are killed,
+//! and of how many records are appended meanwhile.
 //!
 //! Each round contains every kill mode once, in random order, so that the state left by one mode is recovered by an
 //! incarnation that ends in another.
@@ -35,9 +35,9 @@ const KILL_MODES: [KillMode; 5] = [
 /// How an incarnation ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KillTrigger {
-    /// It aborts when it passes the crash point for the n-th time.
+    /// The process aborts when it passes the crash point for the n-th time.
     At(CrashPoint, u64),
-    /// It is killed externally after this time.
+    /// The process is killed externally after this time.
     After(Duration),
 }
 
@@ -47,6 +47,7 @@ pub struct KillSchedule {
     random: RandomStream,
     pending: VecDeque<KillMode>,
     kill_counts: BTreeMap<KillMode, u64>,
+    /// How often a process did not reach its crash point.
     missed: usize,
 }
 
@@ -69,11 +70,11 @@ impl KillSchedule {
     pub fn next_trigger(&mut self) -> Option<KillTrigger> {
         let mode = *self.pending.front()?;
         let rounds = ROUNDS[self.random.below(ROUNDS.len() as u64) as usize];
-        let mut drawn = |max: u32| 1 + self.random.below(max.into());
+        let mut draw_up_to = |max: u32| 1 + self.random.below(max.into());
         Some(match mode {
-            Some(CrashPoint::InRecovery) => KillTrigger::At(CrashPoint::InRecovery, drawn(RANGES)),
-            Some(point) => KillTrigger::At(point, drawn(rounds * RANGES)),
-            None => KillTrigger::After(Duration::from_millis(drawn(RUNNING_MAX.as_millis() as u32))),
+            Some(CrashPoint::InRecovery) => KillTrigger::At(CrashPoint::InRecovery, draw_up_to(RANGES)),
+            Some(point) => KillTrigger::At(point, draw_up_to(rounds * RANGES)),
+            None => KillTrigger::After(Duration::from_millis(draw_up_to(RUNNING_MAX.as_millis() as u32))),
         })
     }
 
@@ -84,7 +85,9 @@ impl KillSchedule {
             self.pending.push_back(mode);
             self.missed += 1;
         }
-        *self.kill_counts.entry(mode.filter(|_| as_scheduled)).or_default() += 1;
+
+        let actual_mode = if as_scheduled { mode } else { None };
+        *self.kill_counts.entry(actual_mode).or_default() += 1;
     }
 
     /// Number of pending kills.

@@ -1,4 +1,8 @@
-//! The load of a chaos run: appends the records of its sample, reads their entities, and keeps the replies.
+//! The load of a chaos run: appends the sample's records to Kafka, reads their entities, and retains the replies for
+//! the comparison with a replay.
+//!
+//! A step is one fault with its recovery. The records are spread over all steps, so that each fault happens under
+//! ingest load.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,13 +33,14 @@ use crate::load::producer::{ProducerPace, WorkloadProducer};
 use crate::load::read_log::{ReadLog, logged_read};
 
 const APPENDS_PER_SECOND: f64 = 10.0;
-/// Of the replies during the faults, a uniform sample of this size is compared.
+/// The size of the uniform sample of replies that is compared with the replay.
 const REPLIES_MAX: usize = 100_000;
 /// Half of the reads ask for one of this many latest rows.
 const RECENT_ROWS: usize = 100;
+/// The share of reads that are repeated with the offsets of their reply, to check that reads are monotonic.
 const MONOTONIC_PER_MILLE: u32 = 100;
 const FINAL_READ_ENTITIES: usize = 100;
-/// Long enough for a queue to build up.
+/// How long a read rate is tried out, which must be long enough for a queue to build up.
 const PROBE_DURATION: Duration = Duration::from_secs(3);
 /// Without a fault, a read takes this long only in a queue.
 const QUEUED_READ_MS: f32 = 1000.0;
@@ -44,7 +49,9 @@ const QUEUED_READ_MS: f32 = 1000.0;
 #[derive(Clone, Copy)]
 struct RecordShare {
     since: Instant,
+    /// The number of records that were due when the step began.
     from: usize,
+    /// The number of additional records that an endless step would approach.
     most: usize,
 }
 
@@ -52,13 +59,13 @@ pub(super) struct ChaosLoad {
     plan: Arc<Plan>,
     pub(super) sample: ChaosSample,
     logs: BTreeMap<SourceId, KafkaLog>,
-    /// For each view, its rows as the index of their record and their index in it.
+    /// The rows of each view, as (index of the record in the sample, index of the row in the record).
     rows: Vec<Vec<(usize, usize)>>,
     appended: AtomicUsize,
     share: Mutex<RecordShare>,
     seed: u64,
     pub(super) reads: Mutex<ReadLog<ServedRow>>,
-    /// Answered reads that have required the offsets of an earlier reply.
+    /// The number of successful reads that required the offsets of an earlier reply.
     pub(super) monotonic_reads: AtomicU64,
 }
 
@@ -73,10 +80,14 @@ impl ChaosLoad {
         let sources = (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| has_topic(source));
         let logs = sources.map(|(id, source)| Ok((id, KafkaLog::new(brokers, SourceTopics::one(&source.topic))?)));
         let logs = logs.collect::<anyhow::Result<_>>()?;
+
         let mut rows = vec![Vec::new(); plan.views.len()];
-        for (at, record) in sample.records.iter().enumerate() {
-            record.rows.iter().enumerate().for_each(|(row, (view, _))| rows[*view].push((at, row)));
+        for (record_index, record) in sample.records.iter().enumerate() {
+            for (row_index, (view, _)) in record.rows.iter().enumerate() {
+                rows[*view].push((record_index, row_index));
+            }
         }
+
         let share = Mutex::new(RecordShare { since: began, from: sample.initial, most: 0 });
         Ok(Arc::new(Self {
             plan,
@@ -119,25 +130,27 @@ impl ChaosLoad {
         producer.finish().await.appended().map(drop)
     }
 
+    /// The number of records that should be in the log by now. Half of the step's `most` are due after 8 seconds.
     fn due(&self) -> usize {
         let RecordShare { since, from, most } = *self.share.lock();
         let seconds = since.elapsed().as_secs_f64();
         from + (most as f64 * seconds / (seconds + 8.0)) as usize
     }
 
-    /// `batch` has the next records of the sample.
+    /// Appends `batch`, which must be the next records of the sample, and checks that they get their planned offsets.
     fn append(&self, batch: &[NewRecord]) -> anyhow::Result<()> {
         let placed = &self.sample.records[self.appended()..][..batch.len()];
         for (source, log) in &self.logs {
-            let own = || placed.iter().filter(|it| it.record.source == *source);
+            let of_source = || placed.iter().filter(|planned| planned.record.source == *source);
             let records: Vec<NewRecord> =
-                own().map(|it| NewRecord { source: SourceId(0), ..it.record.clone() }).collect();
+                of_source().map(|planned| NewRecord { source: SourceId(0), ..planned.record.clone() }).collect();
             let offsets = log.append(&records)?.into_iter().map(|position| position.offset);
             ensure!(
-                offsets.eq(own().map(|it| it.offset)),
+                offsets.eq(of_source().map(|planned| planned.offset)),
                 "their offsets are not consecutive; let nothing else write to the topics of the run"
             );
         }
+
         self.appended.fetch_add(batch.len(), Ordering::Relaxed);
         Ok(())
     }
@@ -148,13 +161,14 @@ impl ChaosLoad {
         (0..count).filter(|view| self.entity(*view, &mut |_, _| 0).is_some()).collect()
     }
 
-    /// The stored views from whose rows the keys of a view come.
+    /// The stored views whose rows supply the keys for reading `view`: the view itself, or the inputs of a joined view.
     fn key_views(&self, view: usize) -> Vec<usize> {
         let Some(joined) = self.plan.joined_view(view) else { return vec![view] };
         joined.joins.iter().filter(|join| join.key.is_none()).map(|join| join.view).collect()
     }
 
-    /// `choose` gets each of the [`Self::key_views`] and the number of its rows, and returns one of those.
+    /// Builds the keys of an entity of `view` from sample rows, or returns `None` if a join key is missing. `choose`
+    /// receives each of the [`Self::key_views`] and its row count, and returns the index of the row to use.
     fn entity(&self, view: usize, choose: &mut dyn FnMut(usize, usize) -> usize) -> Option<EntityKeys> {
         let mut keys = EntityKeys::new();
         for view in self.key_views(view).into_iter().filter(|view| !self.rows[*view].is_empty()) {
@@ -167,14 +181,15 @@ impl ChaosLoad {
         (keys.len() == self.plan.readable(view).join_keys().len()).then_some(keys)
     }
 
-    /// Just after the newest event in the log.
+    /// The time just after the newest event in the log.
     pub(super) fn newest(&self) -> Timestamp {
         Timestamp(self.sample.records[self.appended().saturating_sub(1)].newest.0 + 1)
     }
 
-    /// The state of changing rows advances with the time of their load, so a read long before it is out of range.
+    /// Returns `wanted`, but at least the current time if the view depends on a source with a row key. The state of
+    /// such a source advances with its load time, so a much earlier read would be out of range.
     fn time_in_range(&self, view: usize, wanted: Timestamp) -> Timestamp {
-        let has_changing_rows = self.plan.stored_views(view).any(|it| self.plan.has_row_key(it.source));
+        let has_changing_rows = self.plan.stored_views(view).any(|stored| self.plan.has_row_key(stored.source));
         if has_changing_rows { wanted.max(clock::wall()) } else { wanted }
     }
 
@@ -190,25 +205,27 @@ impl ChaosLoad {
         let mut random = RandomStream::new(self.seed).fork("reads");
         let read = move |ScheduledRead { due, .. }| {
             let entity = load.random_entity(&views, &mut random);
-            let read = entity.map(|it| Arc::clone(&load).read_entity(client.clone(), it, due, random.next()));
+            let read = entity.map(|entity| Arc::clone(&load).read_entity(client.clone(), entity, due, random.next()));
             OptionFuture::from(read).map(|_| Ok(()))
         };
         send_reads(rate as f64, Duration::MAX, stop, read).await.map(drop)
     }
 
-    /// Whether the cluster answers nine in ten reads at this rate, without a queue unless it is the lowest rate. These
-    /// reads do not count.
+    /// Probes whether the cluster sustains `rate`: nine in ten reads must succeed and, unless the rate is 1, must not
+    /// queue. The probe's reads are removed from the latency and failure statistics.
     pub(super) async fn is_carried(self: &Arc<Self>, client: Client, rate: u64) -> anyhow::Result<bool> {
         self.read(client, rate, tokio::time::sleep(PROBE_DURATION)).await?;
+
         let mut reads = self.reads.lock();
         let samples = std::mem::take(&mut reads.samples);
         reads.failed.clear();
         reads.failures.clear();
-        let late = samples.iter().filter(|it| it.latency_ms.is_none_or(|ms| ms > QUEUED_READ_MS && rate > 1));
+
+        let late = samples.iter().filter(|sample| sample.latency_ms.is_none_or(|ms| ms > QUEUED_READ_MS && rate > 1));
         Ok(late.count() * 10 <= samples.len())
     }
 
-    /// One whose rows are in the log, if there is any.
+    /// Picks a random view and entity, preferring entities whose rows are already in the log.
     fn random_entity(&self, views: &[usize], random: &mut RandomStream) -> Option<ViewEntity> {
         let view = *random.pick(views)?;
         let appended = self.appended();
@@ -220,7 +237,8 @@ impl ChaosLoad {
         Some(ViewEntity { view, keys: self.entity(view, &mut choose)? })
     }
 
-    /// Some reads are repeated with the token of their reply.
+    /// Reads the entity and logs the reply. Some reads are repeated with the offsets of their reply, which the second
+    /// reply must cover.
     async fn read_entity(self: Arc<Self>, client: Client, entity: ViewEntity, mut due: Instant, seed: u64) {
         let mut random = RandomStream::new(seed);
         let mut at_least = None;
@@ -228,6 +246,7 @@ impl ChaosLoad {
             let as_of = Timestamp(self.time_in_range(entity.view, self.newest()).0 + random.between(0, 1_000_000));
             let request = self.request(entity.view, std::slice::from_ref(&entity.keys), as_of, at_least.as_ref());
             let Some(reply) = logged_read(&client, request, due, &self.reads).await else { return };
+
             let mut log = self.reads.lock();
             let row = ServedRow::new(&self.plan, entity.clone(), as_of, &reply, 0, due - log.began);
             let token = row.token();
@@ -237,6 +256,7 @@ impl ChaosLoad {
                 log.regressions += u64::from(!token.covers(before));
                 return;
             }
+
             // The joins of a joined view may change between two reads.
             if self.plan.joined_view(entity.view).is_some() || !random.chance(MONOTONIC_PER_MILLE) {
                 return;

@@ -1,8 +1,8 @@
-//! The faults of network, object store and log inside a node of a chaos run. Only the hidden command `chaos-node` has
-//! them.
+//! Simulates network, object store and log faults inside a node of a chaos run. Only the hidden command `chaos-node`
+//! enables them.
 //!
-//! The run names the current fault in a file beside the node's data folder, so it outlasts a restart. The node writes
-//! into another file how often it has had an effect.
+//! The run writes the name of the current fault to a file beside the node's data folder, so the fault survives a
+//! restart. The node writes the number of *effects* (affected messages and requests) to a second file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,14 +29,14 @@ use parking_lot::Mutex;
 
 use super::plan::ChaosFault;
 
-/// How soon a fault begins and ends in the node.
+/// How often the node checks whether a fault has begun or ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a request hangs before it fails.
 const HANG: Duration = Duration::from_secs(1);
 const STORE_ERRORS: StoreFaultRates =
     StoreFaultRates { outage: false, unknown_applied: 150, unknown_lost: 150, conflict: 100, slow: 300, delay_ms: 500 };
 
-/// The files of one node.
+/// The two files through which the run and one node communicate.
 #[derive(Clone, Debug)]
 pub struct FaultFiles {
     fault: PathBuf,
@@ -78,7 +78,8 @@ pub struct NodeFaults {
 }
 
 impl NodeFaults {
-    /// Waits until the store has no fault, because a node that cannot open it ends. Then follows the files.
+    /// Starts a thread that watches the fault file. First waits for any store fault to end, because a node exits if it
+    /// cannot open the store.
     pub async fn follow(
         files: FaultFiles,
         has_mock_brokers: bool,
@@ -86,6 +87,7 @@ impl NodeFaults {
     ) -> io::Result<Arc<Self>> {
         let store_faults = [ChaosFault::StoreCut, ChaosFault::StoreOutage, ChaosFault::StoreErrors];
         wait_until(|| files.fault().is_none_or(|fault| !store_faults.contains(&fault))).await;
+
         let faults = Arc::new(Self { state: Mutex::new((files.fault(), 0)), has_mock_brokers, store_latency });
         let followed = Arc::clone(&faults);
         std::thread::Builder::new().name("faults".to_owned()).spawn(move || followed.watch(&files))?;
@@ -104,7 +106,10 @@ impl NodeFaults {
             }
             let effects = state.1;
             drop(state);
-            if std::mem::replace(&mut written, effects) != effects && effects > 0 {
+
+            let has_changed = written != effects;
+            written = effects;
+            if has_changed && effects > 0 {
                 // Without the file, the run finds no effect, and is inconclusive.
                 let _ =
                     std::fs::write(&draft, effects.to_string()).and_then(|()| std::fs::rename(&draft, &files.effects));
@@ -112,11 +117,13 @@ impl NodeFaults {
         }
     }
 
-    /// Whether one of these faults is current. If so, it has an effect.
+    /// Returns whether one of `faults` is active, and if so counts one effect.
     fn strikes(&self, faults: &[ChaosFault]) -> bool {
         let mut state = self.state.lock();
         let is_current = state.0.is_some_and(|current| faults.contains(&current));
-        state.1 += u64::from(is_current);
+        if is_current {
+            state.1 += 1;
+        }
         is_current
     }
 
@@ -142,6 +149,7 @@ impl MessageLoss for NodeFaults {
     }
 }
 
+/// Wraps an object store, a log or a consumer, and applies the active fault to its calls.
 #[derive(Debug)]
 struct Faulty<T> {
     inner: T,
@@ -149,7 +157,7 @@ struct Faulty<T> {
 }
 
 impl Faulty<Arc<dyn ObjectStore>> {
-    /// `None` if there is no reply.
+    /// Performs the request under the active fault. Returns `None` if the request or its reply is lost.
     async fn perform_or_fail(&self, request: StoreRequest, timeout: Duration) -> Option<StoreReply> {
         if self.faults.strikes(&[ChaosFault::StoreCut, ChaosFault::StoreOutage]) {
             tokio::time::sleep(HANG).await;
@@ -159,11 +167,13 @@ impl Faulty<Arc<dyn ObjectStore>> {
             let is_write = matches!(request, StoreRequest::Put { .. });
             tokio::time::sleep(if is_write { 2 * latency } else { latency }).await;
         }
+
         let mut random = RandomStream::new(entropy::number());
         let mut fails = |per_mille| random.chance(per_mille) && self.faults.strikes(&[ChaosFault::StoreErrors]);
         if fails(STORE_ERRORS.slow) {
             tokio::time::sleep(Duration::from_millis(entropy::number() % u64::from(STORE_ERRORS.delay_ms))).await;
         }
+
         let StoreRequest::Put { id, .. } = request else {
             return Some(self.inner.perform_within(request, timeout).await);
         };
@@ -173,7 +183,8 @@ impl Faulty<Arc<dyn ObjectStore>> {
         if fails(STORE_ERRORS.unknown_lost) {
             return None;
         }
-        Some(self.inner.perform_within(request, timeout).await).filter(|_| !fails(STORE_ERRORS.unknown_applied))
+        let reply = self.inner.perform_within(request, timeout).await;
+        if fails(STORE_ERRORS.unknown_applied) { None } else { Some(reply) }
     }
 }
 
@@ -200,6 +211,7 @@ impl ObjectStore for Faulty<Arc<dyn ObjectStore>> {
 }
 
 impl Faulty<Arc<dyn EventLog>> {
+    /// Blocks while the log is stalled, and fails if the stall lasts longer than `HANG`.
     fn require_answer(&self) -> Result<(), LogError> {
         let until = Instant::now() + HANG;
         while self.faults.strikes(&[ChaosFault::LogStall]) {

@@ -1,5 +1,5 @@
-//! The size of a cluster and its faults, drawn from a seed or read from a file. Faults do not overlap, so a cluster with
-//! two replicas tolerates those of one node.
+//! The plan of a chaos run: the cluster size and a sequence of faults, drawn from a seed or read from a file. Faults do
+//! not overlap, so a cluster with two replicas tolerates every single-node fault.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ pub enum ChaosFault {
     Restart,
 }
 
-/// Those that let no read fail, and need nothing inside of the nodes.
+/// The faults that cause no failed reads and need no fault injection inside the nodes.
 pub const DEMO_FAULTS: [ChaosFault; 5] =
     [ChaosFault::Join, ChaosFault::Drain, ChaosFault::Restart, ChaosFault::Kill, ChaosFault::Freeze];
 
@@ -73,7 +73,7 @@ impl ChaosFault {
 #[serde(deny_unknown_fields)]
 pub struct ChaosStep {
     pub fault: ChaosFault,
-    /// From 1. Absent if the fault concerns all nodes.
+    /// The number of the target node, starting at 1. Absent if the fault affects all nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<usize>,
 }
@@ -91,10 +91,12 @@ impl ChaosMembers {
         Self { initial, nodes: (1..=initial).collect() }
     }
 
-    /// Returns whether the node of the step is a member afterwards. A second join and a drain without a join are undone.
+    /// Updates the membership, and returns whether the step's node is a member afterwards. A second join, or a drain
+    /// without an earlier join, leaves the membership unchanged: the injector undoes such a step.
     pub fn apply(&mut self, step: ChaosStep) -> bool {
         let Some(node) = step.node else { return true };
-        match (step.fault, self.nodes.len() > self.initial) {
+        let has_extra_node = self.nodes.len() > self.initial;
+        match (step.fault, has_extra_node) {
             (ChaosFault::Join, false) => _ = self.nodes.insert(node),
             (ChaosFault::Drain, true) => _ = self.nodes.remove(&node),
             _ => {}
@@ -111,7 +113,7 @@ impl ChaosMembers {
     }
 }
 
-/// The same seed draws the same steps.
+/// Generates random steps. The same seed yields the same steps.
 #[derive(Clone, Debug)]
 pub struct ChaosSchedule {
     random: RandomStream,
@@ -124,7 +126,7 @@ impl ChaosSchedule {
         Self { random: RandomStream::new(seed).fork("chaos"), members: ChaosMembers::new(nodes) }
     }
 
-    /// Each of the faults in a random order.
+    /// Returns one step for each distinct fault, in random order.
     pub fn round(&mut self, faults: &[ChaosFault]) -> Vec<ChaosStep> {
         let mut left: Vec<ChaosFault> = BTreeSet::from_iter(faults.iter().copied()).into_iter().collect();
         let mut steps = Vec::new();
@@ -149,11 +151,11 @@ impl ChaosSchedule {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChaosPlan {
-    /// Without one, those of the fraud demo.
+    /// The path of the definitions. `None` selects the fraud demo.
     pub definitions: Option<PathBuf>,
-    /// Each is PATH or SOURCE=PATH.
+    /// The event files, each as PATH or SOURCE=PATH.
     pub events: Vec<String>,
-    /// Of the reads, and of the records of the demo.
+    /// The random seed for the reads and for the demo's records.
     pub seed: u64,
     pub nodes: usize,
     pub copies: u32,
@@ -167,7 +169,7 @@ pub struct ChaosPlan {
 
 impl ChaosPlan {
     /// # Errors
-    /// The file, the field that is wrong, and what to write.
+    /// The file is unreadable or invalid. The message names the file, the wrong field and the fix.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let plan = serde_json::from_str(&text_file::read(path)?)
             .map_err(|error| anyhow!("{error}; `chaos --out` writes a plan"));
@@ -175,7 +177,7 @@ impl ChaosPlan {
     }
 
     /// # Errors
-    /// The field that is wrong, and what to write.
+    /// A field is invalid. The message names the field and the fix.
     pub fn check(&self) -> anyhow::Result<()> {
         ensure!((2..=16).contains(&self.nodes), "`nodes` is {}; write 2 to 16", self.nodes);
         ensure!(
@@ -187,6 +189,7 @@ impl ChaosPlan {
         ensure!((1..=256).contains(&self.partitions), "`partitions` is {}; write 1 to 256", self.partitions);
         parse_ranges(&self.ranges.to_string()).map_err(|advice| anyhow!("`ranges` is {}; {advice}", self.ranges))?;
         ensure!(!self.steps.is_empty(), "`steps` is empty; add a fault");
+
         let mut members = ChaosMembers::new(self.nodes);
         for (at, step) in self.steps.iter().enumerate() {
             let targets = members.targets(step.fault);
@@ -198,7 +201,7 @@ impl ChaosPlan {
                 Some(node) if targets.contains(&node) => {}
                 node => bail!(
                     "`steps[{at}].node` is {}; write one of {targets:?}",
-                    node.map_or("missing".to_owned(), |it| it.to_string())
+                    node.map_or("missing".to_owned(), |number| number.to_string())
                 ),
             }
             members.apply(*step);

@@ -1,4 +1,7 @@
-//! Compares the replies of a chaos run with a replay without faults, by the code of `training-set`. Everything here blocks.
+//! Compares the replies of a chaos run with a fault-free replay of the same records.
+//!
+//! Each reply states its evaluation time and the offsets that it includes (its token). These become one row of a spine,
+//! the input of `training-set`, whose code then computes the expected values. The comparison does blocking I/O.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -33,19 +36,20 @@ pub(super) type EntityKeys = BTreeMap<String, String>;
 
 #[derive(Clone)]
 pub(super) struct ViewEntity {
-    /// Its read index.
+    /// The view's read index, which is its number in replies and training sets.
     pub(super) view: usize,
     pub(super) keys: EntityKeys,
 }
 
-/// What a reply has of one entity.
+/// The part of a reply that concerns one entity.
 pub(super) struct ServedRow {
     entity: ViewEntity,
     as_of: Timestamp,
     /// For the view and each of its joins, the read index and the offsets of its source.
     tokens: Vec<(usize, OffsetVector)>,
-    /// A line for each result, as by [`describe`].
+    /// One line for each result, formatted by [`describe`].
     values: String,
+    /// The time of the read, in milliseconds since the run began.
     at_ms: u64,
 }
 
@@ -53,7 +57,7 @@ fn describe(value: &dyn std::fmt::Display, status: &str, flags: impl Iterator<It
     flags.fold(format!("{value} {status}"), |text, flag| format!("{text} {flag}"))
 }
 
-/// Whether lookups decide the entity of an event.
+/// Whether looked-up fields of a derived source determine which entity of the view an event belongs to.
 pub(super) fn is_placed_by_lookups(view: &ViewPlan) -> bool {
     view.ladders.iter().any(|ladder| view.doubt_counters(ladder).is_some())
 }
@@ -79,6 +83,7 @@ impl ServedRow {
             token.0.retain(|partition, next| *next > 0 && Some(partition.source()) == source_of_read(plan, read));
             Some((read, token))
         });
+
         let mut values = String::new();
         for column in &reply.features {
             let flags = FeatureColumn::flag_names(column.flags_of(at));
@@ -87,10 +92,12 @@ impl ServedRow {
         Self { entity, as_of, tokens: tokens.collect(), values, at_ms: elapsed.as_millis() as u64 }
     }
 
-    /// Covers all its reads.
+    /// The maximum offsets over the view and all its joins.
     pub(super) fn token(&self) -> OffsetVector {
         let mut all = OffsetVector::default();
-        self.tokens.iter().for_each(|(_, token)| all.raise(token));
+        for (_, token) in &self.tokens {
+            all.raise(token);
+        }
         all
     }
 
@@ -99,6 +106,7 @@ impl ServedRow {
         let position = |(read, token): &(usize, OffsetVector)| {
             (plan.read_name(*read), json!({ "as_of": as_of, "offsets": token_json(plan, token) }))
         };
+
         let mut row: Map<String, Json> =
             self.entity.keys.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
         if known == TrainingMode::AsKnown {
@@ -112,7 +120,7 @@ impl ServedRow {
 #[derive(Default)]
 pub(super) struct ReplayOutcome {
     pub(super) compared: u64,
-    /// Those of them that are not null.
+    /// The number of compared values that are not null.
     pub(super) present: u64,
     pub(super) differing: u64,
     /// The earliest difference.
@@ -124,20 +132,23 @@ pub(super) struct ChaosReplay<'a> {
     pub(super) sample: &'a ChaosSample,
     pub(super) store: &'a StoreSettings,
     pub(super) registry: Option<RegistryClient>,
-    /// For its files.
+    /// The folder for the replay's temporary files.
     pub(super) folder: &'a Path,
 }
 
 impl ChaosReplay<'_> {
-    /// The offsets of a table are those of its log in the store, so `replies` are compared with that log. `table_rows`,
-    /// which were read after the last record, are compared with the sample. Lookups depend on the order of arrival,
-    /// so replies from derived sources are compared with the event history.
+    /// Compares served rows with a replay. The input of the replay depends on the source:
     ///
-    /// So are those from changing rows. Their history has the versions that the loader has replaced, so only
-    /// `table_rows` show whether these were the right ones.
+    /// - Plain event sources are replayed from the sample.
+    /// - A table's offsets refer to its log in the store, so `replies` are compared with that log. `table_rows`,
+    ///   which were read after the last record, are compared with the sample.
+    /// - Derived sources are replayed from the event history, because lookups depend on the order of arrival.
+    /// - Sources with a row key are also replayed from the history. The history contains the versions that the loader
+    ///   has replaced, so only `table_rows` show whether the loader replaced the right ones.
     pub(super) fn compare(&self, replies: &[ServedRow], table_rows: &[ServedRow]) -> anyhow::Result<ReplayOutcome> {
         let plan = self.plan;
         let reader = HistoryReader::open(self.store)?;
+
         let mut sampled = Vec::new();
         let mut logged = Vec::new();
         for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.derived.is_none()) {
@@ -148,6 +159,7 @@ impl ChaosReplay<'_> {
                 logged.push(input(&path));
                 continue;
             }
+
             sampled.push(input(&path));
             let folder = path.with_extension("log");
             std::fs::create_dir_all(&folder)?;
@@ -159,11 +171,13 @@ impl ChaosReplay<'_> {
             }
             logged.push(input(&folder));
         }
+
         let history = [EventInput::History(reader)];
         let served_plan = Arc::new(StoredPast::read(plan, &history)?.apply(plan, &history)?);
         let needs_history = |view: &ViewPlan| plan.derived(view.source).is_some() || plan.has_row_key(view.source);
         let (of_history, others): (Vec<_>, Vec<_>) =
             replies.iter().partition(|row| plan.stored_views(row.entity.view).any(needs_history));
+
         let mut outcome = ReplayOutcome::default();
         self.compare_rows(&served_plan, &of_history, &history, TrainingMode::AsKnown, &mut outcome)?;
         self.compare_rows(&served_plan, &others, &logged, TrainingMode::AsKnown, &mut outcome)?;
@@ -182,6 +196,7 @@ impl ChaosReplay<'_> {
         if rows.is_empty() {
             return Ok(());
         }
+
         let path = self.folder.join("spine.jsonl");
         std::fs::write(
             &path,
@@ -197,6 +212,7 @@ impl ChaosReplay<'_> {
         };
         let spine = Spine::read(&path, plan, options.memory, &options.notation)?;
         let set = featuregrid_training::evaluate(plan, spine, events, options).context("the replay failed")?;
+
         for (at, row) in rows.iter().enumerate() {
             let view = plan.readable(row.entity.view);
             let mut lines = row.values.lines();
@@ -204,10 +220,12 @@ impl ChaosReplay<'_> {
             for (result, column) in view.results().zip(set.answers.of_view(row.entity.view)) {
                 let mark = column.mark(at);
                 let served = lines.next().unwrap_or_default();
-                // The replay flags such a view also for a marked event that came after the reply.
+                // The replay also sets `inexact_input` for an approximate lookup that came after the reply. So in a
+                // view that is placed by lookups, the reply may lack this flag.
                 let flags =
                     mark.flags().filter(|flag| !may_be_in_doubt || *flag != "inexact_input" || served.contains(flag));
                 let expected = describe(&column.value(at), mark.status().map_or("", |status| status.name()), flags);
+
                 outcome.compared += 1;
                 outcome.present += u64::from(mark.is_value());
                 outcome.differing += u64::from(served != expected);
@@ -233,24 +251,29 @@ impl ChaosReplay<'_> {
         Ok(())
     }
 
-    /// The last records of the entity that the reply includes, and all of its tables.
+    /// Describes the entity's last records that the reply includes, as context for a violation. Table records are
+    /// listed regardless of their offsets.
     fn events_before(&self, row: &ServedRow) -> Vec<String> {
-        let token =
-            OffsetVector(row.token().0.into_iter().map(|(it, next)| (self.plan.root_partition(it), next)).collect());
-        let is_own = |(view, key): &(usize, Vec<u8>)| {
+        let token = OffsetVector(
+            row.token().0.into_iter().map(|(partition, next)| (self.plan.root_partition(partition), next)).collect(),
+        );
+        let is_of_entity = |(view, key): &(usize, Vec<u8>)| {
             let names = self.plan.readable(*view).join_keys().into_iter();
             row.tokens.iter().any(|(read, _)| read == view)
                 && names.zip(key::parts(key)).all(|(name, part)| row.entity.keys.get(name) == Some(&part))
         };
-        let is_included =
-            |it: &PlacedRecord| it.offset < token.get(it.partition) || self.plan.is_table(it.record.source);
-        let own = self.sample.records.iter().filter(|it| is_included(it) && it.rows.iter().any(is_own));
-        let line = |it: &PlacedRecord| {
-            let source = &self.plan.sources[usize::from(it.record.source.0)].name;
-            let payload = String::from_utf8_lossy(it.record.payload.as_deref().unwrap_or(b"null"));
-            format!("{source} partition {} offset {}: {payload:.300}", it.partition.number(), it.offset)
+        let is_included = |placed: &PlacedRecord| {
+            placed.offset < token.get(placed.partition) || self.plan.is_table(placed.record.source)
         };
-        let mut lines: Vec<String> = own.rev().take(EVENTS_SHOWN).map(line).collect();
+        let records =
+            self.sample.records.iter().filter(|placed| is_included(placed) && placed.rows.iter().any(is_of_entity));
+
+        let line = |placed: &PlacedRecord| {
+            let source = &self.plan.sources[usize::from(placed.record.source.0)].name;
+            let payload = String::from_utf8_lossy(placed.record.payload.as_deref().unwrap_or(b"null"));
+            format!("{source} partition {} offset {}: {payload:.300}", placed.partition.number(), placed.offset)
+        };
+        let mut lines: Vec<String> = records.rev().take(EVENTS_SHOWN).map(line).collect();
         lines.reverse();
         lines
     }

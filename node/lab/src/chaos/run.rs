@@ -46,17 +46,17 @@ use super::servers::ChaosServers;
 use crate::processes::local_cluster::{LocalCluster, LocalClusterSettings, name};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-/// The most that a node lists.
+/// The maximum number of keys that a node lists.
 const LISTED_KEYS: u32 = 100;
 
-/// The flags of `featuregrid chaos`, which describes them.
+/// The flags of `featuregrid chaos`. See that command's help for their meaning.
 pub struct ChaosSettings {
     pub plan: ChaosPlan,
     pub definitions: String,
     pub brokers: Option<KafkaCluster>,
     pub store: Option<StoreSettings>,
     pub registry: Option<RegistryClient>,
-    /// The variables with the settings of the nodes.
+    /// The environment variables that configure the nodes.
     pub node_settings: Vec<(String, String)>,
     pub mutation: Option<String>,
     pub reads: u64,
@@ -64,7 +64,7 @@ pub struct ChaosSettings {
     pub recover: Duration,
     pub max_failed_reads: Option<u64>,
     pub max_recovery: Option<Duration>,
-    /// For the data folders of the nodes, and other temporary files.
+    /// The folder for the nodes' data folders and other temporary files.
     pub work_folder: PathBuf,
     pub log_folder: PathBuf,
 }
@@ -88,7 +88,7 @@ struct ChaosRun<'s> {
     plan: Arc<Plan>,
     injector: FaultInjector,
     load: Arc<ChaosLoad>,
-    /// After their clients, which are dropped first.
+    /// Declared after the fields that hold clients of these servers, so that the clients are dropped first.
     servers: ChaosServers,
     replayed: ReplayOutcome,
 }
@@ -109,10 +109,12 @@ pub async fn run(
         () = stop => None,
         () = progress => None,
     };
+
     for node in run.injector.cluster.nodes() {
-        // It may have ended by itself.
+        // The node may have exited already.
         let _ = run.injector.cluster.kill(node).await;
     }
+
     let timeline = &mut run.injector.timeline;
     match ended {
         Some(Ok(())) => {}
@@ -122,7 +124,7 @@ pub async fn run(
     Ok(run.finish().await)
 }
 
-/// Never ends.
+/// Prints a progress line periodically, and never returns.
 async fn print_progress(load: Arc<ChaosLoad>) {
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;
@@ -140,6 +142,7 @@ impl<'s> ChaosRun<'s> {
         let run = format!("featuregrid-chaos-{:08x}", entropy::number() as u32);
         let text = definitions::rewrite(&settings.definitions, &run);
         let plan = Arc::new(definition::compile(&text, "the definitions of the run", None, ControlIndex(0))?);
+
         let servers = ChaosServers::new(&run, settings.brokers.clone(), settings.store.clone(), &folder.join("store"))?;
         let brokers = servers.brokers.brokers();
         let store = vec![FlagValue { name: "store.url", flag: "--store", value: servers.store.location.to_string() }];
@@ -156,6 +159,7 @@ impl<'s> ChaosRun<'s> {
         // A repair would change the lookups of replies that the replay has yet to check.
         cluster.flags.push(("--backfill-repair", "off".into()));
         cluster.flags.extend(settings.mutation.iter().map(|name| ("--plant", name.into())));
+
         cluster.launcher.command = vec!["chaos-node".into()];
         if let Some(millis) = size.store_latency_ms {
             cluster.launcher.command.push(format!("--store-latency={millis}ms").into());
@@ -165,6 +169,8 @@ impl<'s> ChaosRun<'s> {
             // The mock lets a fetch wait this long even if records arrive.
             cluster.flags.push(("--kafka-setting", "fetch.wait.max.ms=50".into()));
         }
+
+        // The nodes must not inherit settings from the user's environment.
         let is_setting = |name: &OsString| {
             name.to_str().is_some_and(|name| {
                 name != "FEATUREGRID_LOG" && (name.starts_with("FEATUREGRID_") || name.starts_with("OTEL_"))
@@ -181,7 +187,8 @@ impl<'s> ChaosRun<'s> {
         injector.fault_duration = FAULT_DURATION_MIN;
         injector.patience = settings.recover;
         injector.is_thorough = true;
-        injector.derived_delay = plan.sources.iter().filter_map(|it| it.derived.as_ref()).map(longest_delay).sum();
+        injector.derived_delay =
+            plan.sources.iter().filter_map(|source| source.derived.as_ref()).map(longest_delay).sum();
         injector.timeline.title = format!("chaos run of {}, seed {}", plan.project, size.seed);
         injector.timeline.notes.push(format!(
             "{} nodes, {} ranges with {} replicas, {} partitions. The log is in {}, and the object store in {}.",
@@ -192,6 +199,7 @@ impl<'s> ChaosRun<'s> {
             if servers.is_mock() { "librdkafka's mock cluster" } else { "Kafka" },
             if matches!(servers.store.location, StoreLocation::Folder(_)) { "a folder" } else { "a bucket" }
         ));
+
         let load = ChaosLoad::new(Arc::clone(&plan), sample, &servers.brokers, injector.began, size.seed)?;
         Ok(Self { settings, plan, injector, servers, load, replayed: ReplayOutcome::default() })
     }
@@ -203,6 +211,7 @@ impl<'s> ChaosRun<'s> {
         self.injector.start_nodes(1..=size.nodes).await.context("at the start")?;
         self.sync_tables().await?;
         eprintln!("{:>8}  the cluster is whole", seconds(self.injector.now_ms()));
+
         let timeouts = ClientTimeouts { deadline: self.settings.deadline, ..ClientTimeouts::default() };
         let client = NodeDialer::default().client(&self.injector.cluster.addresses(), timeouts)?;
         let Some(reads) = self.find_read_rate(&client).await? else {
@@ -210,19 +219,22 @@ impl<'s> ChaosRun<'s> {
             self.injector.timeline.check("the machine carries the load", RunVerdict::Inconclusive, why);
             return Ok(());
         };
+
         self.apply_steps(client, reads).await?;
         self.injector.timeline.check(
             "the cluster recovers",
             RunVerdict::Passed,
             format!("after each of {} faults", size.steps.len()),
         );
+
         eprintln!("{:>8}  checking the replies and the state", seconds(self.injector.now_ms()));
         self.check_values().await?;
         self.check_derived_counts().await?;
         self.check_state().await
     }
 
-    /// `--reads`, or a lower rate if the machine cannot carry that one even without faults.
+    /// Returns the rate of `--reads`, or a lower one if the machine cannot sustain it even without faults. Returns
+    /// `None` if even one read per second fails.
     async fn find_read_rate(&mut self, client: &Client) -> anyhow::Result<Option<u64>> {
         self.injector.wait_until(FaultInjector::is_balanced).await?;
         let mut rate = self.settings.reads;
@@ -290,6 +302,7 @@ impl<'s> ChaosRun<'s> {
                 }
                 Err(_) => backoff.pause().await,
             }
+            // Poll the nodes, which restarts any that have exited.
             self.injector.wait_until(|_| true).await?;
         }
     }
@@ -315,14 +328,17 @@ impl<'s> ChaosRun<'s> {
             .await?
             .token;
         let ends = encode::offsets(ends);
+
         let timeouts = ClientTimeouts { deadline: self.settings.recover, ..ClientTimeouts::default() };
         let client = NodeDialer::default().client(&self.injector.cluster.addresses(), timeouts)?;
         let mut replies = self.load.read_all(&client, |_| true, self.load.newest(), &ends).await?;
-        for (at, view) in Arc::clone(&self.plan).views.iter().enumerate().filter(|(_, it)| is_placed_by_lookups(it)) {
+        for (at, view) in Arc::clone(&self.plan).views.iter().enumerate().filter(|(_, view)| is_placed_by_lookups(view))
+        {
             let entities = self.listed_entities(&view.name).await?;
             replies.extend(self.load.read_entities(&client, at, entities, self.load.newest(), &ends).await?);
         }
         replies.append(&mut self.load.reads.lock().replies);
+
         // Which rows of a dated table are loaded depends on the clock.
         let is_undated = |view: usize| {
             self.plan
@@ -347,6 +363,7 @@ impl<'s> ChaosRun<'s> {
                 .compare(&replies, &table_rows)
         };
         self.replayed = tokio::task::spawn_blocking(replay).await??;
+
         let ReplayOutcome { compared, present, differing, .. } = self.replayed;
         let verdict = if differing == 0 && present == 0 {
             RunVerdict::Inconclusive
@@ -362,12 +379,12 @@ impl<'s> ChaosRun<'s> {
         Ok(())
     }
 
-    /// Recent and busy ones, for a view whose keys the sample does not tell.
+    /// Asks a node for recent and busy entities, for a view whose keys cannot be derived from the sample.
     async fn listed_entities(&mut self, view: &str) -> anyhow::Result<BTreeSet<EntityKeys>> {
         let request = ListKeysRequest { view: view.to_owned(), limit: LISTED_KEYS };
         let send = async |node, request| ActivityClient::new(node).list_keys(request).await;
         let listed = self.call(&format!("the keys of `{view}`"), self.first_node(), request, send).await?;
-        Ok(listed.recent.into_iter().chain(listed.busy).map(|it| it.keys.into_iter().collect()).collect())
+        Ok(listed.recent.into_iter().chain(listed.busy).map(|entity| entity.keys.into_iter().collect()).collect())
     }
 
     async fn check_derived_counts(&mut self) -> anyhow::Result<()> {
@@ -376,9 +393,10 @@ impl<'s> ChaosRun<'s> {
         }
         let send = async |node, request| TablesClient::new(node).list_tables(request).await;
         let tables = self.call("the derived sources", self.first_node(), ListTablesRequest {}, send).await?.tables;
+
         for id in self.plan.derived_sources() {
             let name = &self.plan.sources[usize::from(id.0)].name;
-            let summary = tables.iter().find(|it| it.name == *name).and_then(|it| it.derived.clone());
+            let summary = tables.iter().find(|table| table.name == *name).and_then(|table| table.derived.clone());
             let DerivedSummary { copied, refused, .. } = summary.unwrap_or_default();
             let records = self.load.sample.of_source(self.plan.root_source(id)).len() as u64;
             let verdict = RunVerdict::failed_if(copied + refused != records);
@@ -392,10 +410,10 @@ impl<'s> ChaosRun<'s> {
         let mut unbalanced = Vec::new();
         for node in self.injector.cluster.nodes() {
             let send = async |node, request| AdminClient::new(node).get_status(request).await;
-            unbalanced.extend(
-                (!self.call("the status", node, GetStatusRequest::default(), send).await?.accounting_holds)
-                    .then(|| name(node)),
-            );
+            let status = self.call("the status", node, GetStatusRequest::default(), send).await?;
+            if !status.accounting_holds {
+                unbalanced.push(name(node));
+            }
         }
         let detail =
             if unbalanced.is_empty() { "on all nodes".to_owned() } else { format!("not on {}", unbalanced.join(", ")) };
@@ -410,7 +428,7 @@ impl<'s> ChaosRun<'s> {
         let detail = damage.unwrap_or_else(|| format!("{} parts of {} ranges", verified.parts, verified.ranges));
         self.injector.timeline.check("snapshots are intact", RunVerdict::failed_if(verified.damaged > 0), detail);
 
-        // A second join may have used the number before it.
+        // Use a fresh node number: joins may have used the two numbers after the initial nodes.
         let node = self.settings.plan.nodes + 3;
         self.injector.start_nodes([node]).await.context("with a new node alone")?;
         let restored = self.call("the digest", node, request, get_digest).await?.sha256;
@@ -442,38 +460,44 @@ impl<'s> ChaosRun<'s> {
         let detail =
             format!("{regressions} of {} went back", thousands(self.load.monotonic_reads.load(Ordering::Relaxed)));
         timeline.check("reads are monotonic", RunVerdict::failed_if(regressions > 0), detail);
+
         let crash = first_panic(log_folder).or_else(|| self.injector.crashes.first().cloned());
         let fenced = format!("{} were fenced and started again", self.injector.fenced);
         timeline.check("no node panics or crashes", RunVerdict::failed_if(crash.is_some()), crash.unwrap_or(fenced));
-        let idle: Vec<_> = timeline
+
+        let ineffective: Vec<_> = timeline
             .faults
             .iter()
-            .filter(|it| it.effect.is_none())
-            .map(|it| format!("{} of {}", it.fault, it.target))
+            .filter(|span| span.effect.is_none())
+            .map(|span| format!("{} of {}", span.fault, span.target))
             .collect();
-        match idle[..] {
+        match ineffective[..] {
             [] => timeline.check(
                 "each fault has an effect",
                 RunVerdict::Passed,
                 format!("{} faults", timeline.faults.len()),
             ),
-            _ => {
-                timeline.check("each fault has an effect", RunVerdict::Inconclusive, format!("not {}", idle.join(", ")))
-            }
+            _ => timeline.check(
+                "each fault has an effect",
+                RunVerdict::Inconclusive,
+                format!("not {}", ineffective.join(", ")),
+            ),
         }
+
         let failed_reads: u64 = failures.values().sum();
-        if let Some(most) = max_failed_reads {
+        if let Some(limit) = max_failed_reads {
             timeline.check(
                 "few reads fail",
-                RunVerdict::failed_if(failed_reads > *most),
-                format!("{failed_reads} failed reads; the limit is {most}"),
+                RunVerdict::failed_if(failed_reads > *limit),
+                format!("{failed_reads} failed reads; the limit is {limit}"),
             );
         }
-        if let Some(most) = max_recovery.map(|most| most.as_millis() as u64) {
+        if let Some(limit) = max_recovery.map(|limit| limit.as_millis() as u64) {
             let longest = timeline.faults.iter().filter_map(|fault| fault.recovery_ms).max().unwrap_or(0);
-            let detail = format!("the longest took {}; the limit is {}", seconds(longest), seconds(most));
-            timeline.check("recoveries are short", RunVerdict::failed_if(longest > most), detail);
+            let detail = format!("the longest took {}; the limit is {}", seconds(longest), seconds(limit));
+            timeline.check("recoveries are short", RunVerdict::failed_if(longest > limit), detail);
         }
+
         timeline
             .notes
             .extend(failures.iter().take(10).map(|(message, count)| format!("{count} reads failed with {message}")));
@@ -487,6 +511,7 @@ impl<'s> ChaosRun<'s> {
                 .notes
                 .push(format!("The run has left {}. Delete them when you no longer need them.", leftovers.join(", ")));
         }
+
         let ReplayOutcome { compared, present, differing, .. } = self.replayed;
         ChaosResult {
             verdict: timeline.verdict(),
@@ -501,17 +526,19 @@ impl<'s> ChaosRun<'s> {
     }
 }
 
-/// From a record of the parent until reads have it, with a margin for a busy machine.
+/// The longest time until a record of the parent source is visible in the derived source, with a margin for a busy
+/// machine.
 fn longest_delay(derived: &DerivedPlan) -> Duration {
     let pauses = derived.lookups.iter().map(|lookup| lookup.wait).chain([derived.every]);
     Duration::from_secs(5) + Duration::from_micros(pauses.map(|pause| pause.0.unsigned_abs()).sum())
 }
 
-/// Writes a file for each table of files.
+/// Writes the sample's rows of each file-backed table to a file in `folder`.
 fn write_tables(plan: &Plan, sample: &ChaosSample, folder: &Path) -> anyhow::Result<StoreLocation> {
     std::fs::create_dir_all(folder)?;
     for (id, table) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.files().is_some()) {
-        let rows: Vec<&[u8]> = sample.of_source(id).into_iter().filter_map(|it| it.record.payload.as_deref()).collect();
+        let rows: Vec<&[u8]> =
+            sample.of_source(id).into_iter().filter_map(|placed| placed.record.payload.as_deref()).collect();
         std::fs::write(folder.join(definitions::table_file(&table.name)), rows.join(&b'\n'))?;
     }
     Ok(StoreLocation::Folder(folder.to_owned()))

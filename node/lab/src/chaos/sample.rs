@@ -1,4 +1,5 @@
-//! The records of a chaos run in the order in which they are appended, each with its place in the log.
+//! Prepares the input records of a chaos run: reads them from files, fixes the order in which they will be appended,
+//! and computes the partition and offset that each will get.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,10 +27,10 @@ use crate::load::workload::{GeneratorSettings, SimulatedWorkload};
 const DEMO_RECORDS: u64 = 12_000;
 /// The mock cluster deletes the oldest records of a larger partition.
 const MOCK_PARTITION_BYTES: usize = 5 << 20;
-/// What Kafka adds to a record in a batch of its own, and to each header.
+/// The bytes that Kafka adds to a record in a batch of its own, and to each header.
 const RECORD_OVERHEAD: usize = 90;
 const HEADER_OVERHEAD: usize = 6;
-/// librdkafka takes the timestamp 0 for the current time.
+/// The earliest usable record timestamp, because librdkafka replaces 0 with the current time.
 const EARLIEST: Timestamp = Timestamp(1_000);
 const RECENT_ROW_AGE_MAX: Span = Span::seconds(3600);
 
@@ -45,7 +46,8 @@ pub struct PlacedRecord {
 
 pub struct ChaosSample {
     pub(super) records: Vec<PlacedRecord>,
-    /// This many are there before the nodes start: the tables of files, and half of each other table.
+    /// The number of records that are loaded before the nodes start: all rows of file-backed tables, and half of each
+    /// other table.
     pub(super) initial: usize,
     pub warnings: Vec<String>,
 }
@@ -54,13 +56,13 @@ pub(super) fn has_topic(source: &SourcePlan) -> bool {
     source.files().is_none() && source.derived.is_none()
 }
 
-/// A table has one partition, so that the order of its records decides.
+/// The partition count of the source's topic. A table gets one partition, so that its records have a total order.
 pub(super) fn partitions_of(source: &SourcePlan, partitions: u32) -> u32 {
     if source.table.is_some() { 1 } else { partitions }
 }
 
 impl ChaosSample {
-    /// Blocks.
+    /// Reads the event files and orders their records. Does blocking I/O.
     ///
     /// # Errors
     /// A file is unusable, or a source has no event that a view accepts.
@@ -71,19 +73,20 @@ impl ChaosSample {
         partitions: u32,
     ) -> anyhow::Result<Self> {
         let mut records = Vec::new();
-        let mut left = memory_budget(None) / 4;
+        let mut bytes_left = memory_budget(None) / 4;
         let mut warnings = read_records(plan, events, registry, &mut |sampled| {
-            left = left
+            bytes_left = bytes_left
                 .checked_sub(stored_bytes(&sampled.record))
                 .context("the events do not fit into memory; take a sample of them")?;
             records.push(sampled);
             Ok(())
         })?;
+
         for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.derived.is_none()) {
-            let mut own = records.iter().filter(|it| it.record.source == id).peekable();
-            ensure!(own.peek().is_some(), "`{0}` has no events; add --events {0}=FILE", source.name);
+            let mut of_source = records.iter().filter(|sampled| sampled.record.source == id).peekable();
+            ensure!(of_source.peek().is_some(), "`{0}` has no events; add --events {0}=FILE", source.name);
             if plan.views.iter().any(|view| view.source == id)
-                && own.flat_map(|it| &it.rows).all(|(view, _)| plan.views[*view].source != id)
+                && of_source.flat_map(|sampled| &sampled.rows).all(|(view, _)| plan.views[*view].source != id)
             {
                 let advice = format!(
                     "no view accepts any event of `{}`; correct the definitions, or take other --events",
@@ -91,11 +94,21 @@ impl ChaosSample {
                 );
                 bail!([warnings, vec![advice]].concat().join("\n"));
             }
+
             if source.row_key().is_some() {
-                let newest = records.iter().filter(|it| it.record.source == id).filter_map(|it| it.event_time).max();
-                warnings.extend(newest.map(|newest| check_row_time(source, newest)).transpose()?.flatten());
+                let newest = records
+                    .iter()
+                    .filter(|sampled| sampled.record.source == id)
+                    .filter_map(|sampled| sampled.event_time)
+                    .max();
+                if let Some(newest) = newest
+                    && let Some(warning) = check_row_time(source, newest)?
+                {
+                    warnings.push(warning);
+                }
             }
         }
+
         Self::arrange(plan, records, partitions, warnings)
     }
 
@@ -107,12 +120,12 @@ impl ChaosSample {
             partitions,
             clock::wall(),
         ));
-        let records = (0..).zip(generated).map(|(offset, it)| PlacedRecord {
-            partition: it.partition,
+        let records = (0..).zip(generated).map(|(offset, generated_record)| PlacedRecord {
+            partition: generated_record.partition,
             offset,
-            newest: it.log_timestamp,
+            newest: generated_record.log_timestamp,
             rows: Vec::new(),
-            record: new_record(it),
+            record: new_record(generated_record),
         });
         write_log(&records.collect::<Vec<_>>().iter().collect::<Vec<_>>(), path)
     }
@@ -124,6 +137,8 @@ impl ChaosSample {
         partitions: u32,
         warnings: Vec<String>,
     ) -> anyhow::Result<Self> {
+        // Group the records by table, with `None` for all event sources. Within a group, sort by the running maximum of
+        // each partition's timestamps, which preserves the order inside a partition.
         let mut latest = BTreeMap::new();
         let mut order = Vec::new();
         let mut counts: BTreeMap<Option<SourceId>, usize> = BTreeMap::new();
@@ -139,10 +154,12 @@ impl ChaosSample {
             *counts.entry(table).or_default() += 1;
         }
         order.sort_unstable();
-        // From 0 at the start of the nodes to 1 at the end of the run.
+
+        // Spread each group evenly over the run, where 0 is the start of the nodes and 1 is the end. Records with a
+        // negative value are loaded before the start.
         let mut due = vec![0.0; records.len()];
-        for own in order.chunk_by(|one, other| one.0 == other.0) {
-            for (rank, (table, _, at)) in own.iter().enumerate() {
+        for group in order.chunk_by(|one, other| one.0 == other.0) {
+            for (rank, (table, _, at)) in group.iter().enumerate() {
                 let share = rank as f64 / counts[table] as f64;
                 due[*at] = match table.and_then(|table| plan.source(table)) {
                     None => share,
@@ -155,9 +172,10 @@ impl ChaosSample {
         let mut records: Vec<(f64, AppendableRecord)> = due.into_iter().zip(records).collect();
         records.sort_by(|one, other| one.0.total_cmp(&other.0));
 
-        let time_of = |it: &AppendableRecord| it.event_time.filter(|_| !plan.is_table(it.record.source));
+        // Assign partitions and offsets in the final order.
+        let time_of = |sampled: &AppendableRecord| sampled.event_time.filter(|_| !plan.is_table(sampled.record.source));
         let now = clock::wall();
-        let mut newest = records.iter().find_map(|(_, it)| time_of(it)).unwrap_or(now);
+        let mut newest = records.iter().find_map(|(_, sampled)| time_of(sampled)).unwrap_or(now);
         let mut ends = OffsetVector::default();
         let mut placed = Vec::with_capacity(records.len());
         for (_, sampled) in records {
@@ -165,13 +183,14 @@ impl ChaosSample {
             let AppendableRecord { mut record, rows, .. } = sampled;
             let source = &plan.sources[usize::from(record.source.0)];
             if source.row_key().is_some() {
-                // The replay takes this for the load time, against which `max_skew` holds.
+                // The replay uses this timestamp as the load time, against which `max_skew` is checked.
                 record.timestamp = now.floor(Span::millis(1));
-                // In files of the history, they are the decisions of another loader.
+                // Records from history files carry these headers from another cluster's loader.
                 record
                     .headers
                     .retain(|(name, _)| ![RecordHeaders::ROW_KEY, RecordHeaders::REPLACES].contains(&&**name));
             }
+
             let number = record.partition(partitions_of(source, partitions));
             record.partition = Some(number);
             let partition = PartitionId::of(record.source, number).context("there are too many partitions")?;
@@ -186,7 +205,10 @@ impl ChaosSample {
     /// The mock cluster would delete records.
     pub fn check_fits_mock(&self, plan: &Plan) -> anyhow::Result<()> {
         let mut bytes: BTreeMap<PartitionId, usize> = BTreeMap::new();
-        self.records.iter().for_each(|it| *bytes.entry(it.partition).or_default() += stored_bytes(&it.record));
+        for placed in &self.records {
+            *bytes.entry(placed.partition).or_default() += stored_bytes(&placed.record);
+        }
+
         for (partition, bytes) in bytes {
             let source = &plan.sources[usize::from(partition.source().0)];
             ensure!(
@@ -200,7 +222,7 @@ impl ChaosSample {
     }
 
     pub(super) fn of_source(&self, source: SourceId) -> Vec<&PlacedRecord> {
-        self.records.iter().filter(|it| it.record.source == source).collect()
+        self.records.iter().filter(|placed| placed.record.source == source).collect()
     }
 }
 
@@ -235,17 +257,22 @@ pub(super) fn write_log(records: &[&PlacedRecord], path: &Path) -> anyhow::Resul
         }
         headers.append(true);
     }
+
     let all = || records.iter();
     let columns: [(&str, ArrayRef); 7] = [
-        ("partition", Arc::new(Int64Array::from_iter_values(all().map(|it| it.partition.number().into())))),
-        ("offset", Arc::new(Int64Array::from_iter_values(all().map(|it| it.offset as i64)))),
-        ("log_timestamp", Arc::new(TimestampMicrosecondArray::from_iter_values(all().map(|it| it.record.timestamp.0)))),
-        ("admit", Arc::new(all().map(|it| Some(it.record.admit)).collect::<BooleanArray>())),
-        ("payload", Arc::new(all().map(|it| it.record.payload.as_deref()).collect::<BinaryArray>())),
-        ("key", Arc::new(all().map(|it| it.record.key.as_deref()).collect::<BinaryArray>())),
+        ("partition", Arc::new(Int64Array::from_iter_values(all().map(|placed| placed.partition.number().into())))),
+        ("offset", Arc::new(Int64Array::from_iter_values(all().map(|placed| placed.offset as i64)))),
+        (
+            "log_timestamp",
+            Arc::new(TimestampMicrosecondArray::from_iter_values(all().map(|placed| placed.record.timestamp.0))),
+        ),
+        ("admit", Arc::new(all().map(|placed| Some(placed.record.admit)).collect::<BooleanArray>())),
+        ("payload", Arc::new(all().map(|placed| placed.record.payload.as_deref()).collect::<BinaryArray>())),
+        ("key", Arc::new(all().map(|placed| placed.record.key.as_deref()).collect::<BinaryArray>())),
         ("headers", Arc::new(headers.finish())),
     ];
     let batch = RecordBatch::try_from_iter(columns)?;
+
     output_file::write(path, |file| {
         let mut writer = ArrowWriter::try_new(file, batch.schema(), None)?;
         writer.write(&batch)?;

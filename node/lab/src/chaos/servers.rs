@@ -1,4 +1,5 @@
-//! The brokers and the object store of a chaos run, in which it has topics and a prefix of its own.
+//! The Kafka brokers and the object store of a chaos run. Each run creates its own topics and store prefix, and deletes
+//! them after a pass.
 
 use std::path::Path;
 
@@ -16,13 +17,13 @@ pub(super) struct ChaosServers {
     pub(super) brokers: KafkaCluster,
     pub(super) store: StoreSettings,
     mock: Option<MockCluster<'static, DefaultProducerContext>>,
-    /// Those that were created in real brokers.
+    /// The topics that the run has created on real brokers.
     topics: Vec<String>,
     has_real_store: bool,
 }
 
 impl ChaosServers {
-    /// Without brokers, it starts the mock cluster. Without a store, it uses one in `folder`.
+    /// Starts librdkafka's mock cluster if `brokers` is `None`, and uses a store in `folder` if `store` is `None`.
     pub(super) fn new(
         run: &str,
         brokers: Option<KafkaCluster>,
@@ -36,6 +37,7 @@ impl ChaosServers {
                 (KafkaCluster::from(&mock.bootstrap_servers()).into_mock(), Some(mock))
             }
         };
+
         let has_real_store = store.is_some();
         let local = || StoreSettings {
             location: StoreLocation::Folder(folder.to_owned()),
@@ -57,11 +59,8 @@ impl ChaosServers {
             match &self.mock {
                 Some(mock) => mock.create_topic(&source.topic, partitions as i32, 1)?,
                 None => {
-                    anyhow::ensure!(
-                        create_topic(&self.brokers, &source.topic, partitions).await?,
-                        "the topic `{}` exists; try again",
-                        source.topic
-                    );
+                    let is_created = create_topic(&self.brokers, &source.topic, partitions).await?;
+                    anyhow::ensure!(is_created, "the topic `{}` exists; try again", source.topic);
                     self.topics.push(source.topic.clone());
                 }
             }
@@ -69,18 +68,19 @@ impl ChaosServers {
         Ok(())
     }
 
-    /// What the run has in real servers.
+    /// Describes the topics and the store prefix that the run has left on real servers.
     pub(super) fn leftovers(&self) -> Vec<String> {
         let topics = self.topics.iter().map(|topic| format!("the topic `{topic}`"));
         topics.chain(self.has_real_store.then(|| self.store.location.to_string())).collect()
     }
 
-    /// No node may run.
+    /// Deletes the run's topics and objects. All nodes must have stopped.
     pub(super) async fn clean_up(&mut self) -> anyhow::Result<()> {
         if !self.topics.is_empty() {
             delete_topics(&self.brokers, &self.topics.iter().map(String::as_str).collect::<Vec<_>>()).await?;
             self.topics.clear();
         }
+
         match &self.store.location {
             StoreLocation::Folder(folder) => std::fs::remove_dir_all(folder)?,
             StoreLocation::Bucket { bucket, prefix } => {

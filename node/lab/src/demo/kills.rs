@@ -26,11 +26,11 @@ use crate::load::session::ENTITIES;
 use crate::outcome::CheckOutcome;
 use crate::processes::local_cluster::{LocalCluster, SINGLE_NODE};
 
-/// Short enough that every incarnation passes the crash points of a commit.
+/// Short enough that every incarnation (one run of the node's process) passes the crash points of a snapshot commit.
 const SNAPSHOT_INTERVAL: &str = "1s";
-/// This leaves most of the CPU to the node.
+/// A low rate, which leaves most of the CPU to the node.
 const READS_PER_SECOND: u64 = 300;
-/// Also the most reads in flight, so that they do not pile up at a node that is recovering.
+/// The number of client sessions. Also limits the reads in flight, so that they do not pile up at a recovering node.
 const SESSIONS: usize = 4;
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Size of the sample of replies that is compared with the reference implementation.
@@ -44,6 +44,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills
     let address = cluster.address(SINGLE_NODE)?;
     let mut injector = FaultInjector::new(cluster, 1);
     let mut plan = KillSchedule::new(seed, kills);
+
     let clients = connect(settings, &address)?;
     let mark_restart = || clients.log.lock().restarted_at = Some(Instant::now());
     let records = || workload.verification_records(seed, events);
@@ -71,12 +72,16 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills
         let server = GrpcServer::start(Arc::clone(&node), &address).await?;
         catch_up(&node).await?;
         ended.notify_one();
-        Ok((node, server, (bulk(events) - appended) as f64 / begin.elapsed().as_secs_f64()))
+        let records_per_second = (bulk(events) - appended) as f64 / begin.elapsed().as_secs_f64();
+        Ok((node, server, records_per_second))
     };
+
     let reads = clients.run(READS_PER_SECOND, Duration::MAX, ended.notified());
     let ((node, server, speed), ()) = tokio::try_join!(incarnations, reads)?;
     clients.read_in_each_session().await?;
     server.stop().await;
+
+    // Skip the records that were appended in bulk. The verification appends the rest one by one.
     let mut last_records = records();
     last_records.by_ref().take(bulk(events) as usize).for_each(drop);
     let verified = DemoVerification::of(&node, last_records, settings.deadline).await?;
@@ -84,7 +89,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, kills
     judge(verified, speed, &plan, &clients)
 }
 
-/// The node does not have to be running yet.
+/// Creates the reading clients. The node does not have to be running yet.
 fn connect(settings: &DemoSettings, address: &str) -> anyhow::Result<Arc<WorkloadClients>> {
     let client = NodeDialer::default().client(&[address.to_owned()], settings.timeouts(READ_TIMEOUT))?;
     let clients = ClientSettings {
@@ -116,7 +121,10 @@ fn judge(
     clients: &WorkloadClients,
 ) -> anyhow::Result<CheckOutcome> {
     let mut reads = clients.log.lock();
-    reads.replies.iter().try_for_each(|reply| reply.compare(&mut verified.reference, &mut verified.comparison))?;
+    for reply in &reads.replies {
+        reply.compare(&mut verified.reference, &mut verified.comparison)?;
+    }
+
     let CheckOutcome { mut report, has_passed } = verified.outcome(speed);
     report["kills"] = plan.kill_counts().values().sum::<u64>().into();
     report["crash_points"] = plan.kill_counts().into_iter().collect();

@@ -43,6 +43,7 @@ pub(super) async fn run(
         begun = begin(settings, resources) => begun?,
         () = &mut stop => return Ok(()),
     };
+
     let shown = workload.display();
     let mut query = format!("featuregrid get {} {}={}1", shown.view, shown.key, shown.key_prefix);
     if settings.prints_lines {
@@ -53,15 +54,17 @@ pub(super) async fn run(
         query.push_str(&format!(" --address {}", server.address()));
     }
     let mut screen = DemoScreen::new(shown, TerminalStyle::stdout(), settings.prints_lines, query);
+
     let present = GeneratorSettings {
         disorder: Span(0),
         ..GeneratorSettings::real_time(settings.seed + 1, UNLIMITED_RECORDS, PARTITIONS, clock::wall(), RATE)
     };
     let records = drifting(workload.records_with_errors(present), settings.drift_start());
     let producer = WorkloadProducer::start(records, ProducerPace::REAL_TIME, log)?;
+
     let until = settings.lasts.map(|lasts| Instant::now() + lasts);
     let deadline = settings.deadline.unwrap_or(READ_TIMEOUT);
-    let mut before = 0;
+    let mut previously_appended = 0;
     loop {
         let next = tokio::time::Instant::now() + Duration::from_secs(1);
         tokio::select! {
@@ -69,12 +72,13 @@ pub(super) async fn run(
             () = tokio::time::sleep_until(next) => {}
         }
         let appended = producer.records();
-        screen.show(&collect_update(&node, &shown, appended - before, deadline).await?);
-        before = appended;
+        screen.show(&collect_update(&node, &shown, appended - previously_appended, deadline).await?);
+        previously_appended = appended;
         if until.is_some_and(|until| Instant::now() >= until) || producer.is_done() {
             break;
         }
     }
+
     producer.stop().await.result?;
     showcase.stop().await;
     server.stop().await;
@@ -87,7 +91,7 @@ async fn begin(settings: &DemoSettings, resources: DemoResources) -> anyhow::Res
     let workload = settings.workload;
     let begin = Instant::now();
     let records = workload.display().records;
-    let place = resources.log.name(PartitionId(0)).to_owned();
+    let log_name = resources.log.name(PartitionId(0)).to_owned();
     let fresh = is_empty(&*resources.log)?;
     if fresh {
         let events = settings.events.unwrap_or(HISTORY);
@@ -95,17 +99,20 @@ async fn begin(settings: &DemoSettings, resources: DemoResources) -> anyhow::Res
             workload.records_with_errors(GeneratorSettings::history(settings.seed, events, PARTITIONS, clock::wall()));
         fill(Arc::clone(&resources.log), history).await?;
     }
+
     let node = start(showcase::definitions(settings), resources).await?;
     catch_up(&node).await?;
+
     let read: u64 = status(&node).await.totals.records;
     let history = if fresh { "of the last two days" } else { "that already existed" };
     let took = begin.elapsed().as_secs_f64();
     let summary = format!("{} {records} {history}, read in {took:.1} s; now {RATE} per second", thousands(read));
     if settings.prints_lines {
-        eprintln!("{summary}; the log is {place}");
+        eprintln!("{summary}; the log is {log_name}");
     } else {
         eprintln!("{}  {summary}", TerminalStyle::stdout().bold("featuregrid demo"));
     }
+
     node.freshness.reset();
     let server = match GrpcServer::start(Arc::clone(&node), ADDRESS).await {
         Ok(server) => server,
@@ -126,6 +133,7 @@ async fn collect_update(
     let view = plan.view_index(shown.view).context("the view of the demo is missing")?;
     let read = view_read(&plan, view, names.iter().map(|name| entity_now(name)), deadline);
     let answers = node.router.read(read).await?;
+
     let columns: Vec<Option<usize>> =
         shown.features.iter().map(|feature| plan.views[view].result_index(feature)).collect();
     let values = |readings: &[featuregrid_protocol::value::FeatureReading]| -> Vec<Option<Value>> {
@@ -136,6 +144,7 @@ async fn collect_update(
         columns.iter().map(value).collect()
     };
     let rows = names.into_iter().zip(answers.of_selection(0).map(|answer| values(&answer.to_reading().readings)));
+
     let state = status(node).await;
     let millis = |percent| node.freshness.percentile(percent).map(|age: Span| age.0 as f64 / 1000.0);
     Ok(ScreenUpdate {

@@ -14,7 +14,6 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::serve::{ConsoleChannel, ConsoleServer};
 use featuregrid_server::tls::NodeDialer;
 use featuregrid_simulations::timeline::FaultSpan;
-use futures_util::future::OptionFuture;
 use tonic::Status;
 use tower::ServiceExt as _;
 
@@ -41,8 +40,8 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
     let mut injector = FaultInjector::start_cluster(settings.processes(&folder, &definitions), nodes.into()).await?;
     let addresses = injector.cluster.addresses();
     let showcase =
-        OptionFuture::from((!settings.verify).then(|| DemoShowcase::start(settings, any_node(addresses.clone()))));
-    let showcase = showcase.await.transpose()?;
+        if settings.verify { None } else { Some(DemoShowcase::start(settings, any_node(addresses.clone())).await?) };
+
     let duration = settings.lasts.unwrap_or(DEFAULT_DURATION);
     let load = LoadSettings {
         workload: settings.workload,
@@ -59,6 +58,7 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         drift_from: if settings.verify { Timestamp::MAX } else { settings.drift_start() },
     };
     let load = LoadTest::new(load, resources.log)?;
+
     injector.began = Instant::now();
     print_event(&injector, &load, "the cluster is complete");
     let until = injector.began + duration;
@@ -74,18 +74,23 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         Ok(())
     };
     let (CheckOutcome { mut report, has_passed }, ()) = tokio::try_join!(load.run(std::future::pending()), faults)?;
-    OptionFuture::from(showcase.map(DemoShowcase::stop)).await;
-    injector.crashes.iter().for_each(|crash| say!("{crash}"));
+    if let Some(showcase) = showcase {
+        showcase.stop().await;
+    }
+
+    for crash in &injector.crashes {
+        say!("{crash}");
+    }
     report["nodes"] = nodes.into();
     for fault in DEMO_FAULTS {
-        let times = injector.timeline.faults.iter().filter(|it| it.fault == fault.name()).count();
+        let times = injector.timeline.faults.iter().filter(|span| span.fault == fault.name()).count();
         report[format!("{}s", fault.name())] = times.into();
     }
     report["recovery_ms"] = recovery_report(&mut injector.takeovers);
     Ok(CheckOutcome { report, has_passed: has_passed && injector.crashes.is_empty() })
 }
 
-/// Calls one node, and after a failure the next one.
+/// A channel that sends all calls to one node, and switches to the next node after a failure.
 fn any_node(addresses: Vec<String>) -> ConsoleChannel {
     let dial = NodeDialer::default();
     let nodes: Arc<[_]> =
@@ -95,7 +100,13 @@ fn any_node(addresses: Vec<String>) -> ConsoleChannel {
         let at = current.load(Ordering::Relaxed);
         let call = nodes[at % nodes.len()].clone().oneshot(request);
         let current = Arc::clone(&current);
-        async move { call.await.inspect_err(|_: &Status| current.store(at + 1, Ordering::Relaxed)) }
+        async move {
+            let reply: Result<_, Status> = call.await;
+            if reply.is_err() {
+                current.store(at + 1, Ordering::Relaxed);
+            }
+            reply
+        }
     }))
 }
 

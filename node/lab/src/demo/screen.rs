@@ -51,6 +51,7 @@ impl DemoScreen {
             say!("{}", self.line(update));
             return;
         }
+
         let picture = self.picture(update);
         // Move the cursor to the top of the table and clear everything below.
         let home =
@@ -73,10 +74,14 @@ impl DemoScreen {
             "records": update.records, "late": update.late, "dead_lettered": update.dead_lettered,
             "keys": update.keys, "state_bytes": update.state_bytes,
             "accounting": if update.accounting_holds { "holds" } else { "catching up" },
-            "freshness_ms": { "p50": update.freshness.map(|it| it.0), "p99": update.freshness.map(|it| it.1) },
+            "freshness_ms": {
+                "p50": update.freshness.map(|(p50, _)| p50),
+                "p99": update.freshness.map(|(_, p99)| p99),
+            },
         })
     }
 
+    /// Renders the feature table and the statistics below it.
     fn picture(&self, update: &ScreenUpdate) -> String {
         let style = self.style;
         let mut out = String::new();
@@ -87,12 +92,14 @@ impl DemoScreen {
         let cells = |texts: &mut dyn Iterator<Item = String>| {
             texts.zip(&widths).map(|(text, width)| format!("{:gap$}{text:>width$}", "")).collect::<String>()
         };
+
         let heading = cells(&mut self.shown.features.iter().map(|name| (*name).to_owned()));
         // Writing to a String cannot fail.
         let _ = writeln!(out, "\n  {}", style.bold(&format!("{:<10}{heading}", self.shown.key)));
         for (name, values) in &update.rows {
             let _ = writeln!(out, "  {name:<10}{}", cells(&mut values.iter().map(|value| text(value.as_ref()))));
         }
+
         let label = |name: &str| style.dim(&format!("{name:<10}"));
         let (p50, p99) = update.freshness.map_or(("-".to_owned(), "-".to_owned()), |(p50, p99)| (ms(p50), ms(p99)));
         let accounting = if update.accounting_holds { style.green("holds") } else { style.red("catching up") };

@@ -1,5 +1,5 @@
-//! What the console of a demo shows: a service that is read, a sink, a reference, and amounts that
-//! drift away from it.
+//! Runs the web console of a demo and gives it something to show: a feature service with simulated reads, a sink, and a
+//! reference distribution from which the payment amounts later drift.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,13 +20,15 @@ use crate::load::workload::SimulatedWorkload;
 
 const CONSOLE: &str = "127.0.0.1:7480";
 const SERVICE: &str = "model_v1";
-/// With the entities of a read, the default rate of `health.sample`.
+/// Together with `READ_ENTITIES`, this interval matches the default sampling rate of `health.sample`.
 const READ_INTERVAL: Duration = Duration::from_millis(100);
 const READ_ENTITIES: usize = 10;
-/// Counts and sums grow while a demo warms up, so only this feature can have a reference from the start.
+/// The view and the feature that get a reference distribution. Counts and sums grow while a demo warms up, so only this
+/// feature is stable from the start.
 const STEADY: (&str, &str) = ("last_payment", "amount");
 
-/// The definitions of the workload end within the section to which this adds.
+/// The workload's definitions plus the demo's feature service and sink. The added YAML continues the last section of
+/// the workload's text.
 pub(super) fn definitions(settings: &DemoSettings) -> String {
     let shown = settings.workload.display();
     let mut features: Vec<_> = shown.features.iter().map(|feature| format!("{}:{feature}", shown.view)).collect();
@@ -37,6 +39,7 @@ pub(super) fn definitions(settings: &DemoSettings) -> String {
         text += &format!("      {feature}: {{ last: amount, window: lifetime }}\nfeature_services:\n");
         features.push(format!("{view}:{feature}"));
     }
+
     let features = features.join(", ");
     text + &format!(
         "  {SERVICE}: [{features}]\nsinks:\n  served: {{ trigger: read, features: [{features}], parquet: {{ every: 1m }} }}\n"
@@ -66,6 +69,7 @@ impl DemoShowcase {
             Ok(console) => console,
             Err(_) => start("127.0.0.1:0").await?,
         };
+
         let url = format!("http://{}", console.address());
         eprintln!("console: {url}");
         if settings.opens_browser {
@@ -76,7 +80,7 @@ impl DemoShowcase {
 
     pub(super) async fn stop(self) {
         self.reads.abort();
-        let _ = self.reads.await; // it holds the node until then
+        let _ = self.reads.await; // the task holds the node until it has ended
         self.console.stop().await;
     }
 }
@@ -90,25 +94,28 @@ async fn simulate_model(workload: SimulatedWorkload, node: ConsoleChannel) {
         if needs_reference {
             needs_reference = set_reference(workload, node.clone()).await.is_err();
         }
+
         let numbers = (0..READ_ENTITIES).map(|_| (entropy::number() % u64::from(workload.keys())) as u32 + 1);
         let request =
             GetFeaturesRequest { views: Vec::new(), service: SERVICE.to_owned(), ..workload.request(numbers) };
-        // The screen and the report of the demo show outages.
+        // Errors are ignored, because the demo's screen and report already show outages.
         let _ = FeatureGridClient::new(node.clone()).get_features(request).await;
     }
 }
 
-/// Takes the current values of all entities, as a training set would have them.
+/// Stores the current values of all entities as the reference distribution, which normally comes from a training set.
 async fn set_reference(workload: SimulatedWorkload, node: ConsoleChannel) -> anyhow::Result<()> {
     let (view, feature) = STEADY;
     let request = GetFeaturesRequest { views: vec![view.to_owned()], ..workload.request(1..=workload.keys()) };
     let reply = FeatureGridClient::new(node.clone()).get_features(request).await?.into_inner();
+
     let mut profile = FeatureProfile::default();
     for value in reply.features.iter().flat_map(|column| (0..workload.keys() as usize).map(|row| column.value(row))) {
         let measured = MeasuredValue::of(value.compact());
         let status = if measured.is_missing() { ValueStatus::NotFound } else { ValueStatus::Present };
         profile.add(SampledValue { measured, status, flags: 0 }, 1);
     }
+
     let rows = profile.rows();
     let features = BTreeMap::from([((view.to_owned(), feature.to_owned()), (ProfileMeasure::Number, profile))]);
     let reference =

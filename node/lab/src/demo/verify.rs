@@ -34,10 +34,12 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources) -> an
     let events = settings.events.unwrap_or(EVENTS);
     let mut records = settings.workload.verification_records(settings.seed, events);
     let ends = append(&*resources.log, records.by_ref().take(bulk(events) as usize))?;
+
     let begin = Instant::now();
     let node = start(settings.definitions(), resources).await?;
     node.catch_up(&ends, Instant::now() + CATCH_UP_TIMEOUT).await?;
     let speed = bulk(events) as f64 / begin.elapsed().as_secs_f64();
+
     let verified = DemoVerification::of(&node, records, settings.deadline).await?;
     let outcome = verified.outcome(speed);
     node.stop_shared().await;
@@ -64,12 +66,13 @@ impl DemoVerification {
     ) -> anyhow::Result<Self> {
         let mut times = append_one_by_one(node, &mut *records, deadline.unwrap_or(READ_TIMEOUT)).await?;
         let freshness = json!({"p50": percentile_ms(&mut times, 500), "p99": percentile_ms(&mut times, 990)});
+
         let expected = records.expected();
-        let v = catch_up(node).await?;
+        let ends = catch_up(node).await?;
         let state = status(node).await;
-        let mut reference = reference::load_reference(node, &v)?;
-        let comparison = reference::compare(node, &mut reference, &v).await?;
-        let accounting = reference::accounting(&state, &mut reference, node, &v, Some(expected))?;
+        let mut reference = reference::load_reference(node, &ends)?;
+        let comparison = reference::compare(node, &mut reference, &ends).await?;
+        let accounting = reference::accounting(&state, &mut reference, node, &ends, Some(expected))?;
         Ok(Self { reference, comparison, state, accounting, expected, freshness })
     }
 
@@ -119,14 +122,14 @@ async fn append_one_by_one(
     records: &mut dyn RecordGenerator,
     deadline: Duration,
 ) -> anyhow::Result<Vec<Duration>> {
-    let mut took = Vec::new();
+    let mut latencies = Vec::new();
     for record in records {
         let name = String::from_utf8(record.key.clone()).context("the key is not text")?;
         let at_least = append(&*node.log, std::iter::once(record))?;
         let acked = Instant::now();
         let read = view_read(&node.router.plan(), 0, [entity_now(&name)], deadline);
         node.router.read(RoutedRead { at_least, ..read }).await?;
-        took.push(acked.elapsed());
+        latencies.push(acked.elapsed());
     }
-    Ok(took)
+    Ok(latencies)
 }

@@ -28,13 +28,13 @@ const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct ClientSettings {
     pub(crate) workload: SimulatedWorkload,
     pub(crate) seed: u64,
-    /// They take turns, to model concurrent users.
+    /// The number of sessions, which take turns to model concurrent users.
     pub(crate) sessions: usize,
     /// Entities per read.
     pub(crate) entities: usize,
-    /// Whether each session sends its latest token as `at_least`.
+    /// Whether each session requires the highest offsets that it has seen (its token) as `at_least`.
     pub(crate) monotonic: bool,
-    /// A read is left out while this many are in flight.
+    /// A scheduled read is skipped while this many reads are in flight.
     pub(crate) in_flight_max: usize,
     /// Size of the sample of replies.
     pub(crate) replies_max: usize,
@@ -78,14 +78,20 @@ impl WorkloadClients {
         send_reads(rate as f64, duration, stop, read).await.map(drop)
     }
 
-    /// Returns `None` if the read has failed.
+    /// Sends the session's next read and records the outcome. Returns `None` if the read failed.
     async fn read(&self, session: &Mutex<ReadSession>, due: Instant) -> Option<()> {
         let mut request = session.lock().next_request();
-        request.at_least.take_if(|_| !self.settings.monotonic);
+        if !self.settings.monotonic {
+            request.at_least = None;
+        }
         let reply = logged_read(&self.client, request.clone(), due, &self.log).await?;
+
         session.lock().observe(&reply);
         let read = RecordedRead { request, reply };
-        read.tokens().for_each(|token| self.appends.observe(&token, due));
+        for token in read.tokens() {
+            self.appends.observe(&token, due);
+        }
+
         let is_regression = !read.has_required_offsets();
         let mut log = self.log.lock();
         log.regressions += u64::from(is_regression);
@@ -124,7 +130,11 @@ async fn repeat_until<T>(deadline: Instant, attempt: impl AsyncFn() -> anyhow::R
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let result = attempt().await;
-        if result.is_ok() || !backoff.pause_before(deadline).await {
+        if result.is_ok() {
+            return result;
+        }
+        let can_retry = backoff.pause_before(deadline).await;
+        if !can_retry {
             return result;
         }
     }

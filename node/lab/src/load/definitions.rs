@@ -1,4 +1,5 @@
-//! Fetches the current and previous definitions from a running cluster.
+//! Fetches the current and previous definitions from a running cluster, and compiles them into the same plans that the
+//! nodes use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,11 +31,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The definitions in force.
 pub struct ServedDefinitions {
-    /// It depends on all earlier versions, not only on the last text.
+    /// The compiled definitions. The plan depends on all earlier versions, not only on `text`.
     pub plan: Plan,
     pub text: String,
     pub level: FormatLevel,
-    /// Whether they have only what a caller with limited rights may see. The plan then has no imports or coverage.
+    /// Whether the definitions are reduced to what a caller with limited rights may see. The plan then has no imports
+    /// or coverage.
     pub is_partial: bool,
 }
 
@@ -60,7 +62,7 @@ pub async fn fetch(dial: &NodeDialer, addresses: &[String]) -> anyhow::Result<Ac
     bail!("no node returns its definitions{why}")
 }
 
-/// Neither connecting nor a call takes longer than `timeout`.
+/// Creates an admin client in which `timeout` limits both connecting and each call.
 pub(super) fn admin_client(
     dial: &NodeDialer,
     address: &str,
@@ -98,11 +100,12 @@ impl FetchedVersions {
         Ok(versions)
     }
 
-    /// Returns where the next page begins, if there is one.
+    /// Compiles the versions of one page. Returns where the next page begins, if there is one.
     fn add(&mut self, page: GetDefinitionsResponse) -> anyhow::Result<Option<u64>> {
         self.level = FormatLevel(page.format_level).max(FormatLevel::ONE);
         self.is_partial = page.is_partial;
         let next_page = page.next_page;
+
         for version in page.into_versions() {
             let previous = self.history.as_ref().map(|history| &*history.latest().plan);
             let plan = Arc::new(if self.is_partial {
@@ -126,6 +129,7 @@ impl FetchedVersions {
     }
 }
 
+/// Compiles one version from its control log entry and the decision that activated the entry.
 fn plan_of(compiler: &mut ControlLogCompiler, version: &Definitions, previous: Option<&Plan>) -> anyhow::Result<Plan> {
     // Earlier releases send only the text and the coverage.
     if version.entry.is_empty() {
@@ -134,9 +138,11 @@ fn plan_of(compiler: &mut ControlLogCompiler, version: &Definitions, previous: O
         let coverage = version.coverage.iter().filter_map(|start| coverage(&plan, start)).collect();
         return Ok(Plan { coverage, ..plan });
     }
+
     let (level, at) =
         codec::decode::<ControlDecision>(&version.decision)?.activation().context("a version is not active")?;
     let mut entry: ControlEntry = codec::decode(&version.entry)?;
+    // An empty text in the entry means `version.text`.
     if entry.change.definitions().is_empty() {
         entry.change.definitions_mut().clone_from(&version.text);
     }
@@ -145,6 +151,7 @@ fn plan_of(compiler: &mut ControlLogCompiler, version: &Definitions, previous: O
     }
 
     let plan = compiler.next_plan(previous, &entry, level, &at)?;
+    // If the texts differ, the metadata was amended after the activation.
     Ok(if entry.change.definitions() == version.text {
         plan
     } else {

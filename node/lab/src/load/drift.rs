@@ -15,7 +15,7 @@ pub(crate) fn drifting(
     })
 }
 
-/// `None` if the payload has no valid amount.
+/// Returns the JSON payload with its amount tripled, or `None` if the payload has no valid amount.
 fn tripled(payload: &[u8]) -> Option<Vec<u8>> {
     let (before, rest) = std::str::from_utf8(payload).ok()?.split_once(MEMBER)?;
     let (amount, after) = rest.split_once(',')?;

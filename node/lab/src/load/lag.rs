@@ -32,7 +32,7 @@ impl AppendTimes {
         }
     }
 
-    /// Takes note of a reply to a read that began at `asked`.
+    /// Updates the longest lag with a reply that includes the offsets `token`, for a read that began at `asked`.
     pub(super) fn observe(&self, token: &OffsetVector, asked: Instant) {
         let lag = self.lag(token, asked);
         let mut longest = self.longest_lag.lock();

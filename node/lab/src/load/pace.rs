@@ -1,5 +1,5 @@
-//! The open loop. Each operation has a scheduled time that does not depend on earlier operations, and its latency
-//! counts from then.
+//! Open-loop load generation. Each operation has a scheduled time that does not depend on earlier operations, and its
+//! latency is measured from that time, which avoids coordinated omission.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,20 +13,25 @@ use tokio::task::JoinSet;
 pub(crate) fn schedule(rate: f64, duration: Duration) -> impl Iterator<Item = Instant> + Send {
     let begin = Instant::now();
     let offsets = (0_u64..).map(move |turn| Duration::from_secs_f64(turn as f64 / rate));
-    offsets.take_while(move |after| *after < duration).map(move |after| begin + after).inspect(|due| {
-        while let Some(wait) = due.checked_duration_since(Instant::now()) {
-            // Finer than the timers of the runtime, which count in milliseconds; it may return early.
-            std::thread::park_timeout(wait);
-        }
-    })
+    let due_times = offsets.take_while(move |after| *after < duration).map(move |after| begin + after);
+    due_times.map(block_until)
+}
+
+/// Blocks the thread until `due`, and returns `due`.
+fn block_until(due: Instant) -> Instant {
+    while let Some(wait) = due.checked_duration_since(Instant::now()) {
+        // Parking is more precise than the runtime's millisecond timers, but may return early.
+        std::thread::park_timeout(wait);
+    }
+    due
 }
 
 #[derive(Clone, Copy)]
 pub(crate) struct ScheduledRead {
-    /// From 0.
+    /// The sequence number of the read, starting at 0.
     pub(crate) number: usize,
     pub(crate) due: Instant,
-    /// The earlier reads that have not ended.
+    /// The number of earlier reads that have not completed.
     pub(crate) in_flight: usize,
 }
 
@@ -34,14 +39,14 @@ pub(crate) struct ScheduledRead {
 /// waits for those in flight, and returns the results of all.
 ///
 /// # Errors
-/// The first error of a read ends the others.
+/// Returns the first error of a read, and cancels the other reads.
 pub(crate) async fn send_reads<T: Send + 'static, F: Future<Output = anyhow::Result<T>> + Send + 'static>(
     rate: f64,
     duration: Duration,
     stop: impl Future<Output = ()>,
     mut read: impl FnMut(ScheduledRead) -> F + Send + 'static,
 ) -> anyhow::Result<Vec<T>> {
-    // The thread follows this reference, so that it also stops when the caller drops the future.
+    // The thread sends only while `running` exists, so it also stops when the caller drops the future.
     let running = Arc::new(());
     let caller = Arc::downgrade(&running);
     let mut sending = tokio::task::spawn_blocking(move || {
@@ -53,11 +58,13 @@ pub(crate) async fn send_reads<T: Send + 'static, F: Future<Output = anyhow::Res
             }
             tasks.spawn(read(ScheduledRead { number, due, in_flight: tasks.len() }));
         }
+
         while let Some(ended) = Handle::current().block_on(tasks.join_next()) {
             results.push(ended.context("a read panicked")??);
         }
         Ok(results)
     });
+
     let ended = tokio::select! {
         ended = &mut sending => ended,
         () = stop => {

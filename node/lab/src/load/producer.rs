@@ -25,7 +25,8 @@ pub(crate) fn append(
     let mut records = records.map(new_record).peekable();
     let mut ends = OffsetVector::default();
     while records.peek().is_some() {
-        ends.raise(&append_batch(log, &Vec::from_iter(records.by_ref().take(APPEND_RECORDS)))?);
+        let batch = Vec::from_iter(records.by_ref().take(APPEND_RECORDS));
+        ends.raise(&append_batch(log, &batch)?);
     }
     Ok(ends)
 }
@@ -40,9 +41,9 @@ pub(crate) async fn fill(
 
 pub(super) fn append_batch(log: &dyn EventLog, batch: &[NewRecord]) -> Result<OffsetVector, LogError> {
     let mut ends = OffsetVector::default();
-    for at in log.append(batch)? {
-        let end = ends.0.entry(at.partition).or_default();
-        *end = (*end).max(at.offset + 1);
+    for position in log.append(batch)? {
+        let end = ends.0.entry(position.partition).or_default();
+        *end = (*end).max(position.offset + 1);
     }
     Ok(ends)
 }
@@ -56,16 +57,16 @@ pub(crate) fn new_record(record: GeneratedRecord) -> NewRecord {
 pub enum ProducerPace {
     /// As fast as the log accepts them.
     FullSpeed,
-    /// Each at its own CreateTime, with a pause of `step` between appends. If it `outlasts_outages`, it skips the
-    /// records that the log does not take.
+    /// Each record when the clock reaches its timestamp, with a pause of `step` between appends. With
+    /// `outlasts_outages`, records that cannot be appended during a log outage are skipped.
     RealTime { step: Duration, outlasts_outages: bool },
     /// Each item is the number of records that are due since the start. The iterator blocks between its items.
     Counts(Box<dyn Iterator<Item = u64> + Send>),
 }
 
 impl ProducerPace {
-    /// Its step is small compared with the freshness that the demo shows. Results are compared with the log, whatever
-    /// that holds after an outage.
+    /// The default real-time pace. The step is small compared with the freshness that the demo shows. Skipping records
+    /// in an outage is safe, because results are compared with the actual log.
     pub const REAL_TIME: Self = Self::RealTime { step: Duration::from_millis(5), outlasts_outages: true };
 }
 
@@ -110,9 +111,10 @@ impl WorkloadProducer {
         append: impl FnMut(&[NewRecord]) -> anyhow::Result<()> + Send + 'static,
     ) -> std::io::Result<Self> {
         let progress = Arc::new(ProducerProgress::default());
-        let own = Arc::clone(&progress);
+        let thread_progress = Arc::clone(&progress);
         let thread = std::thread::Builder::new().name("producer".to_owned()).spawn(move || {
-            produce(records, pace, append, &own).inspect_err(|error| tracing::error!(%error, "the records ended early"))
+            produce(records, pace, append, &thread_progress)
+                .inspect_err(|error| tracing::error!(%error, "the records ended early"))
         })?;
         Ok(Self { progress, thread: Some(thread) })
     }
@@ -153,8 +155,10 @@ impl ProducerSummary {
 impl Drop for WorkloadProducer {
     fn drop(&mut self) {
         self.progress.stop.store(true, Ordering::Relaxed);
-        // The thread has already logged any error.
-        let _ = self.thread.take().map(JoinHandle::join);
+        if let Some(thread) = self.thread.take() {
+            // The thread has already logged any error.
+            let _ = thread.join();
+        }
     }
 }
 
@@ -167,9 +171,11 @@ fn produce(
     let mut records = records.peekable();
     let mut backoff = RetryPolicy::OUTAGE.backoff();
     let mut allowed = 0;
+
     while !progress.stop.load(Ordering::Relaxed) && records.peek().is_some() {
         let appended = progress.records.load(Ordering::Relaxed);
-        let (due, now) = match &mut pace {
+        // The pace limits either the total number of records or their timestamps.
+        let (count_limit, time_limit) = match &mut pace {
             ProducerPace::FullSpeed => (u64::MAX, Timestamp::MAX),
             ProducerPace::RealTime { .. } => (u64::MAX, clock::wall()),
             ProducerPace::Counts(counts) => {
@@ -179,8 +185,10 @@ fn produce(
                 (allowed, Timestamp::MAX)
             }
         };
-        let room = due.saturating_sub(appended).min(APPEND_RECORDS as u64) as usize;
-        let batch: Vec<_> = std::iter::from_fn(|| records.next_if(|it| it.timestamp <= now)).take(room).collect();
+        let room = count_limit.saturating_sub(appended).min(APPEND_RECORDS as u64) as usize;
+        let batch: Vec<_> =
+            std::iter::from_fn(|| records.next_if(|record| record.timestamp <= time_limit)).take(room).collect();
+
         if !batch.is_empty() {
             let may_skip = appended > 0 && matches!(pace, ProducerPace::RealTime { outlasts_outages: true, .. });
             match append(&batch) {
@@ -192,10 +200,12 @@ fn produce(
                 result => result?,
             }
             backoff.reset();
-            let bytes: usize = batch.iter().flat_map(|it| [&it.key, &it.payload]).flatten().map(Vec::len).sum();
+            let bytes: usize =
+                batch.iter().flat_map(|record| [&record.key, &record.payload]).flatten().map(Vec::len).sum();
             progress.records.fetch_add(batch.len() as u64, Ordering::Relaxed);
             progress.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
+
         if let ProducerPace::RealTime { step, .. } = pace
             && batch.len() < APPEND_RECORDS
         {

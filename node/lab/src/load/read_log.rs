@@ -1,4 +1,4 @@
-//! What has become of the reads of a run: their latencies and failures, and a uniform sample of their replies.
+//! Records the outcomes of a run's reads: their latencies and failures, and a uniform sample of their replies.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,22 +15,22 @@ use crate::statistics::LatencyPercentiles;
 /// Failures closer together than this count as one outage.
 const OUTAGE_GAP: Duration = Duration::from_secs(1);
 
-/// `T` is what the run compares of a reply.
+/// The read statistics of a run. `T` is the form in which replies are retained for verification.
 pub(crate) struct ReadLog<T> {
     pub(crate) began: Instant,
-    /// One for each read.
+    /// The time, latency and staleness of every read.
     pub(crate) samples: Vec<ReadSample>,
-    /// From the scheduled time to the end of each failed read.
+    /// The interval of each failed read, from its scheduled time to its failure.
     pub(crate) failed: Vec<Range<Instant>>,
     /// The number of failed reads for each message.
     pub(crate) failures: BTreeMap<String, u64>,
-    /// The highest of any reply.
+    /// The highest staleness of any reply.
     pub(crate) staleness_micros: i64,
-    /// Replies that lack offsets which their request has required.
+    /// The number of replies that lacked offsets which their request required.
     pub(crate) regressions: u64,
-    /// When the node was last started, until it has answered.
+    /// When the node was last started. The node's first reply clears this field.
     pub(crate) restarted_at: Option<Instant>,
-    /// From each of those starts to the first reply, if there was one.
+    /// The time from each start of the node to its first reply, if there was one.
     pub(crate) recoveries: Vec<Duration>,
     pub(crate) replies: Vec<T>,
     replies_max: usize,
@@ -56,17 +56,21 @@ impl<T> ReadLog<T> {
         }
     }
 
-    /// Adds a reply to the sample, perhaps instead of another.
+    /// Offers a reply to the sample, using reservoir sampling.
     pub(crate) fn offer(&mut self, reply: T) {
         self.offered += 1;
         if self.replies.len() < self.replies_max {
             self.replies.push(reply);
-        } else if let Some(place) = self.replies.get_mut(self.random.below(self.offered) as usize) {
-            *place = reply;
+            return;
+        }
+
+        let index = self.random.below(self.offered) as usize;
+        if let Some(slot) = self.replies.get_mut(index) {
+            *slot = reply;
         }
     }
 
-    /// Of the reads that were answered.
+    /// The latency percentiles of the successful reads.
     pub(crate) fn latencies(&self) -> LatencyPercentiles {
         let millis = self.samples.iter().filter_map(|sample| sample.latency_ms);
         LatencyPercentiles::of(millis.map(|millis| Duration::from_micros((millis * 1000.0).round() as u64)).collect())
@@ -78,8 +82,8 @@ impl<T> ReadLog<T> {
         let mut longest = Duration::ZERO;
         let mut outage = self.began..self.began;
         for (at, read) in self.failed.iter().enumerate() {
-            let goes_on = at > 0 && read.start < outage.end + OUTAGE_GAP;
-            outage = if goes_on { outage.start..outage.end.max(read.end) } else { read.clone() };
+            let is_same_outage = at > 0 && read.start < outage.end + OUTAGE_GAP;
+            outage = if is_same_outage { outage.start..outage.end.max(read.end) } else { read.clone() };
             longest = longest.max(outage.end - outage.start);
         }
         longest
@@ -95,6 +99,7 @@ pub(crate) async fn logged_read<T>(
 ) -> Option<GetFeaturesResponse> {
     let answer = client.get_features(request).await;
     let took = due.elapsed();
+
     let mut log = log.lock();
     let mut sample =
         ReadSample { at_ms: due.duration_since(log.began).as_millis() as u64, latency_ms: None, staleness_ms: None };
@@ -102,14 +107,19 @@ pub(crate) async fn logged_read<T>(
         Ok(reply) => {
             let staleness = || reply.views.iter().flat_map(|view| &view.staleness_micros).copied();
             sample.latency_ms = Some(took.as_micros() as f32 / 1000.0);
-            // The largest number stands for an unknown staleness, which a chart cannot show.
-            sample.staleness_ms = staleness().filter(|micros| *micros < i64::MAX).max().map(|it| it as f32 / 1000.0);
+            // `i64::MAX` means that the staleness is unknown, which a chart cannot show.
+            let known_staleness = staleness().filter(|micros| *micros < i64::MAX).max();
+            sample.staleness_ms = known_staleness.map(|micros| micros as f32 / 1000.0);
             if let Some(highest) = staleness().max().filter(|micros| *micros > log.staleness_micros) {
                 log.staleness_micros = highest;
                 tracing::debug!(staleness_ms = highest / 1000, "the highest staleness so far");
             }
+
             // A read from before the restart may have been served by the previous process.
-            if let Some(since) = log.restarted_at.take_if(|since| *since <= due) {
+            if let Some(since) = log.restarted_at
+                && since <= due
+            {
+                log.restarted_at = None;
                 log.recoveries.push(since.elapsed());
             }
         }

@@ -69,7 +69,7 @@ struct LoadReport {
     all_keys_after_ms: f64,
     /// The maximum staleness of any reply.
     staleness_ms: f64,
-    /// The longest time for which an event had been acknowledged when a read began whose reply lacks it.
+    /// The age of the oldest acknowledged event that any reply lacked, measured at the start of the read.
     lag_ms: f64,
     /// Ranges that got another owner.
     owner_changes: u64,
@@ -92,7 +92,7 @@ pub struct LoadTest {
 }
 
 impl LoadTest {
-    /// The cluster consumes `log`.
+    /// `log` must be the log that the cluster consumes.
     pub fn new(settings: LoadSettings, log: Arc<dyn EventLog>) -> anyhow::Result<Self> {
         let LoadSettings { workload, seed, entities, monotonic, .. } = settings;
         let client = settings.dial.client(&settings.addresses, settings.timeouts)?;
@@ -108,12 +108,13 @@ impl LoadTest {
         Ok(Self { clients: WorkloadClients::new(client, clients), settings, log })
     }
 
-    /// If `stop` completes, the events and reads end as if their time had passed. Prints the first mismatches. The test
-    /// has passed if no read has failed and no value differs.
+    /// Runs the test and prints the first mismatches. If `stop` completes, the load ends early and is still evaluated.
+    /// The test passes if no read fails and no value differs.
     ///
     /// # Errors
     /// The log cannot be written or read, or the final reads fail.
     pub async fn run(&self, stop: impl Future<Output = ()>) -> anyhow::Result<CheckOutcome> {
+        // Fail early if the cluster rejects the credentials.
         if let Err(status) = self.clients.client.get_features(GetFeaturesRequest::default()).await
             && matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
         {
@@ -122,6 +123,7 @@ impl LoadTest {
         if self.settings.verify {
             self.require_events().await?;
         }
+
         let mut owner_changes = 0;
         let report = tokio::select! {
             report = self.measure(stop) => report?,
@@ -131,7 +133,8 @@ impl LoadTest {
         Ok(CheckOutcome { report: serde_json::to_value(LoadReport { owner_changes, ..report })?, has_passed })
     }
 
-    /// The offsets in replies over changing rows are not those of the topic, which the comparison reads.
+    /// Rejects a source with a row key. The offsets in its replies are not those of the topic, which the comparison
+    /// reads.
     async fn require_events(&self) -> anyhow::Result<()> {
         // The nodes may be down at the start, which the test measures.
         let Ok(history) = definitions::fetch(&self.settings.dial, &self.settings.addresses).await else {
@@ -152,8 +155,12 @@ impl LoadTest {
         self.clients.run(self.settings.reads, self.settings.duration, stop).await?;
         let stolen_percent = machine.stolen_percent();
         let events = producer.stop().await.appended()?;
+
         let ValueComparison { compared, differing, mismatches, .. } = self.check_values().await?;
-        mismatches.iter().for_each(|mismatch| say!("{mismatch}"));
+        for mismatch in &mismatches {
+            say!("{mismatch}");
+        }
+
         let requests = self.clients.client.stats();
         let mut reads = self.clients.log.lock();
         Ok(LoadReport {
@@ -181,6 +188,7 @@ impl LoadTest {
         let total = (events as f64 * duration.as_secs_f64()).ceil() as u64;
         let generator = GeneratorSettings::real_time(seed, total.max(1), partitions, clock::wall(), events);
         let records = drifting(workload.records(generator), drift_from).map(new_record);
+
         let log = Arc::clone(&self.log);
         let clients = Arc::clone(&self.clients);
         Ok(WorkloadProducer::start_with(records, ProducerPace::REAL_TIME, move |batch| {
@@ -189,7 +197,8 @@ impl LoadTest {
         })?)
     }
 
-    /// Reads all entities at the end of the log, regardless of earlier failures, and also without `verify`.
+    /// Reads all entities at the end of the log, regardless of earlier failures. With `verify`, also compares these
+    /// replies and the sampled ones with the reference implementation.
     async fn check_values(&self) -> anyhow::Result<ValueComparison> {
         let log = Arc::clone(&self.log);
         let ends = OutagePolicy::Wait.spawn_request(move || log.ends(&log.partitions()?)).await?;
@@ -198,13 +207,16 @@ impl LoadTest {
         if !self.settings.verify {
             return Ok(comparison);
         }
+
         // The definitions may have changed during the test.
         let history = definitions::fetch(&self.settings.dial, &self.settings.addresses).await?;
         let sampled = std::mem::take(&mut self.clients.log.lock().replies);
         let log = Arc::clone(&self.log);
         let compared = spawn_blocking(move || {
             let mut reference = read_log(&*log, &history, &ends)?;
-            sampled.iter().chain(&last).try_for_each(|reply| reply.compare(&mut reference, &mut comparison))?;
+            for reply in sampled.iter().chain(&last) {
+                reply.compare(&mut reference, &mut comparison)?;
+            }
             Ok(comparison)
         });
         compared.await.context("the comparison panicked")?

@@ -1,4 +1,5 @@
-//! A client session with monotonic reads: generates requests that carry its latest token.
+//! A client session with monotonic reads. Each request carries the session's token, the highest offsets of its earlier
+//! replies, so a node may not answer from older state.
 
 use featuregrid_base::convert::encode;
 use featuregrid_protocol::position::OffsetVector;
@@ -32,6 +33,7 @@ impl ReadSession {
     pub(super) fn next_request(&mut self) -> GetFeaturesRequest {
         let keys = u64::from(self.workload.keys());
         let request = self.workload.request((0..self.entities).map(|_| 1 + self.random.below(keys) as u32));
+
         // Sometimes use the node's clock: event time may have advanced by days while no node responded.
         let ahead = AHEAD.get(self.random.below(AHEAD.len() as u64 + 1) as usize);
         GetFeaturesRequest {
@@ -41,8 +43,12 @@ impl ReadSession {
         }
     }
 
+    /// Advances the session's token and newest event time from a reply.
     pub(super) fn observe(&mut self, reply: &GetFeaturesResponse) {
-        reply.tokens.iter().for_each(|token| self.token.raise(&encode::offsets(Some(token.clone()))));
+        for token in &reply.tokens {
+            self.token.raise(&encode::offsets(Some(token.clone())));
+        }
+
         let newest = reply.views.iter().flat_map(|view| &view.newest_events_micros).max();
         // Entities without events report `Timestamp::MIN`.
         let newest = newest.map(|micros| Timestamp(*micros)).filter(|newest| *newest > Timestamp::MIN);

@@ -45,13 +45,13 @@ pub struct GeneratorSettings {
 }
 
 impl GeneratorSettings {
-    /// The two days before `now`.
+    /// Settings for records that span the two days before `now`.
     #[must_use]
     pub fn history(seed: u64, events: u64, partitions: u32, now: Timestamp) -> Self {
         Self { seed, events, partitions, start: millis(now - HISTORY), span: HISTORY, disorder: DISORDER }
     }
 
-    /// From `now` on, `rate` each second.
+    /// Settings for `rate` records per second, starting at `now`.
     #[must_use]
     pub fn real_time(seed: u64, events: u64, partitions: u32, now: Timestamp, rate: u64) -> Self {
         let micros = u128::from(events) * 1_000_000 / u128::from(rate.max(1));

@@ -9,11 +9,11 @@ use featuregrid_simulations::workload::w1::DEFINITIONS;
 pub struct WindowType {
     /// Name in the documentation.
     pub name: &'static str,
-    /// Keys of a feature that uses it.
+    /// The YAML keys that select this window type in a feature.
     pub syntax: &'static str,
-    /// The events it contains at evaluation time `t`.
+    /// Describes the events that the window contains at evaluation time `t`.
     pub contents: &'static str,
-    /// Whether it has a fixed length, which `rate` divides by.
+    /// Whether the window has a fixed length, which `rate` divides by.
     pub has_length: bool,
 }
 
@@ -25,7 +25,7 @@ const DECAY: WindowType = WindowType {
     has_length: false,
 };
 
-/// Not available to `min_by` and `max_by`.
+/// The count-based window, which `min_by` and `max_by` do not support.
 const LAST: WindowType = WindowType {
     name: "last events",
     syntax: "window: last 10",
@@ -33,7 +33,7 @@ const LAST: WindowType = WindowType {
     has_length: false,
 };
 
-/// Not available to operators with a baseline.
+/// The name of the exact rolling window, which operators with a baseline do not support.
 const EXACT: &str = "rolling, exact";
 
 /// All window types, in the order of the documentation.
@@ -193,9 +193,9 @@ pub(super) fn definitions() -> String {
             OperatorArgument::Bool => "amount > 20",
             OperatorArgument::Any => "lower(type)",
         };
-        let beside = operator.example_options("amount");
+        let options = operator.example_options("amount");
         for (feature, kind) in features(operator).zip(kinds(operator)) {
-            let _ = writeln!(text, "      {feature}: {{ {name}: {argument}, {beside}{} }}", kind.syntax);
+            let _ = writeln!(text, "      {feature}: {{ {name}: {argument}, {options}{} }}", kind.syntax);
         }
     }
     text

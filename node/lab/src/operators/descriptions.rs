@@ -1,4 +1,5 @@
-//! Texts of `docs/reference/operators.md`: what each operator returns, and how the state of tiles is merged.
+//! Texts of `docs/reference/operators.md`: what each operator returns, and how the state of two tiles (the aggregates
+//! of time slices) is merged.
 
 use featuregrid_protocol::plan::{AccumulatorSet, Operator, VarianceKind};
 

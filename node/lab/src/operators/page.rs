@@ -95,8 +95,8 @@ pub fn markdown() -> String {
             OperatorArgument::Bool => "boolean",
             OperatorArgument::Any => "number, text, boolean",
         };
-        let keeps = operator.accumulators(NUMBERS);
-        let state = STATE.iter().filter(|(state, ..)| keeps.has(*state)).map(|(_, name, _)| *name);
+        let accumulators = operator.accumulators(NUMBERS);
+        let state = STATE.iter().filter(|(state, ..)| accumulators.has(*state)).map(|(_, name, _)| *name);
         let state: Vec<&str> = std::iter::once("count").chain(state).collect();
         // Writing to a string cannot fail.
         let _ = writeln!(
@@ -110,14 +110,17 @@ pub fn markdown() -> String {
             description.exactness
         );
     }
+
     page.push_str(STATE_OF_TILES);
     for (_, name, merge) in STATE {
         let _ = writeln!(page, "| {name} | {merge} |");
     }
+
     page.push_str("\n## Windows\n\n| window | definition | events at evaluation time `t` |\n|---|---|---|\n");
     for kind in WINDOW_TYPES {
         let _ = writeln!(page, "| {} | `{}` | {} |", kind.name, kind.syntax, kind.contents);
     }
+
     page.push_str(&tiles());
     page.push_str(COMBINATIONS);
     let operators = Operator::ALL.len();
@@ -139,9 +142,10 @@ fn keys(operator: Operator) -> String {
 
 /// Size of one tile: its cell in narrow form, and its collections of numbers.
 fn bytes(operator: Operator) -> String {
-    let keeps = operator.accumulators(NUMBERS);
-    let cell = narrow_bytes(operator.argument() != OperatorArgument::Rows, keeps);
-    match keeps.collected_bytes_max(if operator.is_ranked() { TEXT_BYTES_MAX } else { 0 }, ExactLimits::DEFAULT) {
+    let accumulators = operator.accumulators(NUMBERS);
+    let cell = narrow_bytes(operator.argument() != OperatorArgument::Rows, accumulators);
+    match accumulators.collected_bytes_max(if operator.is_ranked() { TEXT_BYTES_MAX } else { 0 }, ExactLimits::DEFAULT)
+    {
         0 => cell.to_string(),
         most => format!("{cell} + up to {most}"),
     }
@@ -152,22 +156,24 @@ fn tiles() -> String {
     let mut text = String::from(TILES);
     for zone in ZONES {
         let tile = |unit| CalendarWindow::new(unit, zone).map(|calendar| calendar.hop.to_string()).unwrap_or_default();
-        let most = |unit, is_complete| {
+        let max_tiles = |unit, is_complete| {
             let tail = Window::Calendar { calendar: CalendarWindow::new(unit, zone)?, is_complete }.tail()?;
-            // The finer level holds the slack.
+            // The finer level covers the slack: the time behind the newest event for which reads are allowed.
             let levels = vec![LadderLevel { hop: EVALUATION_TIME_STEP, span: Span(0) }, tail];
             let tiles = LadderPlan { levels, lifetime: false, exact: false, quarters: None, columns: Vec::new() }
                 .tiles_max(Span(0))
                 .last()?;
             Some(if tiles > TILES_MAX as i64 { format!("{tiles} (refused)") } else { tiles.to_string() })
         };
-        let current = CalendarUnit::SHORT.map(|unit| most(unit, false).unwrap_or_default());
-        let last = most(CalendarUnit::Month, true).unwrap_or_default();
+
+        let current = CalendarUnit::SHORT.map(|unit| max_tiles(unit, false).unwrap_or_default());
+        let last = max_tiles(CalendarUnit::Month, true).unwrap_or_default();
         let hour = tile(CalendarUnit::Hour);
         let day = tile(CalendarUnit::Day);
         let tile = if hour == day { day } else { format!("{day} (hours: {hour})") };
         let _ = writeln!(text, "| {zone} | {tile} | {} | {last} |", current.join(" | "));
     }
+
     let _ = writeln!(
         text,
         "\nAn entity of a view can have at most {TILES_MAX} tiles. `featuregrid validate` prints the tiles and bytes of each view."

@@ -63,7 +63,9 @@ pub async fn verify(seed: u64, events: u64) -> anyhow::Result<OperatorVerificati
         ..W1Parameters::new(seed, events)
     };
     let mut records = W1Workload::new(parameters);
+
     let mut verified = OperatorVerification::default();
+    // Each half of the events goes to a new node on the same data folder.
     for part in 0..2 {
         append(&*log, records.by_ref().take((events / 2) as usize))?;
         let settings = node_settings(definitions(), Arc::clone(&log), Arc::clone(&data));
@@ -74,10 +76,12 @@ pub async fn verify(seed: u64, events: u64) -> anyhow::Result<OperatorVerificati
         node.stop_shared().await;
         verified.restarts = part;
     }
+
     // A series has several results for one combination.
     let names = Operator::ALL.into_iter().flat_map(features);
     let present = &verified.values.present;
-    verified.tested = names.filter(|name| present.iter().any(|it| it == name || is_result_of(it, name))).count();
+    verified.tested =
+        names.filter(|name| present.iter().any(|result| result == name || is_result_of(result, name))).count();
     Ok(verified)
 }
 
@@ -91,21 +95,23 @@ fn evaluation_times(t_max: Timestamp) -> [Timestamp; 5] {
 }
 
 async fn compare(node: &Node, server: &GrpcServer, verified: &mut OperatorVerification) -> anyhow::Result<()> {
-    let v = catch_up(node).await?;
+    let ends = catch_up(node).await?;
     let mut client = FeatureGridClient::connect(format!("http://{}", server.address())).await?;
-    let mut reference = load_reference(node, &v)?;
+    let mut reference = load_reference(node, &ends)?;
+
     for view in Operator::ALL.map(Operator::name) {
-        let cut = reference.state_at(node.plans.latest().index, &v)?;
-        verified.late = cut.totals().late;
+        let state = reference.state_at(node.plans.latest().index, &ends)?;
+        verified.late = state.totals().late;
         let entity = |key| EntityKey { parts: key::parts(key), as_of_micros: None };
-        let entities: Vec<EntityKey> = cut.keys(view)?.map(entity).collect();
-        for as_of in evaluation_times(cut.t_max(SourceId(0))) {
+        let entities: Vec<EntityKey> = state.keys(view)?.map(entity).collect();
+
+        for as_of in evaluation_times(state.t_max(SourceId(0))) {
             for entities in entities.chunks(BATCH) {
                 let request = GetFeaturesRequest {
                     entities: entities.to_vec(),
                     views: vec![view.to_owned()],
                     as_of_micros: Some(as_of.0),
-                    at_least: Some(encode::token(&v)),
+                    at_least: Some(encode::token(&ends)),
                     ..GetFeaturesRequest::default()
                 };
                 let reply = client.get_features(request.clone()).await.context("reading a view")?.into_inner();

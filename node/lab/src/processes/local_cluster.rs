@@ -27,7 +27,7 @@ use crate::cpu;
 pub const RANGES: u32 = 64;
 /// Replicas per range.
 pub const REPLICAS: u32 = 2;
-/// The number of a node that is no member of a cluster. Members are numbered from 1.
+/// The node number of a standalone node. Cluster members are numbered from 1.
 pub const SINGLE_NODE: usize = 0;
 const SNAPSHOT_INTERVAL: &str = "FEATUREGRID_STORE__SNAPSHOT_INTERVAL";
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -73,6 +73,7 @@ impl LocalCluster {
         std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         let definitions = folder.join("definitions.yaml");
         std::fs::write(&definitions, text).with_context(|| definitions.display().to_string())?;
+
         let mut flags: Vec<(&'static str, OsString)> = vec![
             ("--definitions", definitions.into()),
             ("--brokers", brokers.into()),
@@ -81,11 +82,12 @@ impl LocalCluster {
             ("--console", "off".into()),
         ];
         flags.extend(store.into_iter().map(|given| (given.flag, OsString::from(given.value))));
-        if let Some(TlsSettings { ca, identity: Some(own), name }) = &tls {
-            let files = [("--tls-ca", ca), ("--tls-certificate", &own.certificate), ("--tls-key", &own.key)];
+        if let Some(TlsSettings { ca, identity: Some(identity), name }) = &tls {
+            let files = [("--tls-ca", ca), ("--tls-certificate", &identity.certificate), ("--tls-key", &identity.key)];
             flags.extend(files.map(|(flag, file)| (flag, file.into())));
             flags.push(("--tls-name", name.into()));
         }
+
         Ok(Self {
             launcher: NodeLauncher::new()?,
             flags,
@@ -103,15 +105,18 @@ impl LocalCluster {
 
     /// Prepares the folder for a cluster whose seeds are the first `nodes`. Nothing runs yet.
     pub fn new(mut settings: LocalClusterSettings<'_>, nodes: usize) -> anyhow::Result<Self> {
-        let url = settings.store.iter().find(|it| it.name == "store.url").map(|it| StoreLocation::parse(&it.value));
+        let url =
+            settings.store.iter().find(|flag| flag.name == "store.url").map(|flag| StoreLocation::parse(&flag.value));
         let location = url.transpose()?.unwrap_or(StoreLocation::Folder(absolute(settings.folder.join("store"))?));
         if settings.store.is_empty() {
             settings.store.push(FlagValue { name: "store.url", flag: "--store", value: location.to_string() });
         }
+
         let mut cluster = Self::single(settings)?;
         if let StoreLocation::Folder(path) = &location {
             cluster.shared = Some(LocalStore::open(path)?);
         }
+
         let seeds = (1..=nodes).map(|node| Ok(cluster.ports_of(node)?.gossip.address.clone()));
         let seeds = seeds.collect::<std::io::Result<Vec<_>>>()?.join(",");
         let flags = [("--seeds", seeds.as_str()), ("--history-every", "off"), ("--health-every", "5s")];
@@ -152,6 +157,7 @@ impl LocalCluster {
             flags.push(("--name", name(node).into()));
             flags.push(("--gossip", self.ports_of(node)?.gossip.address.clone().into()));
         }
+
         let child = self.launcher.start(&flags, &self.environment, &self.log_file(node))?;
         self.running.insert(node, child);
         Ok(())
@@ -172,11 +178,13 @@ impl LocalCluster {
         Ok(self.dial.connect_lazy(&endpoint.timeout(timeout)))
     }
 
-    /// Removes the nodes that have ended from the running ones.
+    /// Removes the nodes that have exited from the running set, and returns their exit statuses.
     pub fn reap(&mut self) -> Vec<(usize, ExitStatus)> {
         let ended: Vec<_> =
             self.running.iter_mut().filter_map(|(node, child)| Some((*node, child.try_wait().ok()??))).collect();
-        ended.iter().for_each(|(node, _)| _ = self.running.remove(node));
+        for (node, _) in &ended {
+            self.running.remove(node);
+        }
         ended
     }
 
@@ -220,11 +228,14 @@ impl LocalCluster {
             .with_context(|| format!("{} ended unexpectedly; its log is in {}", name(node), self.log_folder.display()))
     }
 
-    /// Returns `None` if the node still runs after `timeout`.
+    /// Waits for the node's exit status. Returns `None` if the node still runs after `timeout`.
     pub async fn wait_for_exit(&mut self, node: usize, timeout: Duration) -> anyhow::Result<Option<ExitStatus>> {
         let child = self.running.get_mut(&node).with_context(|| format!("{} does not run", name(node)))?;
         let ended = tokio::time::timeout(timeout, child.wait()).await.ok().transpose()?;
-        Ok(ended.inspect(|_| _ = self.running.remove(&node)))
+        if ended.is_some() {
+            self.running.remove(&node);
+        }
+        Ok(ended)
     }
 
     /// Whether all running nodes are members, and every range has an owner and all its replicas.
@@ -266,22 +277,24 @@ pub struct OwnershipSummary {
 }
 
 impl OwnershipSummary {
+    /// Whether every range is owned by a live member.
     pub fn is_owned(&self) -> bool {
         self.ranges > 0 && self.owned.values().sum::<u32>() == self.ranges
     }
 
-    /// `None` if the node is no live member.
+    /// The number of ranges that `node` owns, or `None` if it is not a live member.
     pub fn owned_by(&self, node: usize) -> Option<u32> {
         self.owned.get(&name(node)).copied()
     }
 
-    /// `None` if the node does not answer.
+    /// Asks a node for its members and ranges. Returns `None` if the node does not respond.
     pub async fn fetch(node: Channel) -> Option<Self> {
         let mut node = AdminClient::new(node);
         let members = node.get_members(GetMembersRequest {}).await.ok()?.into_inner().members;
         let ranges = node.get_ranges(GetRangesRequest::default()).await.ok()?.into_inner().ranges;
-        let takes_part = |member: &&Member| member.state == "alive" && !member.address.is_empty();
-        let members: Vec<&Member> = members.iter().filter(takes_part).collect();
+
+        let is_live = |member: &&Member| member.state == "alive" && !member.address.is_empty();
+        let members: Vec<&Member> = members.iter().filter(is_live).collect();
         let owned = |member: &&Member| ranges.iter().filter(|range: &&Range| range.owner == member.name).count() as u32;
         Some(Self {
             owned: members.iter().map(|member| (member.name.clone(), owned(member))).collect(),

@@ -35,12 +35,12 @@ pub struct RecordedRead {
 }
 
 impl RecordedRead {
-    /// The offsets of each state that has answered.
+    /// The offsets of each replica state that contributed to the reply.
     pub(crate) fn tokens(&self) -> impl Iterator<Item = OffsetVector> {
         self.reply.tokens.iter().map(|token| encode::offsets(Some(token.clone())))
     }
 
-    /// Whether each of those states has reached the `at_least` of the request.
+    /// Whether every token of the reply covers the request's `at_least`.
     pub(crate) fn has_required_offsets(&self) -> bool {
         let required = encode::offsets(self.request.at_least.clone());
         self.tokens().all(|token| token.covers(&required))
@@ -63,11 +63,13 @@ impl RecordedRead {
                     view.effective_instants_micros.get(at).context("the reply has no evaluation time")?;
                 // Without `as_of`, the node's clock chose the evaluation time, which only the reply contains.
                 let as_of = Timestamp(request.as_of_micros.unwrap_or(*evaluation_time));
+
                 let mut key = Vec::new();
                 key::encode(entity.parts.iter().map(String::as_str), &mut key);
-                let cut =
+                let state =
                     reference.state_at(ControlIndex(reply.control_index), &encode::offsets(Some(token.clone())))?;
-                let wanted = cut.read(&view.view, &key, ReferenceAsOf::At(as_of))?;
+                let wanted = state.read(&view.view, &key, ReferenceAsOf::At(as_of))?;
+
                 let entity = ComparedEntity { view: &view.view, key: &key, as_of };
                 for (column, reading) in columns.iter().zip(&wanted.readings) {
                     comparison.add(&entity, &column.feature, want(reading, wanted.edge), got(column, at));

@@ -21,8 +21,8 @@ struct ProbeRead {
     at_least: Option<Token>,
 }
 
-/// Fails at the first check that does not pass. With `push`, it also appends a record to that source and reads it back.
-/// With `files`, those definitions must be in force. It waits for at most `wait` for a node that is starting.
+/// Runs the checks, and fails at the first that does not pass. With `push`, also appends a record to that source and
+/// reads it back. With `files`, those definitions must be in force. `wait` limits the wait for a starting node.
 pub async fn run(
     address: &str,
     push: Option<&str>,
@@ -32,22 +32,29 @@ pub async fn run(
     let mut admin = client::admin(address, wait).await?;
     let members =
         admin.get_members(GetMembersRequest {}).await.context("cannot list the cluster members")?.into_inner().members;
-    let alive = members.into_iter().filter(|it| it.state == "alive" && !it.address.is_empty());
-    let mut nodes: Vec<(String, String)> = alive.map(|it| (it.name, it.address)).collect();
+    let alive = members.into_iter().filter(|member| member.state == "alive" && !member.address.is_empty());
+    let mut nodes: Vec<(String, String)> = alive.map(|member| (member.name, member.address)).collect();
     if nodes.is_empty() {
         nodes.push(("the node".to_owned(), address.to_owned()));
     }
+
     let ranges = all_ranges(&mut admin, false).await?;
     if let Some(range) = ranges.iter().find(|range| range.owner.is_empty()) {
         bail!("range {} has no owner; `featuregrid ranges` lists all", range.range);
     }
+
     let served = ServedDefinitions::fetch(&mut admin).await.context("cannot read the definitions")?;
-    files.into_iter().try_for_each(|files| check_definitions(&served, files))?;
+    if let Some(files) = files {
+        check_definitions(&served, files)?;
+    }
     let plan = served.plan;
+
     let probe = match push {
         None => ProbeRead { as_of: clock::wall(), at_least: None },
         Some(source) => append(address, &plan, source).await?,
     };
+
+    // The name and the values of the first node, with which all other nodes must agree.
     let mut first = None::<(String, Vec<String>)>;
     for (name, address) in &nodes {
         check_status(name, address).await?;
@@ -64,10 +71,12 @@ pub async fn run(
             }
         }
     }
+
     say!("selftest: the cluster answers, nodes: {}, ranges: {}", nodes.len(), ranges.len());
     Ok(())
 }
 
+/// Checks that the definitions in `files` are in force, or are waiting for their backfill.
 fn check_definitions(
     ServedDefinitions { plan: served, text, is_partial, .. }: &ServedDefinitions,
     files: &DefinitionSet,
@@ -80,11 +89,12 @@ fn check_definitions(
         say!("the definitions of {file} answer after their backfill; `featuregrid status` shows its progress");
         return Ok(());
     }
+
     let differ = || format!("the definitions in force differ from {file}");
     ensure!(!is_partial, "{}; apply the file, or wait for its backfill", differ());
     let wanted =
         files.applied_to(text).and_then(|all| all.plan_after(served, FormatLevel::NEWEST)).with_context(differ)?;
-    let subjects: Vec<String> = definition::changes(served, &wanted).into_iter().map(|it| it.subject).collect();
+    let subjects: Vec<String> = definition::changes(served, &wanted).into_iter().map(|change| change.subject).collect();
     ensure!(subjects.is_empty(), "{}, in {}; apply the file, or correct it", differ(), subjects.join(", "));
     Ok(())
 }
@@ -100,12 +110,13 @@ async fn check_status(name: &str, address: &str) -> anyhow::Result<()> {
     if !status.accounting_holds {
         bail!("the accounting of {name} does not hold; `featuregrid status --address {address}` shows it");
     }
-    if let Some(partition) = status.partitions.iter().find(|it| !it.halted.is_empty()) {
+    if let Some(partition) = status.partitions.iter().find(|partition| !partition.halted.is_empty()) {
         bail!("{name}: {} {} is halted: {}", partition.source, partition.partition, partition.halted);
     }
     Ok(())
 }
 
+/// Pushes a test record to the source `name`, and returns a read that must include the record.
 async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<ProbeRead> {
     let has_name = |source: &&SourcePlan| source.name == name;
     plan.sources.iter().filter(has_name).try_for_each(SourcePlan::require_own_events).map_err(anyhow::Error::msg)?;
@@ -116,6 +127,7 @@ async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<ProbeR
     let Some(source) = plan.event_sources().find(has_name) else {
         bail!("the cluster has no source `{name}`; available: {}", plan.source_names());
     };
+
     let request = record(source, clock::wall());
     let begin = Instant::now();
     let reply = client::connect(address, Duration::ZERO).await?.push(request).await;

@@ -16,6 +16,7 @@ pub(super) fn record(source: &SourcePlan, now: Timestamp) -> PushRequest {
     let mut payload = json!({});
     let mut key = Value::Null;
     let mut headers = json!({});
+
     let id = source.event_id.iter().map(|field| (field, json!(format!("{NAME}-{}", now.0))));
     let placeholder = |field| (field, value(field, now));
     for (field, value) in source.fields.iter().map(placeholder).chain(id).chain([placeholder(&source.event_timestamp)])
@@ -27,6 +28,7 @@ pub(super) fn record(source: &SourcePlan, now: Timestamp) -> PushRequest {
             RecordPart::Record | RecordPart::Schema | RecordPart::Lookups => {}
         }
     }
+
     let bytes = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned).into_bytes();
     let headers = headers.as_object().into_iter().flatten();
     PushRequest {
@@ -38,7 +40,7 @@ pub(super) fn record(source: &SourcePlan, now: Timestamp) -> PushRequest {
     }
 }
 
-/// The parts of the key that such a record has in a view.
+/// The key parts of the entity that the test record updates in `view`.
 pub(super) fn key_of(view: &ViewPlan, source: &SourcePlan) -> Vec<String> {
     let part = |(_, key): &(String, JoinKey)| match key {
         JoinKey::Field(slot) => match source.fields.get(*slot).map(|field| value(field, Timestamp(0))) {
@@ -51,6 +53,7 @@ pub(super) fn key_of(view: &ViewPlan, source: &SourcePlan) -> Vec<String> {
     view.keys.iter().map(part).collect()
 }
 
+/// A placeholder value of the field's type.
 fn value(field: &FieldPlan, now: Timestamp) -> Value {
     match field.kind {
         Some(FieldKind::Text) if field.rules.encoding == Some(FieldEncoding::Uuid) => json!(uuid_text([0; 16])),
@@ -82,6 +85,7 @@ fn put(record: &mut Value, path: &[PathStep], value: Value) {
                 let mut list = place.as_array().cloned().unwrap_or_default();
                 let distance = index.unsigned_abs() as usize;
                 list.resize(list.len().max(distance + 1), Value::Null);
+                // A negative index counts from the end.
                 let at = if *index < 0 { list.len() - distance } else { distance };
                 *place = Value::Array(list);
                 &mut place[at]

@@ -23,15 +23,15 @@ use crate::statistics::round;
 
 /// Number of W1 events in the topic.
 const EVENTS: u64 = 50_000;
-/// The minimum for connections between nodes.
+/// The smallest cluster that has connections between nodes.
 const NODES: usize = 2;
-/// A request without a response within this time, or a longer deadline, does not count as rejected.
+/// The minimum time to wait for a rejection. A request that times out does not count as rejected.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Duration of a rotation step; long enough for new connections to use the new files.
 const STEP: Duration = Duration::from_secs(3);
 /// Pause between reads during the rotation.
 const PACE: Duration = Duration::from_millis(20);
-/// Late, so that few reads are hedged on a busy machine.
+/// A long hedging delay, so that few reads are hedged on a busy machine.
 const HEDGE_AFTER: Duration = Duration::from_millis(250);
 /// Reads per client before a new client connects.
 const READS_PER_CLIENT: u64 = 25;
@@ -66,6 +66,7 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
         anyhow::ensure!(injector.fenced == 0, "a node has lost its lease; test on a machine that is less busy");
         Ok(injector.cluster)
     };
+
     let cluster = begin("plain", None).await?;
     let plain = cpu_per_read(&cluster, &Client::connect(&cluster.addresses(), timeouts)?, duration).await?;
     drop(cluster);
@@ -73,16 +74,18 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
     let ours = TestAuthority::new("ours")?;
     let others = TestAuthority::new("others")?;
     let certificates = folder.join("certificates");
-    let own = ours.issue_files(&certificates, &[&ours], NODE, false)?;
-    let cluster = begin("tls", Some(own.clone())).await?;
-    let connect = || Ok(NodeDialer::new(Some(TlsContext::load(own.clone())?)).client(&cluster.addresses(), timeouts)?);
+    let valid = ours.issue_files(&certificates, &[&ours], NODE, false)?;
+    let cluster = begin("tls", Some(valid.clone())).await?;
+    let connect =
+        || Ok(NodeDialer::new(Some(TlsContext::load(valid.clone())?)).client(&cluster.addresses(), timeouts)?);
     let tls = cpu_per_read(&cluster, &connect()?, duration).await?;
 
     let address = cluster.addresses().swap_remove(0);
     let invalid_clients = folder.join("strangers");
     let mut refused = 0;
+    // The number of refusals that did not state the expected reason.
     let mut unnamed = 0;
-    for (case, settings, part) in [
+    for (case, settings, expected_reason) in [
         (
             "trusts another authority",
             Some(ours.issue_files(&invalid_clients.join("a"), &[&others], NODE, false)?),
@@ -98,7 +101,11 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
             Some(ours.issue_files(&invalid_clients.join("c"), &[&ours], NODE, true)?),
             "our certificate has expired",
         ),
-        ("has no certificate", Some(TlsSettings { identity: None, ..own.clone() }), "it requires a client certificate"),
+        (
+            "has no certificate",
+            Some(TlsSettings { identity: None, ..valid.clone() }),
+            "it requires a client certificate",
+        ),
         ("does not use TLS", None, "it requires TLS"),
     ] {
         let dial = NodeDialer::new(settings.map(TlsContext::load).transpose()?);
@@ -106,13 +113,15 @@ async fn test(settings: TlsSelftestSettings, folder: &Path) -> anyhow::Result<Ch
             &Endpoint::from_shared(format!("http://{address}"))?.timeout(deadline.max(REJECTION_TIMEOUT)),
         );
         let reason = probe_tls_failure(&node).await.unwrap_or_else(|| "nothing".to_owned());
-        (refused, unnamed) = (refused + 1, unnamed + u32::from(!reason.contains(part)));
+        refused += 1;
+        unnamed += u32::from(!reason.contains(expected_reason));
         if prints_refusals {
             say!("a client that {case}: {reason}");
-        } else if !reason.contains(part) {
+        } else if !reason.contains(expected_reason) {
             tracing::warn!(case, reason, "a client got an unexpected reason");
         }
     }
+
     let (reads, failed) = rotate(&certificates, &ours, &others, connect).await?;
     let report = json!({
         "workload": format!("{NODES} nodes, reads of 1 x 30 features"), "refused": refused, "unnamed": unnamed, "reads": reads,
@@ -135,14 +144,16 @@ async fn rotate(
     let mut reads = 0;
     let mut failed = 0;
     let mut client = connect()?;
-    for (signed, trusted) in steps {
-        signed.issue_files(folder, trusted, NODE, false)?;
+
+    for (signer, trusted) in steps {
+        signer.issue_files(folder, trusted, NODE, false)?;
         let begin = Instant::now();
         while begin.elapsed() < STEP {
             if reads % READS_PER_CLIENT == 0 {
                 client = connect()?;
             }
-            failed += u64::from(client.get_features(read_request(reads)).await.is_err());
+            let reply = client.get_features(read_request(reads)).await;
+            failed += u64::from(reply.is_err());
             reads += 1;
             tokio::time::sleep(PACE).await;
         }

@@ -1,4 +1,5 @@
-//! One record on the topic of a sink, and its comparison with the reference implementation at its time and offsets.
+//! Parses one record of a sink's output topic, and compares it with the reference implementation at the evaluation time
+//! and offsets that its headers state.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,12 +19,13 @@ use featuregrid_protocol::value::Value;
 use super::source::{EventPlace, SourceEvents};
 
 pub(super) struct SentMessage {
-    /// Id and revision.
+    /// The record's id and revision, which a repeated delivery shares.
     pub(super) identity: String,
-    /// `None` for an interval.
+    /// The event that triggered the record, or `None` if an interval triggered it.
     pub(super) event: Option<EventPlace>,
     pub(super) logged_at: Timestamp,
     key: String,
+    /// The evaluation time of the features.
     at: Timestamp,
     index: ControlIndex,
     offsets: OffsetVector,
@@ -31,20 +33,23 @@ pub(super) struct SentMessage {
 }
 
 impl SentMessage {
-    /// `None` for a record of another sink or producer.
+    /// Reads the `featuregrid-*` headers. Returns `None` for a record of another sink or producer.
     pub(super) fn parse(sink: &SinkPlan, record: &RawRecord<'_>) -> Option<Self> {
         let header = |name: &str| std::str::from_utf8(record.headers.last(&format!("featuregrid-{name}"))?).ok();
         let id = header("id")?;
+        // The id of an event's record ends with its partition, its offset and optionally its row number.
         let numbers = id.strip_prefix(&sink.name)?.strip_prefix('/')?.split('/').skip(1).map(str::parse::<u64>);
         let event = match numbers.collect::<Result<Vec<_>, _>>().as_deref() {
             Ok([partition, offset, row @ ..]) => Some((*partition as u32, *offset, row.first().copied().unwrap_or(0))),
             _ => None,
         };
+
         let offsets: BTreeMap<&str, BTreeMap<u32, u64>> = serde_json::from_str(header("offsets")?).ok()?;
         let offsets = offsets
             .into_values()
             .flatten()
             .filter_map(|(number, next)| Some((PartitionId::of(sink.source, number)?, next)));
+
         Some(Self {
             identity: header("revision").map_or_else(|| id.to_owned(), |revision| format!("{id} revision {revision}")),
             event,
@@ -57,6 +62,7 @@ impl SentMessage {
         })
     }
 
+    /// Recomputes the record with the reference implementation, and fails if the payload differs.
     pub(super) fn check(&self, source: &mut SourceEvents) -> anyhow::Result<()> {
         let evaluator = source.versions.get(&self.index).context("its definitions are unknown")?;
         let sink = &evaluator.sink;
@@ -66,7 +72,7 @@ impl SentMessage {
             let exact = record.at + Span::TICK;
             ensure!([exact, including_time(exact)].contains(&self.at), "it was not evaluated at the time of its event");
             ensure!(
-                PartitionId::of(sink.source, number).is_some_and(|it| self.offsets.get(it) > offset),
+                PartitionId::of(sink.source, number).is_some_and(|partition| self.offsets.get(partition) > offset),
                 "it lacks its event"
             );
             record
@@ -76,6 +82,7 @@ impl SentMessage {
             key::encode(parts.iter().map(String::as_str), &mut key);
             evaluator.new_record(String::new(), key, self.at)
         };
+
         let state = source.reference.state_at(self.index, &self.offsets)?;
         for view in sink.own_views() {
             let sent = evaluator.request_values(view, &[&expected]);
@@ -85,6 +92,7 @@ impl SentMessage {
                 expected.values[*slot].clone_from(&answer.readings[*result].value);
             }
         }
+
         ensure!(
             self.has_columns(sink, &expected.values)?,
             "expected {}",
@@ -93,14 +101,17 @@ impl SentMessage {
         Ok(())
     }
 
-    /// Looks for the bytes of each run of columns between those that cannot be computed: joined views and prediction.
+    /// Whether the payload contains the expected `values`. Columns of joined views and predictions cannot be
+    /// recomputed, so each run of adjacent other columns is encoded and searched for, in order.
     fn has_columns(&self, sink: &SinkPlan, values: &[Value]) -> anyhow::Result<bool> {
         let is_known = |slot: &usize| {
             !sink.views.iter().any(|view| view.is_joined && view.current.slots.contains(slot))
                 && sink.model.as_ref().is_none_or(|model| model.prediction != *slot)
         };
+
         let mut rest = &self.payload[..];
-        for run in (0..sink.columns).filter(is_known).collect::<Vec<_>>().chunk_by(|one, next| one + 1 == *next) {
+        let known_slots: Vec<usize> = (0..sink.columns).filter(is_known).collect();
+        for run in known_slots.chunk_by(|one, next| one + 1 == *next) {
             let bytes = encode(sink, values, run[0]..run[0] + run.len())?;
             let Some(at) = (0..=rest.len()).find(|at| rest[*at..].starts_with(&bytes)) else { return Ok(false) };
             rest = &rest[at + bytes.len()..];
@@ -109,22 +120,24 @@ impl SentMessage {
     }
 }
 
+/// Encodes the columns `run` as they appear inside a payload of the sink's format.
 fn encode(sink: &SinkPlan, values: &[Value], run: Range<usize>) -> anyhow::Result<Vec<u8>> {
     let columns = &sink.slots[run.clone()];
     let values = &values[run.clone()];
+    let format = if let SinkDestination::Kafka(kafka) = &sink.destination { kafka.format } else { SinkFormat::Json };
+
     let mut bytes = Vec::new();
-    let written =
-        match if let SinkDestination::Kafka(kafka) = &sink.destination { kafka.format } else { SinkFormat::Json } {
-            SinkFormat::Avro => avro::write_record(columns, values, &mut bytes),
-            SinkFormat::Protobuf => {
-                protobuf::write_record(columns, &protobuf::field_numbers(sink.columns())[run], values, &mut bytes)
-            }
-            SinkFormat::Json => {
-                let object = json::to_string(columns, values);
-                return Ok([&object[1..object.len() - 1], if run.end == sink.columns { "}" } else { "," }]
-                    .concat()
-                    .into());
-            }
-        };
+    let written = match format {
+        SinkFormat::Avro => avro::write_record(columns, values, &mut bytes),
+        SinkFormat::Protobuf => {
+            protobuf::write_record(columns, &protobuf::field_numbers(sink.columns())[run], values, &mut bytes)
+        }
+        SinkFormat::Json => {
+            let object = json::to_string(columns, values);
+            let members = &object[1..object.len() - 1];
+            let terminator = if run.end == sink.columns { "}" } else { "," };
+            return Ok([members, terminator].concat().into());
+        }
+    };
     written.map(|()| bytes).map_err(|error| anyhow!("{error:?}"))
 }

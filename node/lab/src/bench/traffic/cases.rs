@@ -65,7 +65,7 @@ impl fmt::Display for ReadCase {
 const REQUESTS: usize = 256;
 
 impl ReadCase {
-    /// The users of each request, each equally likely.
+    /// Returns the user keys of each request, drawn uniformly from all users.
     pub(crate) fn users(&self) -> Vec<Vec<String>> {
         let mut random = RandomStream::new(11);
         let mut user = || format!("u{}", random.below(USERS.into()) + 1);

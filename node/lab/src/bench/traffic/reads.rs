@@ -1,4 +1,4 @@
-//! The reads of benchmarks.
+//! Measures read latency for benchmarks: over gRPC at a fixed rate, or by calling the node's read router directly.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,6 +30,7 @@ pub(crate) struct BenchClients {
     clients: Vec<FeatureGridClient<Channel>>,
 }
 
+/// The results of sending one case for a fixed duration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadRound {
     pub(crate) percentiles: LatencyPercentiles,
@@ -44,6 +45,7 @@ impl BenchClients {
         let server = GrpcServer::start(Arc::clone(node), "127.0.0.1:0").await?;
         server.set_serving().await;
         let address = server.address();
+
         let mut clients = Vec::new();
         for _ in 0..CONNECTIONS {
             let channel = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true).connect().await?;
@@ -56,8 +58,11 @@ impl BenchClients {
     pub(crate) async fn round(&self, case: ReadCase, duration: Duration) -> anyhow::Result<ReadRound> {
         let requests: Vec<GetFeaturesRequest> = case.users().into_iter().map(|users| request(users, case)).collect();
         let clients = self.clients.clone();
+
+        // Fetch the layout of the packed replies first, so that the measured replies can omit it.
         let first = clients[0].clone().get_features(requests[0].clone()).await?.into_inner();
         let layout = FeatureMatrix::new(first, KnownLayout::default()).context(UNREADABLE)?.layout().clone();
+
         let read = move |ScheduledRead { number, due, in_flight }| {
             let mut client = clients[number % CONNECTIONS].clone();
             let request = GetFeaturesRequest { known_layout: layout.id, ..requests[number % requests.len()].clone() };
@@ -73,6 +78,7 @@ impl BenchClients {
                 Ok((due.elapsed(), present(&reply, case)?))
             }
         };
+
         let (latencies, present): (Vec<Duration>, Vec<usize>) =
             send_reads(case.rate, duration, std::future::pending(), read).await?.into_iter().unzip();
         Ok(ReadRound {
@@ -106,7 +112,7 @@ fn request(users: Vec<String>, case: ReadCase) -> GetFeaturesRequest {
     }
 }
 
-/// The latency of reads in the process, one after the other, each of one user.
+/// Measures the latency of sequential in-process reads, one for each user.
 pub(crate) async fn probe(node: &Node, users: impl Iterator<Item = u64>) -> anyhow::Result<LatencyPercentiles> {
     let mut latencies = Vec::new();
     for user in users {
@@ -118,16 +124,18 @@ pub(crate) async fn probe(node: &Node, users: impl Iterator<Item = u64>) -> anyh
     Ok(LatencyPercentiles::of(latencies))
 }
 
-/// It waits for a node that is still reading its log.
+/// Builds a read of one user, with a timeout long enough for a node that is still catching up with its log.
 pub(crate) fn user_read(node: &Node, user: u64) -> RoutedRead {
     view_read(&node.router.plan(), 0, [entity_now(&format!("u{user}"))], CATCH_UP_TIMEOUT)
 }
 
+/// Checks the shape of the reply, and counts its values with the status `Present`.
 fn present(reply: &FeatureMatrix, case: ReadCase) -> anyhow::Result<usize> {
     let entities = reply.reply().views.first().map_or(0, |view| view.effective_instants_micros.len());
     if reply.names().len() != case.features || entities != case.entities {
         bail!("{case}: the reply has an unexpected number of values");
     }
+
     let present = |feature| (0..entities).filter(|entity| reply.status(feature, *entity) == Status::Present).count();
     Ok((0..case.features).map(present).sum())
 }

@@ -29,6 +29,7 @@ const ROUNDS: u64 = 5_000;
 /// The row type of the hand-written baseline.
 #[derive(Clone, Copy)]
 struct Payment {
+    /// In cents, so the baselines use constants 100 times those of the expressions.
     amount: Option<i128>,
     quantity: Option<i128>,
     kind: Option<&'static str>,
@@ -62,6 +63,7 @@ pub(super) fn cases(scale: u64) -> Vec<WindowBenchCase> {
     let mut random = RandomStream::new(1);
     let rows: Vec<Payment> = (0..ROWS).map(|_| Payment::draw(&mut random)).collect();
     let rounds = scaled(ROUNDS, scale);
+
     let mut cases = Vec::new();
     if let Ok(filter) = read(FILTER, &FIELDS, false) {
         let mut inputs = ExpressionInputs::default();
@@ -74,14 +76,15 @@ pub(super) fn cases(scale: u64) -> Vec<WindowBenchCase> {
             rounds,
             |row| compiled.holds(row).into(),
             |payment| {
-                let is_taken = payment.kind.is_some_and(|kind| kind == "purchase")
+                let is_match = payment.kind.is_some_and(|kind| kind == "purchase")
                     && payment.amount.is_some_and(|amount| amount >= 1_000)
                     && payment.country.is_some_and(|country| country != "DE");
-                is_taken.into()
+                is_match.into()
             },
         ));
     }
-    let mut number = |name, text, by_hand: fn(&Payment) -> i128| {
+
+    let mut add_numeric_case = |name, text, by_hand: fn(&Payment) -> i128| {
         let Ok(expression) = read(text, &FIELDS, false) else { return };
         let (compiled, inputs) = program(&expression);
         let run = |row: &ExpressionRow<'_>| {
@@ -89,11 +92,12 @@ pub(super) fn cases(scale: u64) -> Vec<WindowBenchCase> {
         };
         cases.push(case(name, text, &rows, &inputs, rounds, run, by_hand));
     };
-    number("arithmetic", ARITHMETIC, |payment| {
+
+    add_numeric_case("arithmetic", ARITHMETIC, |payment| {
         let product = payment.amount.zip(payment.quantity).and_then(|(amount, quantity)| amount.checked_mul(quantity));
         product.and_then(|product| product.checked_sub(150)).unwrap_or(0)
     });
-    number("buckets", BUCKETS, |payment| {
+    add_numeric_case("buckets", BUCKETS, |payment| {
         let below = |amount: i128| [100, 1_000, 10_000, 100_000].iter().filter(|bound| **bound <= amount).count();
         payment.amount.map_or(0, |amount| below(amount) as i128)
     });
@@ -105,6 +109,7 @@ fn program(expression: &Expression) -> (CompiledExpression, ExpressionInputs) {
     (CompiledExpression::new(expression, &mut inputs), inputs)
 }
 
+/// Times the `compiled` expression and its hand-written equivalent over the same payments.
 fn case(
     case: &'static str,
     text: &str,
@@ -117,8 +122,10 @@ fn case(
     let cells = |payment: &Payment| inputs.cells().iter().map(|(field, _)| payment.cell(*field)).collect();
     let rows: Vec<Vec<ExpressionCell<'_>>> = payments.iter().map(cells).collect();
     let count = rounds * payments.len() as u64;
-    let both = rows.iter().zip(payments).all(|(cells, payment)| compiled(&row(cells)) == by_hand(payment));
-    debug_assert!(both, "compiled and hand-written results differ: {text}");
+
+    let results_agree = rows.iter().zip(payments).all(|(cells, payment)| compiled(&row(cells)) == by_hand(payment));
+    debug_assert!(results_agree, "compiled and hand-written results differ: {text}");
+
     let value = median(count, || (), |()| add_up(rounds, &rows, |cells| compiled(&row(cells))));
     let limit = median(count, || (), |()| add_up(rounds, payments, &by_hand));
     WindowBenchCase {

@@ -1,4 +1,5 @@
-//! Benchmark of reading a full ladder, compared with merging the same number of words.
+//! Benchmark of reading a full ladder, compared with merging the same number of words. A ladder holds the tiles of an
+//! entity (the aggregates of time slices), from fine and recent to coarse and old.
 //!
 //! The baseline loops over plain tiles. It merges counts, sum, sum of squares with carry, minimum and maximum, and
 //! copies the running aggregate at the end of each window. It does no division or lookup and builds no reply.
@@ -15,7 +16,7 @@ use super::{WindowBenchCase, median, scaled};
 use crate::bench::rows::{FrameGenerator, GeneratedRow, START, encode, pages, shard};
 use crate::bench::six_windows;
 
-/// Few enough that their pages stay in the cache beside the code.
+/// Few enough entities that their state stays in the CPU cache together with the code.
 const ENTITIES: u64 = 8;
 const READS: u64 = 200_000;
 const WINDOWS: usize = 6;
@@ -32,11 +33,15 @@ pub(super) fn case(scale: u64) -> Result<WindowBenchCase, DefinitionErrors> {
     for frame in FrameGenerator::new(&plan).frames(times.len() as u64 * ENTITIES, row_of) {
         shard.apply(&frame, &ranges);
     }
+
     let mut keys = vec![Vec::new(); ENTITIES as usize];
-    (0..).zip(&mut keys).for_each(|(user, key)| encode(user, key));
+    for (user, key) in (0..).zip(&mut keys) {
+        encode(user, key);
+    }
     let (tiles, raw_rows) = pages(&mut shard, 0).fold((0, 0), |(tiles, rows), page| {
         (tiles + page.levels.iter().map(|level| level.tiles).sum::<usize>(), rows + page.raw_rows)
     });
+
     let reads = scaled(READS, scale);
     let as_of = AsOf::At(newest + Span::TICK);
     let read = |()| {
@@ -45,6 +50,7 @@ pub(super) fn case(scale: u64) -> Result<WindowBenchCase, DefinitionErrors> {
         }
     };
     let value = median(reads, || (), read);
+
     let words = (tiles + raw_rows) * WORDS;
     let pages: Vec<Vec<u64>> = (0..ENTITIES).map(|_| (0..words).map(|_| random.below(1 << 40)).collect()).collect();
     let merge = |()| {
@@ -53,6 +59,7 @@ pub(super) fn case(scale: u64) -> Result<WindowBenchCase, DefinitionErrors> {
         }
     };
     let limit = median(reads, || (), merge);
+
     let workload = format!(
         "one read of {} features over {WINDOWS} windows, {tiles} tiles and {raw_rows} rows; limit: merging {} bytes",
         plan.views[0].features.len(),
@@ -72,14 +79,16 @@ fn event_times(end: Timestamp) -> Vec<Timestamp> {
     times
 }
 
-/// The baseline loop.
+/// The baseline loop: merges the tiles from newest to oldest, and returns the aggregate of each window. `WORDS` lists
+/// the meaning of the indexes.
 fn merged(page: &[u64]) -> [[u64; WORDS]; WINDOWS] {
     let mut answers = [[0; WORDS]; WINDOWS];
     let mut running = [0u64; WORDS];
     (running[6], running[7]) = (u64::MAX, 0);
+
     let tiles = page.as_chunks::<WORDS>().0;
-    let each = tiles.len().div_ceil(WINDOWS).max(1);
-    for (answer, tiles) in answers.iter_mut().zip(tiles.rchunks(each)) {
+    let tiles_per_window = tiles.len().div_ceil(WINDOWS).max(1);
+    for (answer, tiles) in answers.iter_mut().zip(tiles.rchunks(tiles_per_window)) {
         for tile in tiles.iter().rev() {
             running[0] = tile[0];
             for word in 1..4 {

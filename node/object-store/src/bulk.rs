@@ -14,7 +14,7 @@ pub const DELETE_BATCH_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
 pub struct ListedPage {
-    /// S3 sorts them by path, but not every compatible server does.
+    /// S3 sorts the objects by path, but not every compatible server does.
     pub objects: Vec<ListedObject>,
     /// The continuation token; `None` on the last page.
     pub next: Option<String>,
@@ -54,6 +54,7 @@ pub async fn children(store: &dyn ObjectStore, folder: &ObjectPrefix) -> Result<
     if *folder != ObjectPrefix::All && !folder.path().ends_with('/') {
         return Ok(vec![folder.clone()]);
     }
+
     let attempt = || async {
         match store.bulk() {
             Some(bulk) => bulk.list_children(folder).await,
@@ -65,12 +66,15 @@ pub async fn children(store: &dyn ObjectStore, folder: &ObjectPrefix) -> Result<
     let mut children: Vec<ObjectPrefix> = paths.iter().filter_map(|path| folder.child_containing(path)).collect();
     children.sort();
     children.dedup();
+
     // Some tools mark a folder with a file of the same name. As a prefix, such a file would include the folder.
     let folders: Vec<String> = children.iter().map(ObjectPrefix::path).filter(|path| path.ends_with('/')).collect();
     children.retain(|child| {
         let path = child.path();
         path.ends_with('/') || !folders.iter().any(|folder| folder.starts_with(&path))
     });
+
+    // Drop a child that the preceding prefix already covers, such as the file `ab` after the file `a`.
     children.dedup_by(|later, earlier| later.path().starts_with(&earlier.path()));
     Ok(children)
 }
@@ -94,7 +98,8 @@ pub async fn delete_all(store: &dyn ObjectStore, keys: &[ObjectKey]) -> Result<(
 /// The substitute for a batch delete, with one request for each object.
 pub(super) async fn delete_singly(store: &dyn ObjectStore, keys: &[ObjectKey]) -> bool {
     for concurrent in keys.chunks(STORE_READS_MAX) {
-        if join_all(concurrent.iter().map(|key| try_delete(store, key))).await.contains(&false) {
+        let deleted = join_all(concurrent.iter().map(|key| try_delete(store, key))).await;
+        if deleted.contains(&false) {
             return false;
         }
     }

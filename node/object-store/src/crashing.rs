@@ -1,5 +1,6 @@
-//! A store wrapper with [`crash`] points: during a part upload, before and after the manifest write, before a range
-//! is released, and after the entry of an erasure. Only builds with mutations use it.
+//! A store wrapper with [`crash`] points for recovery tests: during the upload of a snapshot part, before and after the
+//! manifest write that commits it, before a range is released, and after the control entry of an erasure. Only builds
+//! with mutations (deliberate bugs for testing) use the wrapper.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +45,12 @@ impl CrashingStore {
                 crash::at(CrashPoint::UploadToCas);
                 uploaded.insert(*range);
             }
-            ObjectKey::Manifest(range) if uploaded.remove(range) => crash::at(CrashPoint::CasToCommit),
+            ObjectKey::Manifest(range) => {
+                let is_commit = uploaded.remove(range);
+                if is_commit {
+                    crash::at(CrashPoint::CasToCommit);
+                }
+            }
             _ => {}
         }
     }
@@ -61,18 +67,20 @@ impl ObjectStore for CrashingStore {
             }
             _ => None,
         };
-        // Checked at send time: an earlier request may have completed before the freeze, even if its reply is read
-        // after it.
-        let is_late = crash::has_frozen() && !is_question(&request);
+
+        // Tests look for writes that were sent after a simulated freeze of the process. This is checked at send time:
+        // an earlier request may have completed before the freeze, even if its reply is read after it.
+        let is_after_freeze = crash::has_frozen() && !is_question(&request);
         let is_erasure = is_erasure(&request);
         let answer = self.inner.perform_within(request, timeout);
+
         Box::pin(async move {
             let reply = match key {
                 Some(ObjectKey::Part(..)) if crash::is_due(CrashPoint::InUpload) => crash_in_flight(answer).await,
                 _ => answer.await,
             };
             if let (Some(key), StoreReply::Put { outcome, .. }) = (&key, &reply) {
-                if is_late && !matches!(key, ObjectKey::Part(..)) {
+                if is_after_freeze && !matches!(key, ObjectKey::Part(..)) {
                     eprintln!("wrote {key} after it stood still: {outcome:?}");
                 }
                 if matches!(outcome, PutOutcome::Done(_)) {
@@ -107,6 +115,7 @@ impl ObjectStore for CrashingStore {
     }
 }
 
+/// The crash point before a node checks its right to send a manifest that releases a range.
 pub fn before_rights_check(request: &StoreRequest) {
     if mutations::AVAILABLE
         && matches!(request, StoreRequest::Put { key: ObjectKey::Manifest(_), body, .. } if is_release(body))

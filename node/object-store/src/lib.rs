@@ -1,9 +1,9 @@
 //! The object store, which holds the control log, leases, manifests and snapshots.
 //!
 //! [`object`] defines the interface; [`s3`], [`local`] and [`memory`] implement it, and [`open`] selects one. [`read`],
-//! [`write`](mod@write) and [`record`] make the requests of code that is no state machine. [`meter`] counts requests,
-//! [`snapshot_cache`] caches snapshots on disk, and [`selftest`] checks conditional writes. [`bulk`] lists and deletes
-//! large numbers of objects.
+//! [`write`](mod@write) and [`record`] are async helpers for code outside the state machines of `actors`. [`meter`]
+//! counts requests, [`snapshot_cache`] caches snapshots on disk, and [`selftest`] checks conditional writes. [`bulk`]
+//! lists and deletes large numbers of objects.
 
 pub mod snapshot_cache;
 pub mod bulk;

@@ -35,8 +35,8 @@ use super::object::{BoxFuture, ObjectStore, request_timeout};
 const LOCK: &str = "LOCK";
 /// The extension of a temporary file.
 const TEMPORARY: &str = "writing";
-/// The threads that read manifests, and those that wait to write. A node claims all ranges at once, and the allocator
-/// keeps megabytes for each thread.
+/// The maximum number of threads for manifest reads, and separately for writes. A node claims all ranges at once, and
+/// the allocator retains megabytes for each thread.
 const THREADS_MAX: usize = 4;
 
 /// A folder of objects. Clones are the same store.
@@ -46,11 +46,12 @@ pub struct LocalStore(Arc<StoreFolder>);
 #[derive(Debug)]
 struct StoreFolder {
     root: PathBuf,
-    /// Held from the check of a condition to the end of its write: by the mutex within this process, by the file's lock
-    /// among all.
+    /// The lock file, held from the check of a condition to the end of its write. The mutex excludes other threads, and
+    /// the file lock excludes other processes.
     writing: Mutex<File>,
     manifest_reads: Semaphore,
     writes: Semaphore,
+    /// Reports failing writes in the node's status.
     obstacle: ObstacleReporter,
 }
 
@@ -85,8 +86,9 @@ impl ObjectStore for LocalStore {
                 StoreReply::List { id, outcome: listing.await.map_or(ListOutcome::Unavailable, ListOutcome::Objects) }
             });
         }
+
         let folder = Arc::clone(&self.0);
-        let late = request.unanswered();
+        let unanswered = request.unanswered();
         Box::pin(async move {
             let done = async {
                 let _permit = match request {
@@ -101,7 +103,7 @@ impl ObjectStore for LocalStore {
             match tokio::time::timeout(timeout, done).await {
                 Ok(Ok(reply)) => reply,
                 // The thread ended by a panic, or the disk hangs: the write may still land.
-                Ok(Err(_)) | Err(_) => late,
+                Ok(Err(_)) | Err(_) => unanswered,
             }
         })
     }
@@ -149,6 +151,7 @@ impl StoreFolder {
             if !holds {
                 return Ok(PutOutcome::Lost);
             }
+
             match replace(&path, body).and_then(|()| version(&path, key)) {
                 Ok(Some(etag)) => {
                     self.obstacle.clear();
@@ -162,6 +165,7 @@ impl StoreFolder {
                 }
             }
         });
+
         // A failure before the write has changed nothing.
         written.unwrap_or_else(|error| {
             tracing::error!(%key, %error, "cannot read from the object store");
@@ -182,6 +186,7 @@ impl StoreFolder {
             }
             Ok(())
         };
+
         match self.locked(remove) {
             Ok(()) => DeleteOutcome::Done,
             Err(error) if error.kind() == io::ErrorKind::NotFound => DeleteOutcome::Done,
@@ -206,7 +211,7 @@ fn hash(body: &[u8]) -> ObjectEtag {
     ObjectEtag(hex(&Sha256::digest(body)[..16]))
 }
 
-/// The version of a data object: each write makes a new file.
+/// The etag of a data object, from its inode, modification time and size. Each write creates a new file.
 fn stamp(metadata: &Metadata) -> ObjectEtag {
     let seconds = metadata.mtime();
     let nanos = metadata.mtime_nsec();
@@ -226,7 +231,7 @@ fn version(path: &Path, key: &ObjectKey) -> io::Result<Option<ObjectEtag>> {
     if key.is_data() {
         return Ok(Some(stamp(&metadata)));
     }
-    Ok(Some(hash(&all(&mut file, &metadata, OBJECT_BYTES_MAX)?)))
+    Ok(Some(hash(&read_whole(&mut file, &metadata, OBJECT_BYTES_MAX)?)))
 }
 
 /// Reads an object or a byte range of it. The etag is always that of the whole object.
@@ -234,16 +239,18 @@ fn read(root: &Path, key: &ObjectKey, range: Option<Range<u64>>) -> io::Result<O
     let Some(mut file) = existing(&root.join(key.path()))? else { return Ok(None) };
     let metadata = file.metadata()?;
     if !key.is_data() {
-        let bytes = all(&mut file, &metadata, OBJECT_BYTES_MAX)?;
+        let bytes = read_whole(&mut file, &metadata, OBJECT_BYTES_MAX)?;
         let etag = hash(&bytes);
         let within = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len());
         let range = range.map_or(0..bytes.len(), |range| within(range.start)..within(range.end));
         return Ok(Some(StoredObject { bytes: bytes.get(range).unwrap_or_default().into(), etag }));
     }
+
     let etag = stamp(&metadata);
     let Some(range) = range else {
-        return Ok(Some(StoredObject { bytes: all(&mut file, &metadata, PART_BYTES_MAX)?.into(), etag }));
+        return Ok(Some(StoredObject { bytes: read_whole(&mut file, &metadata, PART_BYTES_MAX)?.into(), etag }));
     };
+
     let from = range.start.min(metadata.len());
     let to = range.end.min(metadata.len());
     let mut bytes = vec![0; usize::try_from(to.saturating_sub(from)).unwrap_or(usize::MAX).min(PART_BYTES_MAX)];
@@ -260,12 +267,12 @@ fn existing(path: &Path) -> io::Result<Option<File>> {
     }
 }
 
-fn all(file: &mut File, metadata: &Metadata, most: usize) -> io::Result<Vec<u8>> {
-    if metadata.len() > most as u64 {
+fn read_whole(file: &mut File, metadata: &Metadata, bytes_max: usize) -> io::Result<Vec<u8>> {
+    if metadata.len() > bytes_max as u64 {
         return Err(io::Error::other("the object is too large"));
     }
     let mut bytes = Vec::with_capacity(metadata.len() as usize);
-    file.take(most as u64).read_to_end(&mut bytes)?;
+    file.take(bytes_max as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
@@ -273,13 +280,14 @@ fn all(file: &mut File, metadata: &Metadata, most: usize) -> io::Result<Vec<u8>>
 pub(super) fn replace(path: &Path, body: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;
+
     // Under the lock one temporary name is enough. No key has this extension, so listings skip leftovers of a crash.
-    let part = path.with_extension(TEMPORARY);
-    let mut file = File::create(&part)?;
+    let temporary = path.with_extension(TEMPORARY);
+    let mut file = File::create(&temporary)?;
     let written = file.write_all(body).and_then(|()| file.sync_all());
-    if let Err(error) = written.and_then(|()| fs::rename(&part, path)) {
+    if let Err(error) = written.and_then(|()| fs::rename(&temporary, path)) {
         // On a full disk, the partial file would take the space that a retry needs. Removal is best effort.
-        drop(fs::remove_file(&part));
+        drop(fs::remove_file(&temporary));
         return Err(error);
     }
     File::open(folder)?.sync_all()

@@ -31,7 +31,8 @@ pub const ANSWERS: [(&str, &str); 11] = [
     ("delete", "unknown"),
 ];
 
-/// Minimum interval between marks. Recent usage is measured since the second-to-last mark.
+/// The minimum interval between marks, which are saved copies of the totals. Recent usage is measured since the
+/// second-to-last mark.
 pub const MARK_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,12 +147,14 @@ impl StoreMeter {
         }
     }
 
-    /// Records the time of a response, which the server has truncated to seconds at some moment of the request. The
-    /// estimate moves only as far as that requires, so a slow request changes nothing.
+    /// Updates the estimated clock offset from the time in a response. The server took that time at some moment during
+    /// `request` and truncated it to seconds, which bounds the offset. The estimate moves only as far as these bounds
+    /// require, so a slow request changes nothing.
     pub fn record_server_time(&self, server: Timestamp, request: Range<Timestamp>) {
         let mut ahead = self.clock_ahead.lock();
-        *ahead =
-            Some(ahead.unwrap_or_default().max(server - request.end).min(server + Span::seconds(1) - request.start));
+        let lower_bound = server - request.end;
+        let upper_bound = server + Span::seconds(1) - request.start;
+        *ahead = Some(ahead.unwrap_or_default().max(lower_bound).min(upper_bound));
     }
 
     /// Counts a billable request on the wire.
@@ -164,6 +167,7 @@ impl StoreMeter {
     }
 
     fn record_reply(&self, reply: &StoreReply) {
+        // The first number is an index into `ANSWERS`.
         let (answer, bytes) = match reply {
             StoreReply::Get { outcome: GetOutcome::Found(object), .. } => (0, object.bytes.len()),
             StoreReply::Get { outcome: GetOutcome::Absent, .. } => (1, 0),
@@ -177,19 +181,20 @@ impl StoreMeter {
             StoreReply::Delete { outcome: DeleteOutcome::Done, .. } => (9, 0),
             StoreReply::Delete { outcome: DeleteOutcome::Unknown, .. } => (10, 0),
         };
+
         self.outcomes[answer].fetch_add(1, Ordering::Relaxed);
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
         self.marked(self.total());
     }
 
     fn total(&self) -> UsageCounts {
-        let now = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         UsageCounts {
             time: self.begin.elapsed(),
-            requests: self.outcomes.iter().map(now).sum(),
-            bytes: now(&self.bytes_read) + now(&self.bytes_written),
-            billed_writes: now(&self.billed_writes),
-            billed_reads: now(&self.billed_reads),
+            requests: self.outcomes.iter().map(load).sum(),
+            bytes: load(&self.bytes_read) + load(&self.bytes_written),
+            billed_writes: load(&self.billed_writes),
+            billed_reads: load(&self.billed_reads),
         }
     }
 
@@ -205,15 +210,15 @@ impl StoreMeter {
 
     #[must_use]
     pub fn usage(&self) -> StoreUsage {
-        let now = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let total = self.total();
         StoreUsage {
             total,
             recent: total.since(self.marked(total)),
             prices: self.prices,
-            outcomes: self.outcomes.each_ref().map(now),
-            bytes_read: now(&self.bytes_read),
-            bytes_written: now(&self.bytes_written),
+            outcomes: self.outcomes.each_ref().map(load),
+            bytes_read: load(&self.bytes_read),
+            bytes_written: load(&self.bytes_written),
             clock_ahead: *self.clock_ahead.lock(),
         }
     }

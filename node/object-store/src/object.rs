@@ -22,10 +22,11 @@ pub trait ObjectStore: Send + Sync + Debug {
         self.perform_within(request, Duration::ZERO)
     }
 
-    /// Like [`Self::perform`], for a caller that no lease depends on. A store with timeouts waits at least this long.
+    /// Like [`Self::perform`], but extends the request's deadline to at least `timeout`. Only for requests that no
+    /// lease depends on.
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply>;
 
-    /// `None` if the store has nothing faster than [`Self::perform`] for large numbers of objects.
+    /// The store's bulk operations, or `None` if it has nothing faster than [`Self::perform`] for many objects.
     fn bulk(&self) -> Option<&dyn BulkRequests> {
         None
     }
@@ -59,7 +60,7 @@ pub fn request_timeout(request: &StoreRequest, at_least: Duration) -> Duration {
     at_least.max(Duration::from_micros(request.deadline().0.unsigned_abs()))
 }
 
-/// Ids for a caller that awaits each reply, and so needs no number for its state machine.
+/// A request id allocator for a caller that awaits each reply, so that no reply has to be routed to a state machine.
 #[must_use]
 pub fn request_ids() -> RequestIdAllocator {
     RequestIdAllocator::new(entropy::number(), 0)

@@ -1,4 +1,5 @@
-//! Reports an object store whose requests keep failing as an obstacle.
+//! Detects an object store whose requests keep failing, and reports it as an obstacle: a condition that the node waits
+//! for and shows in its status.
 
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,7 @@ pub(super) struct OutageDetector {
 
 #[derive(Debug, Default)]
 struct FailureStreak {
+    /// The time of the first failure since the last success.
     since: Option<Instant>,
     obstacle: Option<ObstacleReporter>,
 }
@@ -34,8 +36,10 @@ impl OutageDetector {
             }
             StoreReply::Delete { .. } => return,
         };
+
         let mut streak = streak.lock();
         streak.since = has_failed.then(|| streak.since.unwrap_or_else(Instant::now));
+
         if streak.since.is_some_and(|since| since.elapsed() >= OUTAGE_AFTER) {
             let why = store.last_failure().unwrap_or_else(|| "see the log".to_owned());
             streak.obstacle.get_or_insert_with(|| ObstacleReporter::new(ObstacleCause::Store)).report(

@@ -23,7 +23,7 @@ impl PriceList {
         }
     }
 
-    /// Dollars for a thousand requests: PUT, POST and LIST; GET and HEAD.
+    /// The dollars per thousand writes (PUT, POST and LIST) and per thousand reads (GET and HEAD).
     fn per_thousand(self) -> (f64, f64) {
         match self {
             Self::UsEast1 => (0.005, 0.0004),

@@ -14,10 +14,10 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
 use super::object::{ObjectStore, request_ids};
 
-/// Long enough for the store to restart.
+/// How long a call is retried, which is long enough for the store to restart.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The least time for one attempt of a call with retries. Many concurrent requests on a slow link or a busy machine
-/// would all miss the deadline that leases need, again and again.
+/// The minimum timeout of one attempt in a call with retries. With the short default deadline that leases need, many
+/// concurrent requests on a slow link or a busy machine would all time out repeatedly.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 
 pub(super) fn timed_out(store: &dyn ObjectStore, what: impl ToString, timeout: Duration) -> StoreTimeoutError {
@@ -80,10 +80,15 @@ pub async fn get_all(
         while reads.len() < STORE_READS_MAX
             && let Some(key) = waiting.next()
         {
-            reads.push(async move { get(store, &key, None).await.map(|object| object.map(|it| (key, it.bytes))) });
+            reads.push(
+                async move { get(store, &key, None).await.map(|object| object.map(|stored| (key, stored.bytes))) },
+            );
         }
+
         let Some(read) = reads.next().await else { return Ok(found) };
-        found.extend(read?);
+        if let Some((key, bytes)) = read? {
+            found.insert(key, bytes);
+        }
     }
 }
 
@@ -93,6 +98,7 @@ pub async fn list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Result<Vec<L
         .await
 }
 
+/// Repeats `attempt` until it returns `Some`, for up to `RETRY_TIMEOUT`. `what` names the request in the error.
 pub(super) async fn answer<T, A: Future<Output = Option<T>>>(
     store: &dyn ObjectStore,
     what: impl ToString,

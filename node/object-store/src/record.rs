@@ -1,4 +1,5 @@
-//! Objects that hold one [`StoredRecord`]: those whose first writer wins, and those that several nodes change.
+//! Typed access to objects that hold one [`StoredRecord`]: create-if-absent, where the first writer wins, and
+//! read-modify-write with optimistic concurrency for objects that several nodes change.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ pub enum RecordError {
     /// The store did not reply in time; a retry finds out what is stored.
     #[error("{0}: {1} did not answer in time; check the object store, and the disk for space and speed")]
     Undecided(ObjectKey, String),
-    /// It does not decode.
+    /// The stored object cannot be decoded.
     #[error("{0} in {1}: {2}; restore it from a copy of the object store, or start with a new one")]
     Damaged(ObjectKey, String, CodecError),
 }
@@ -56,10 +57,12 @@ pub async fn get_or_create<T: StoredRecord + Clone>(
     }
 }
 
-/// Writes what `change` makes of the stored value, unless that is `None`, and returns the value that is then stored.
+/// Applies `change` to the stored value and writes the result, unless the result is `None`. Returns the value that is
+/// stored afterwards.
 ///
-/// After a conflict, `change` gets the other writer's value. That may already include this change, so applying it twice
-/// must do no harm. It also gets the error of a damaged object, which it returns or replaces by a value.
+/// After a conflict, `change` is called again with the other writer's value. That value may already include this
+/// change, so `change` must be idempotent. For a damaged object, `change` receives the decoding error, and either
+/// returns the error or supplies a replacement.
 ///
 /// The first read is a single attempt, so that a caller who polls is not held up by an outage.
 pub async fn update<T: StoredRecord + Clone>(
@@ -71,10 +74,12 @@ pub async fn update<T: StoredRecord + Clone>(
     let undecided = || RecordError::Undecided(key.clone(), store.location());
     let damaged = |error| RecordError::Damaged(key.clone(), store.location(), error);
     let deadline = Instant::now() + timeout;
+
     let mut found = try_get(store, key, None).await.map_err(|_| undecided())?;
     loop {
         let stored = found.as_ref().map(|object| codec::decode::<T>(&object.bytes)).transpose();
         let Some(changed) = change(stored.clone()).map_err(damaged)? else { return stored.map_err(damaged) };
+
         let body = codec::encode(&changed).map_err(damaged)?.into();
         let condition = found.map_or(PutCondition::Absent, |object| PutCondition::Matches(object.etag));
         match put(store, key, body, condition, deadline.saturating_duration_since(Instant::now())).await {

@@ -49,10 +49,10 @@ pub(super) struct S3Store {
     /// Whether TLS protects the body, so that its hash need not be signed.
     is_tls: bool,
     failure_log: Arc<FailureLog>,
-    /// Since the last successful write.
+    /// The number of throttled writes since the last successful one.
     throttled_writes: Arc<AtomicU32>,
     unanswered_writes: Arc<UnansweredWrites>,
-    /// Unknown until a write has shown it.
+    /// Whether the server expects quotes in `If-Match`. Unset until a conditional write has revealed it.
     etag_form: Arc<OnceLock<EtagForm>>,
     meter: Arc<StoreMeter>,
 }
@@ -62,7 +62,7 @@ impl S3Store {
         format!("{}{key}", self.prefix)
     }
 
-    /// Ends within `timeout`, unless a data object or a listing is still arriving.
+    /// Performs a request within `timeout`, unless a data object or a listing is still arriving.
     async fn execute(&self, request: &StoreRequest, timeout: Duration) -> Result<StoreReply, S3Failure> {
         let until = Instant::now() + timeout;
         Ok(match request {

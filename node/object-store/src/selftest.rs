@@ -2,8 +2,8 @@
 //! exactly one must win. Runs before a node starts.
 //!
 //! A writer wins if its write is acknowledged. A round passes if there is one winner, and its bytes and etag are read
-//! back. A read that returns the version before it is stale, and a lease that is renewed by reading would outlast its
-//! fence.
+//! back. A read that returns the previous version is stale. Stale reads are unsafe because a node renews its lease by
+//! reading it, and would not notice that another node has ended the lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,12 +62,12 @@ impl RoundTally {
         self.held == self.rounds
     }
 
-    fn count(&mut self, winners: u32, is_there: bool) {
+    fn count(&mut self, winners: u32, is_read_back: bool) {
         self.fewest = if self.rounds == 0 { winners } else { self.fewest.min(winners) };
         self.most = self.most.max(winners);
         self.rounds += 1;
-        self.held += u32::from(winners == 1 && is_there);
-        self.mismatched += u32::from(winners == 1 && !is_there);
+        self.held += u32::from(winners == 1 && is_read_back);
+        self.mismatched += u32::from(winners == 1 && !is_read_back);
     }
 }
 
@@ -127,13 +127,16 @@ pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
     if stale_reads > 0 {
         return Err(SelftestError::StaleReads { place: store.location() });
     }
-    let describe = |tally: RoundTally, did: &str| match tally {
+
+    let describe = |tally: RoundTally, action: &str| match tally {
         RoundTally { most: 2.., .. } => {
-            Some(format!("{writers} concurrent writers {did}, and {} of them succeeded instead of one", tally.most))
+            Some(format!("{writers} concurrent writers {action}, and {} of them succeeded instead of one", tally.most))
         }
-        RoundTally { fewest: 0, .. } => Some(format!("{writers} concurrent writers {did}, and none of them succeeded")),
+        RoundTally { fewest: 0, .. } => {
+            Some(format!("{writers} concurrent writers {action}, and none of them succeeded"))
+        }
         RoundTally { mismatched: 1.., .. } => {
-            Some(format!("{writers} concurrent writers {did}, and one succeeded, but its object is missing"))
+            Some(format!("{writers} concurrent writers {action}, and one succeeded, but its object is missing"))
         }
         _ => None,
     };
@@ -163,7 +166,7 @@ pub(super) fn trial(name: &str) -> ObjectKey {
     ObjectKey::Part(RangeId::WHOLE, name.to_owned())
 }
 
-/// Unlike other parts, these are replaced, so they must not be cached.
+/// Whether `key` names a self-test object. Unlike other parts, these objects are replaced, so they must not be cached.
 #[must_use]
 pub fn is_trial(key: &ObjectKey) -> bool {
     matches!(key, ObjectKey::Part(_, name) if name.starts_with(NAME_PREFIX))
@@ -182,6 +185,7 @@ struct SelftestRun {
 type Winner = (ObjectEtag, Arc<[u8]>);
 
 impl SelftestRun {
+    /// Runs the create rounds and then the replace rounds. Returns `None` if the store times out.
     async fn run_rounds(&mut self) -> Option<SelftestReport> {
         let mut findings = SelftestReport::default();
         for round in 0..self.trial.rounds {
@@ -192,6 +196,7 @@ impl SelftestRun {
             self.left.retain(|left| *left != key);
             self.remove(&key).await;
         }
+
         let key = self.key("etag");
         create(&*self.store, &key, b"begin"[..].into(), ROUND_TIMEOUT).await.ok()?;
         for round in 0..self.trial.rounds {
@@ -202,8 +207,11 @@ impl SelftestRun {
             };
             let winners = self.race(&key, &condition, round).await?;
             let found = get(&*self.store, &key, None).await.ok()?;
-            let is_replaced = |found: &StoredObject| condition == PutCondition::Matches(found.etag.clone());
-            findings.stale_reads += u32::from(!winners.is_empty() && found.as_ref().is_none_or(is_replaced));
+
+            let is_old_version = |found: &StoredObject| condition == PutCondition::Matches(found.etag.clone());
+            if !winners.is_empty() && found.as_ref().is_none_or(is_old_version) {
+                findings.stale_reads += 1;
+            }
             findings.etag.count(winners.len() as u32, matches_sole_winner(&winners, found.as_ref()));
         }
         Some(findings)
@@ -216,7 +224,7 @@ impl SelftestRun {
         key
     }
 
-    /// Starts the writers simultaneously and returns the winners.
+    /// Starts the writers simultaneously and returns the winners, or `None` if an outcome is unknown.
     async fn race(&self, key: &ObjectKey, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
         let mut writers = JoinSet::new();
         let begin = Arc::new(Barrier::new(self.trial.writers as usize));
@@ -234,9 +242,12 @@ impl SelftestRun {
                 })
             });
         }
+
         let mut winners = Vec::new();
         while let Some(done) = writers.join_next().await {
-            winners.extend(done.ok()??);
+            if let Some(winner) = done.ok()?? {
+                winners.push(winner);
+            }
         }
         Some(winners)
     }

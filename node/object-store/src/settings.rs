@@ -32,22 +32,24 @@ impl StoreLocation {
             }
             return Ok(Self::Folder(PathBuf::from(path)));
         }
+
         let Some(rest) = strip_s3_scheme(text) else { return refused("it does not begin with s3:// or file://") };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        let spelt = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-');
-        if !(3..=63).contains(&bucket.len()) || !bucket.chars().all(spelt) {
+        let is_bucket_char = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-');
+        if !(3..=63).contains(&bucket.len()) || !bucket.chars().all(is_bucket_char) {
             return refused("a bucket's name has 3 to 63 of the characters a-z, 0-9, `.` and `-`");
         }
+
         // Some servers, proxies or tools would encode other characters differently.
-        let usual = |c: char| {
+        let is_prefix_char = |c: char| {
             c.is_ascii_alphanumeric() || matches!(c, '/' | '!' | '-' | '_' | '.' | '*' | '\'' | '(' | ')' | '=')
         };
         let prefix = prefix.trim_matches('/');
-        if !prefix.chars().all(usual)
-            || prefix.split('/').any(|part| matches!(part, "" | "." | "..")) && !prefix.is_empty()
-        {
+        let has_bad_segment = !prefix.is_empty() && prefix.split('/').any(|part| matches!(part, "" | "." | ".."));
+        if !prefix.chars().all(is_prefix_char) || has_bad_segment {
             return refused("its prefix has a character or a path segment that not all servers support");
         }
+
         let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
         Ok(Self::Bucket { bucket: bucket.to_owned(), prefix })
     }
@@ -79,13 +81,13 @@ impl StoreLocation {
     }
 }
 
-/// The bucket and the key of a URL. Hadoop and Spark write `s3a://`.
+/// Returns the `BUCKET/KEY` part of an S3 URL. Also accepts `s3a://`, which Hadoop and Spark use.
 #[must_use]
 pub fn strip_s3_scheme(url: &str) -> Option<&str> {
     url.strip_prefix("s3://").or(url.strip_prefix("s3a://"))
 }
 
-/// The path without links, as far as it exists.
+/// Resolves symbolic links in the longest prefix of `path` that exists.
 fn resolved(path: &Path) -> PathBuf {
     let below = |folder: &Path| Some(folder.canonicalize().ok()?.join(path.strip_prefix(folder).ok()?));
     path.ancestors().find_map(below).unwrap_or_else(|| path.to_owned())

@@ -59,6 +59,7 @@ pub struct SnapshotCache {
     /// `None` only during drop.
     queue: Option<SyncSender<QueuedPart>>,
     writer: ThreadHandle,
+    /// The total bytes of the queued parts.
     waiting: Arc<AtomicU64>,
     hits: AtomicU64,
     misses: AtomicU64,
@@ -73,19 +74,21 @@ impl SnapshotCache {
         let file = Arc::new(PartFile::at(path, budget));
         let (queue, receiver) = sync_channel(WAITING_MAX);
         let waiting = Arc::new(AtomicU64::default());
-        let writing = Arc::clone(&file);
-        let written = Arc::clone(&waiting);
-        let writer = tasks::spawn_thread(TaskKind::SnapshotCache, move |_| write(&writing, &receiver, &written))?;
+        let writer_file = Arc::clone(&file);
+        let writer_waiting = Arc::clone(&waiting);
+        let writer =
+            tasks::spawn_thread(TaskKind::SnapshotCache, move |_| write(&writer_file, &receiver, &writer_waiting))?;
         let (hits, misses) = Default::default();
         Ok(Self { inner, file, queue: Some(queue), writer, waiting, hits, misses })
     }
 
-    /// Replaces the file by an empty one, which takes no part from before this erasure. It blocks.
+    /// Empties the cache, and from now on rejects parts that predate `erasure`, because they may contain erased
+    /// entities. Does blocking I/O.
     pub fn clear(&self, erasure: ControlIndex) -> std::io::Result<()> {
         self.file.clear(erasure).map_err(std::io::Error::other)
     }
 
-    /// Reads the cached parts, one at a time. It blocks.
+    /// Reads the cached parts, one at a time. Does blocking I/O.
     pub fn parts(&self) -> impl Iterator<Item = Arc<[u8]>> {
         self.file.keys().into_iter().filter_map(|key| self.file.read(&key, None))
     }
@@ -93,17 +96,24 @@ impl SnapshotCache {
     /// Queues a part for caching, unless the queue is full.
     fn enqueue(&self, key: ObjectKey, body: Arc<[u8]>, is_own: bool) {
         let bytes = body.len() as u64;
-        if self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes > memory::share(32, WAITING_BYTES_MAX) as u64
-            || self.queue.as_ref().is_none_or(|queue| queue.try_send(((key, body), is_own)).is_err())
-        {
+        let waiting_bytes = self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let has_room = waiting_bytes <= memory::share(32, WAITING_BYTES_MAX) as u64;
+
+        let is_queued = match &self.queue {
+            Some(queue) if has_room => queue.try_send(((key, body), is_own)).is_ok(),
+            _ => false,
+        };
+        if !is_queued {
             self.waiting.fetch_sub(bytes, Ordering::Relaxed);
         }
     }
 
+    /// Serves the read of a part from the cache. Returns `None` on a miss.
     async fn read(&self, request: &StoreRequest) -> Option<StoreReply> {
         let StoreRequest::Get { id, key: key @ ObjectKey::Part(_, name), bytes } = request else { return None };
         let etag = ObjectEtag(name.clone());
         let id = *id;
+
         let mut found = None;
         if self.file.holds(key) {
             let file = Arc::clone(&self.file);
@@ -111,6 +121,7 @@ impl SnapshotCache {
             let range = bytes.clone();
             found = tokio::task::spawn_blocking(move || file.read(&key, range)).await.ok().flatten();
         }
+
         let counter = if found.is_some() { &self.hits } else { &self.misses };
         counter.fetch_add(1, Ordering::Relaxed);
         found.map(|bytes| StoreReply::Get { id, outcome: GetOutcome::Found(StoredObject { bytes, etag }) })
@@ -132,13 +143,16 @@ impl ObjectStore for SnapshotCache {
                 self.inner.perform_within(request, timeout)
             }
             StoreRequest::Get { key: key @ ObjectKey::Part(..), bytes, .. } => {
-                let whole = bytes.is_none().then(|| key.clone());
+                // Only reads of a whole part fill the cache.
+                let key_to_cache = bytes.is_none().then(|| key.clone());
                 Box::pin(async move {
                     if let Some(reply) = self.read(&request).await {
                         return reply;
                     }
                     let reply = self.inner.perform_within(request, timeout).await;
-                    if let (Some(key), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) = (whole, &reply) {
+                    if let (Some(key), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) =
+                        (key_to_cache, &reply)
+                    {
                         self.enqueue(key, Arc::clone(&object.bytes), false);
                     }
                     reply
@@ -191,8 +205,8 @@ fn write(file: &PartFile, receiver: &Receiver<QueuedPart>, waiting: &AtomicU64) 
     while let Ok(first) = receiver.recv() {
         let batch: Vec<QueuedPart> = std::iter::once(first).chain(receiver.try_iter().take(BATCH_MAX - 1)).collect();
         let bytes = batch.iter().map(|((_, body), _)| body.len() as u64).sum();
-        let whole = batch.into_iter().filter(|((_, body), is_own)| *is_own || read_part(body).is_ok());
-        file.write(clock::monotonic(), &whole.map(|(part, _)| part).collect::<Vec<_>>());
+        let valid = batch.into_iter().filter(|((_, body), is_own)| *is_own || read_part(body).is_ok());
+        file.write(clock::monotonic(), &valid.map(|(part, _)| part).collect::<Vec<_>>());
         waiting.fetch_sub(bytes, Ordering::Relaxed);
     }
 }

@@ -1,7 +1,8 @@
 //! Object store writes and deletes outside the state machines of `actors`, as a single attempt or with retries.
 //!
-//! The retries are those of [`ConditionalWrite`]: a write lands at most once, and learns that it has by finding its own
-//! bytes. So a body must have a nonce, or mean the same from any writer. After a timeout, the write may still land.
+//! Retries follow [`ConditionalWrite`]: a write takes effect at most once, and after a lost reply the writer recognizes
+//! its success by reading its own bytes back. So a body must contain a nonce, or have the same meaning from any writer.
+//! After a timeout, the write may still take effect.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,7 +17,7 @@ use featuregrid_base::error::StoreTimeoutError;
 use super::object::{ObjectStore, request_ids};
 use super::read::{ATTEMPT_TIMEOUT, answer, timed_out};
 
-/// How often a write that waits for its next attempt looks at the clock.
+/// How often a write checks whether its next attempt is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// One attempt to write, for a caller that resolves an unknown outcome by itself.
@@ -63,7 +64,8 @@ pub async fn create(
     put(store, key, body, PutCondition::Absent, timeout).await
 }
 
-/// Replaces an object, whichever version it has, and returns the new one. `known` saves two requests if it is right.
+/// Replaces an object regardless of its version, and returns the new etag. `known` is a guess of the current etag,
+/// which saves two requests if it is right.
 pub async fn overwrite(
     store: &dyn ObjectStore,
     key: &ObjectKey,

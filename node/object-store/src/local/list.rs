@@ -25,7 +25,7 @@ impl LocalStore {
         .await
     }
 
-    /// Runs `read` on another thread. Returns `None` if it fails, or finds no further name within `deadline`.
+    /// Runs `read` on a blocking thread. Returns `None` if `read` fails, or makes no progress for a whole `deadline`.
     async fn scan<T: Send + 'static>(
         &self,
         prefix: ObjectPrefix,
@@ -35,6 +35,7 @@ impl LocalStore {
         let scan = Arc::new(FolderScan { store: Arc::clone(&self.0), prefix, has_advanced: AtomicBool::new(false) });
         let running = Arc::clone(&scan);
         let mut thread = tokio::task::spawn_blocking(move || read(&running));
+
         loop {
             match tokio::time::timeout(Duration::from_micros(deadline.0.unsigned_abs()), &mut thread).await {
                 Ok(Ok(Ok(listed))) => return Some(listed),
@@ -45,7 +46,9 @@ impl LocalStore {
                 Ok(Err(_panic)) => return None,
                 Err(_elapsed) => {}
             }
-            if !scan.has_advanced.swap(false, Ordering::Relaxed) {
+
+            let has_advanced = scan.has_advanced.swap(false, Ordering::Relaxed);
+            if !has_advanced {
                 return None;
             }
         }
@@ -73,12 +76,13 @@ impl BulkRequests for LocalStore {
 struct FolderScan {
     store: Arc<StoreFolder>,
     prefix: ObjectPrefix,
+    /// Set for each directory entry and cleared by the waiting task, which detects a stalled scan this way.
     has_advanced: AtomicBool,
 }
 
 impl FolderScan {
-    /// Ages decide what is deleted, so they must not depend on a clock that differs from the one that dates the files.
-    /// Truncating the empty lock file gives it that time.
+    /// The current time by the file system's clock, obtained by truncating the empty lock file. Object ages decide what
+    /// is deleted, so they must come from the same clock as the files' modification times.
     fn file_system_time(&self) -> SystemTime {
         let touched = File::create(self.store.root.join(LOCK)).and_then(|lock| lock.metadata()?.modified());
         touched.unwrap_or_else(|_| SystemTime::now())
@@ -91,12 +95,14 @@ impl FolderScan {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
+
         let mut matching = Vec::new();
         for entry in entries {
             self.has_advanced.store(true, Ordering::Relaxed);
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
             let kind = entry.file_type()?;
+            // Symbolic links to folders are followed only in the root.
             let is_folder = kind.is_dir() || folder.is_empty() && kind.is_symlink() && entry.path().is_dir();
             let path = format!("{folder}{name}{}", if is_folder { "/" } else { "" });
             // The root of a file system has a folder `lost+found`, which only its administrator can read.
@@ -110,7 +116,7 @@ impl FolderScan {
     fn add_objects(&self, prefix: &str, now: SystemTime, listed: &mut Vec<ListedObject>) -> io::Result<()> {
         for (path, entry) in self.entries(prefix)? {
             self.has_advanced.store(true, Ordering::Relaxed);
-            // The name of a topic may end in anything.
+            // Keys below `topic/` contain a topic name, which may happen to end in the temporary extension.
             let is_temporary = path.rsplit('.').next() == Some(TEMPORARY) && !path.starts_with("topic/");
             if path.ends_with('/') {
                 self.add_objects(&path, now, listed)?;
@@ -129,8 +135,9 @@ impl FolderScan {
         Ok(())
     }
 
-    /// A temporary file that exists between two writes is from a crash, and may contain records that were erased since.
-    /// Listings of leases and other fixed prefixes leave it, so that they never wait for the write lock.
+    /// Removes a temporary file. One that exists between two writes is left over from a crash, and may contain records
+    /// that were erased since. Listings of leases and other fixed prefixes skip this, so that they never wait for the
+    /// write lock.
     fn remove_leftover(&self, file: &DirEntry) {
         if matches!(self.prefix, ObjectPrefix::All | ObjectPrefix::Path(_)) {
             // A reader may lack the permission.

@@ -57,7 +57,7 @@ pub(super) async fn connect_with(
     Ok(store)
 }
 
-/// The store and the name of its server, without any request to it.
+/// Builds the store without sending any request to it. Also returns the name of the server, for error messages.
 pub(super) async fn unprobed(
     sdk: &SdkConfig,
     bucket: &str,
@@ -66,16 +66,18 @@ pub(super) async fn unprobed(
     meter: Arc<StoreMeter>,
 ) -> Result<(S3Store, String), OpenStoreError> {
     let place = StoreLocation::Bucket { bucket: bucket.to_owned(), prefix: prefix.to_owned() }.to_string();
-    let own = std::env::var("AWS_ENDPOINT_URL_S3").ok().filter(|endpoint| !endpoint.is_empty());
-    let endpoint = options.endpoint.clone().or(own).or_else(|| sdk.endpoint_url().map(str::to_owned));
+    let s3_variable = std::env::var("AWS_ENDPOINT_URL_S3").ok().filter(|endpoint| !endpoint.is_empty());
+    let endpoint = options.endpoint.clone().or(s3_variable).or_else(|| sdk.endpoint_url().map(str::to_owned));
     if sdk.region().is_none() {
         return Err(OpenStoreError::Region { place });
     }
+
     let Some(credentials) = sdk.credentials_provider() else {
         return Err(OpenStoreError::NoCredentials { place, why: "none configured".to_owned() });
     };
     let credentials = RenewedCredentials::start(credentials).await;
     let credentials = credentials.map_err(|error| OpenStoreError::NoCredentials { place, why: causes(&error) })?;
+
     let mut config = aws_sdk_s3::config::Builder::from(sdk)
         .credentials_provider(credentials)
         .identity_cache(IdentityCache::no_cache())
@@ -88,6 +90,7 @@ pub(super) async fn unprobed(
     if let Some(endpoint) = &options.endpoint {
         config = config.endpoint_url(endpoint);
     }
+
     let store = S3Store {
         client: Client::from_conf(config.build()),
         bucket: bucket.to_owned(),
@@ -103,6 +106,7 @@ pub(super) async fn unprobed(
     Ok((store, endpoint.unwrap_or_else(|| "AWS".to_owned())))
 }
 
+/// Loads the SDK configuration from the environment and `options`, with the SDK's retries disabled.
 pub(super) async fn load(options: &S3Options) -> SdkConfig {
     let client = Builder::new()
         .tls_provider(tls::Provider::Rustls(tls::rustls_provider::CryptoMode::Ring))
@@ -117,6 +121,7 @@ pub(super) async fn load(options: &S3Options) -> SdkConfig {
     if let Some(endpoint) = &options.endpoint {
         loader = loader.endpoint_url(endpoint);
     }
+
     let is_set = |name: &str| std::env::var(name).is_ok_and(|value| !value.is_empty());
     let has_endpoint = options.endpoint.is_some() || is_set("AWS_ENDPOINT_URL") || is_set("AWS_ENDPOINT_URL_S3");
     match &options.region {
@@ -134,6 +139,7 @@ impl S3Store {
     async fn probe(&self, timeout: Duration) -> Result<(), S3Failure> {
         let deadline = Instant::now() + timeout;
         retry::until(deadline, || self.page("", None, 1)).await?;
+
         let key = trial(&format!("probe-{}", ObjectKey::part_name(Nonce(entropy::number()))));
         retry::until(deadline, || async {
             let written = self.put_whole(&key, self.body(&b"probe"[..].into()), &PutCondition::Absent).await;
@@ -144,6 +150,7 @@ impl S3Store {
             }
         })
         .await?;
+
         retry::until(deadline, || self.delete(&key)).await.map(drop)
     }
 }

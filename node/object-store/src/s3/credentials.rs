@@ -19,7 +19,7 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// The shortest renewal interval. The renewal task also checks the wall clock at this interval, because the monotonic
 /// clock does not advance while the machine is suspended.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// A web identity usually takes one to three seconds.
+/// The timeout of one renewal. With a web identity, a renewal usually takes one to three seconds.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Provides the latest credentials without waiting.
@@ -33,7 +33,7 @@ pub(super) struct RenewedCredentials {
 struct LatestCredentials {
     credentials: Credentials,
     renew_at: SystemTime,
-    /// Why the last attempt to replace them failed.
+    /// The error of the last renewal, if it failed.
     failure: Option<String>,
 }
 

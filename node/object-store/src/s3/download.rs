@@ -19,7 +19,7 @@ use super::{S3Failure, S3Store, retry};
 use crate::open::OpenStoreError;
 use crate::settings::S3Options;
 
-/// For one request, with its retries.
+/// The timeout of one request, including its retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// A file is read in pieces, so that a retry repeats little.
 const PIECE_BYTES: u64 = 8 << 20;
@@ -42,13 +42,13 @@ pub enum DownloadError {
     Delete(String, String),
 }
 
-/// A bucket with files of users.
+/// A bucket with the user's own files, as opposed to the cluster's object store.
 #[derive(Debug)]
 pub struct UserBucket(S3Store);
 
 #[derive(Clone, Debug)]
 pub struct BucketFile {
-    /// Its whole key.
+    /// The full object key.
     pub name: String,
     pub bytes: u64,
     pub modified: Timestamp,
@@ -67,36 +67,37 @@ impl UserBucket {
         format!("s3://{}/{key}", self.0.bucket)
     }
 
-    /// All objects below `key`, or else the object `key`.
+    /// Lists all objects in the folder `key`. If there are none, looks for a single object named `key`.
     ///
     /// # Errors
-    /// There is none, or the server refuses or does not answer.
+    /// Nothing is found, or the server refuses or does not answer.
     pub async fn list(&self, key: &str) -> Result<Vec<BucketFile>, DownloadError> {
         // Directory buckets and policies with `s3:prefix` refuse a folder without its slash.
         let is_folder = key.is_empty() || key.ends_with('/');
-        let below = self.list_prefix(&if is_folder { key.to_owned() } else { format!("{key}/") }, usize::MAX).await;
-        let failure = match below {
+        let folder = if is_folder { key.to_owned() } else { format!("{key}/") };
+        let listing_error = match self.list_prefix(&folder, usize::MAX).await {
             Ok(files) if files.is_empty() => DownloadError::Absent(self.url(key)),
             Err(refusal @ DownloadError::Request(..)) => refusal,
             listed => return listed,
         };
         if is_folder {
-            return Err(failure);
+            return Err(listing_error);
         }
+
         let head = || async {
             self.0.client.head_object().bucket(&self.0.bucket).key(key).send().await.map_err(S3Failure::from)
         };
         match retry::until(Instant::now() + REQUEST_TIMEOUT, head).await {
             Ok(object) => Ok(vec![bucket_file(key, object.content_length(), object.last_modified(), object.e_tag())]),
-            Err(refusal) if refusal.is_absent() => Err(failure),
-            Err(other) if other.is_transient() || matches!(failure, DownloadError::Absent(_)) => {
+            Err(refusal) if refusal.is_absent() => Err(listing_error),
+            Err(other) if other.is_transient() || matches!(listing_error, DownloadError::Absent(_)) => {
                 Err(self.failed(key, &other))
             }
-            Err(_) => Err(failure),
+            Err(_) => Err(listing_error),
         }
     }
 
-    /// The objects whose keys begin with `prefix`. It ends with the page that has `enough`.
+    /// Lists the objects whose keys begin with `prefix`. Stops after the page that brings the total to `enough`.
     ///
     /// # Errors
     /// The server refuses or does not answer.
@@ -111,6 +112,7 @@ impl UserBucket {
                 bucket_file(object.key().unwrap_or_default(), object.size(), object.last_modified(), object.e_tag())
             });
             files.extend(all.filter(|file| !file.name.ends_with('/') && file.name.starts_with(prefix)));
+
             token = page.next_continuation_token().map(str::to_owned);
             if token.is_none() || page.is_truncated() != Some(true) || files.len() >= enough {
                 return Ok(files);
@@ -125,7 +127,7 @@ impl UserBucket {
         }
     }
 
-    /// `progress` gets the size of each piece.
+    /// Downloads `file` to `path`, and calls `progress` with the size of each piece.
     ///
     /// # Errors
     /// The file has changed since it was listed, the server refuses or does not answer, or the disk is full.
@@ -136,11 +138,14 @@ impl UserBucket {
         mut progress: impl FnMut(u64),
     ) -> Result<(), DownloadError> {
         let disk = |error| DownloadError::Disk(self.url(&file.name), error);
-        path.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(disk)?;
+        if let Some(folder) = path.parent() {
+            std::fs::create_dir_all(folder).map_err(disk)?;
+        }
         let mut out = std::fs::File::create(path).map_err(disk)?;
+
         for from in (0..file.bytes).step_by(PIECE_BYTES as usize) {
             let length = PIECE_BYTES.min(file.bytes - from);
-            let read = |patience| self.0.piece(file, from, length, patience);
+            let read = |idle_timeout| self.0.piece(file, from, length, idle_timeout);
             let piece = retry::download(Instant::now() + REQUEST_TIMEOUT, read).await;
             let piece = piece.map_err(|failure| DownloadError::Request(self.url(&file.name), failure.to_string()))?;
             out.write_all(&piece).map_err(disk)?;
@@ -159,7 +164,7 @@ impl UserBucket {
         deleted.map(drop).map_err(|failure| DownloadError::Delete(self.url(key), failure.to_string()))
     }
 
-    /// Writes the object `key`, which appears whole or not at all. It replaces an earlier one.
+    /// Writes the object `key` atomically, replacing any existing object.
     ///
     /// # Errors
     /// The server refuses or does not answer.
@@ -167,6 +172,7 @@ impl UserBucket {
         let body = bytes::Bytes::from(content);
         let until = Instant::now() + REQUEST_TIMEOUT * (1 + (body.len() as u64 / PIECE_BYTES) as u32);
         let failed = |why: String| DownloadError::Upload(self.url(key), why);
+
         if body.len() > WHOLE_MAX {
             let upload = MultipartUpload { store: self.0.clone(), name: key.to_owned(), body, condition: None };
             return match upload.run(until).await {
@@ -174,6 +180,7 @@ impl UserBucket {
                 _ => Err(failed(self.0.failure_log.latest().unwrap_or_else(|| "no answer in time".to_owned()))),
             };
         }
+
         let put = || async {
             let (encryption, kms) = self.0.encryption.header();
             let request = self.0.client.put_object().bucket(&self.0.bucket).key(key).body(body.clone().into());
@@ -193,12 +200,19 @@ fn bucket_file(key: &str, bytes: Option<i64>, modified: Option<&DateTime>, etag:
 }
 
 impl S3Store {
-    /// Fails if the object has changed since it was listed, or when nothing has arrived for `patience`.
-    async fn piece(&self, file: &BucketFile, from: u64, length: u64, patience: Duration) -> Result<Vec<u8>, S3Failure> {
+    /// Downloads a byte range. Fails if the object has changed since it was listed, or if nothing arrives for
+    /// `idle_timeout`.
+    async fn piece(
+        &self,
+        file: &BucketFile,
+        from: u64,
+        length: u64,
+        idle_timeout: Duration,
+    ) -> Result<Vec<u8>, S3Failure> {
         let request = self.client.get_object().bucket(&self.bucket).key(&file.name).set_if_match(file.etag.clone());
         let response = request.range(format!("bytes={from}-{}", from + length - 1)).send();
-        let output = tokio::time::timeout(patience, response).await??;
-        let body = receive(output, patience).await?;
+        let output = tokio::time::timeout(idle_timeout, response).await??;
+        let body = receive(output, idle_timeout).await?;
         match body.len() as u64 == length {
             true => Ok(body),
             false => Err(S3Failure::transient(format!("received {} of {length} bytes", body.len()))),

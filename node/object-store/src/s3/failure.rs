@@ -10,7 +10,7 @@ use tokio::time::error::Elapsed;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}{}{message}", .status.map(|status| format!("{status} ")).unwrap_or_default(), if .code.is_empty() { String::new() } else { format!("{}: ", .code) })]
 pub(crate) struct S3Failure {
-    /// Whether it may have reached the server.
+    /// Whether the request may have reached the server.
     pub(super) was_sent: bool,
     /// The HTTP status, if there was a response.
     pub(super) status: Option<u16>,
@@ -40,16 +40,16 @@ impl From<Elapsed> for S3Failure {
 
 /// An error and its causes in one line. The SDK's own message is often just "dispatch failure".
 pub(super) fn causes(error: &dyn std::error::Error) -> String {
-    let mut words = error.to_string();
+    let mut line = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
         let more = error.to_string();
-        if !words.contains(&more) {
-            words = format!("{words}: {more}");
+        if !line.contains(&more) {
+            line = format!("{line}: {more}");
         }
         cause = error.source();
     }
-    words
+    line
 }
 
 impl S3Failure {
@@ -58,7 +58,7 @@ impl S3Failure {
         Self { was_sent: true, status: None, code: String::new(), message: message.into() }
     }
 
-    /// Trying again cannot help.
+    /// A failure that a retry cannot fix, such as an object that is too large.
     pub(super) fn permanent(message: impl Into<String>) -> Self {
         Self { was_sent: true, status: Some(200), code: "TooLarge".to_owned(), message: message.into() }
     }
@@ -69,7 +69,8 @@ impl S3Failure {
         known.contains(&self.code.as_str()) || self.code.starts_with("Throttl") || self.is_busy()
     }
 
-    /// Whether the store refused the request for its rate. Any other 503 may come from a proxy, after the write.
+    /// Whether the store rejected the request because of a rate limit, so it had no effect. Any other 503 may come from
+    /// a proxy after the write has succeeded.
     pub(super) fn is_throttled(&self) -> bool {
         self.status == Some(429) || self.code == "SlowDown"
     }

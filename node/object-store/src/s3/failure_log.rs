@@ -39,13 +39,13 @@ impl FailureLog {
     /// If a log line is due, the number of failures suppressed since the last one.
     fn take_suppressed(&self, now: Instant) -> Option<u64> {
         let mut state = self.suppressed.lock();
-        let (logged, unsaid) = &mut *state;
-        if logged.is_some_and(|logged| now.saturating_duration_since(logged) < LOG_INTERVAL) {
-            *unsaid += 1;
+        let (logged_at, suppressed_count) = &mut *state;
+        if logged_at.is_some_and(|logged_at| now.saturating_duration_since(logged_at) < LOG_INTERVAL) {
+            *suppressed_count += 1;
             return None;
         }
-        *logged = Some(now);
-        Some(std::mem::take(unsaid))
+        *logged_at = Some(now);
+        Some(std::mem::take(suppressed_count))
     }
 }
 

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use crate::meter::{BillingClass, StoreMeter};
 
-/// Counts every request that is sent, tries that failed included: they are paid for too.
+/// Counts every request that is sent, including failed attempts, which are billed too.
 #[derive(Debug)]
 pub(super) struct RequestCounter(pub(super) Arc<StoreMeter>);
 
@@ -46,7 +46,7 @@ fn billed(method: &str, uri: &str) -> BillingClass {
     }
 }
 
-/// Captures the `Date` header of one response, and compares the clocks by it.
+/// Captures the `Date` header of one response, and reports it to the meter, which estimates the clock offset.
 #[derive(Clone, Debug)]
 pub(super) struct ServerTime {
     date: Arc<Mutex<Option<DateTime>>>,

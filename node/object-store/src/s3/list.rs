@@ -40,7 +40,7 @@ impl S3Store {
         }
     }
 
-    /// One attempt to list a page of any names.
+    /// Makes one attempt to list up to `names` objects, including those whose names are not featuregrid keys.
     pub(super) async fn page(&self, below: &str, token: Option<String>, names: i32) -> Result<TimedPage, S3Failure> {
         self.send_listing(self.listing(below, token).max_keys(names)).await
     }
@@ -111,8 +111,9 @@ impl BulkRequests for S3Store {
                 let (page, _) = self.page_with_retries(request, PART_DEADLINE).await?;
                 let folders = page.common_prefixes().iter().filter_map(|folder| folder.prefix());
                 let files = page.contents().iter().filter_map(|file| file.key());
-                paths
-                    .extend(folders.chain(files).filter_map(|name| name.strip_prefix(&self.prefix)).map(str::to_owned));
+                let relative = folders.chain(files).filter_map(|name| name.strip_prefix(&self.prefix));
+                paths.extend(relative.map(str::to_owned));
+
                 token = next_token(&page);
                 if token.is_none() {
                     return Some(paths);

@@ -19,14 +19,15 @@ const PART: usize = 8 << 20;
 const CONCURRENCY: usize = 4;
 /// How long an abort is retried. A bucket lifecycle rule can remove any remaining parts.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// For one step with its retries, so that an upload without progress ends long before the deadline of a large object.
+/// The timeout of one step including its retries, so that a stalled upload ends long before the deadline of a large
+/// object.
 const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) struct MultipartUpload {
     pub(super) store: S3Store,
     pub(super) name: String,
     pub(super) body: Bytes,
-    /// `None` replaces any object of the name.
+    /// The condition of the write. With `None`, any existing object is replaced.
     pub(super) condition: Option<PutCondition>,
 }
 
@@ -36,6 +37,7 @@ impl MultipartUpload {
             Ok(id) => id,
             Err(failure) => return self.not_written(&failure),
         };
+
         let outcome = match self.parts(&id, until).await {
             Ok(parts) => match tokio::time::timeout_at(step_deadline(until), self.complete(&id, parts)).await {
                 Ok(Ok(etag)) => PutOutcome::Done(etag),
@@ -48,6 +50,7 @@ impl MultipartUpload {
             },
             Err(failure) => self.not_written(&failure),
         };
+
         // If the outcome of the completion is unknown, aborting ensures that it cannot take effect later.
         if !matches!(outcome, PutOutcome::Done(_)) {
             self.abort(&id).await;
@@ -55,7 +58,7 @@ impl MultipartUpload {
         outcome
     }
 
-    /// Before the completion is sent, the object cannot have been written.
+    /// Logs a failure from before the completion. The object cannot have been written, so a retry is safe.
     fn not_written(&self, failure: &S3Failure) -> PutOutcome {
         self.store.failure_log.log(&self.name, failure, "a multipart upload was aborted");
         PutOutcome::Retry
@@ -89,18 +92,21 @@ impl MultipartUpload {
                     retry::upload(step_deadline(until), bytes.len(), send).await
                 });
             }
+
             match sending.join_next().await {
                 Some(Ok(done)) => sent.push(done?),
                 Some(Err(error)) => return Err(S3Failure::transient(error.to_string())),
                 None => break,
             }
         }
+
         sent.sort_by_key(CompletedPart::part_number);
         Ok(sent)
     }
 
     async fn complete(&self, id: &str, parts: Vec<CompletedPart>) -> Result<ObjectEtag, S3Failure> {
-        let (absent, matches) = self.condition.as_ref().map(|it| self.store.headers(it)).unwrap_or_default();
+        let (absent, matches) =
+            self.condition.as_ref().map(|condition| self.store.headers(condition)).unwrap_or_default();
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
         let request = self.store.client.complete_multipart_upload().bucket(&self.store.bucket).key(&self.name);
         let request = request.upload_id(id).multipart_upload(parts).set_if_none_match(absent).set_if_match(matches);

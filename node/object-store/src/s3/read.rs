@@ -30,27 +30,28 @@ impl S3Store {
         bytes: Option<&Range<u64>>,
         until: Instant,
     ) -> Result<GetOutcome, S3Failure> {
-        let read = retry::download(until, |patience| self.get_once(key, bytes, patience));
-        // Leases and decisions rely on their deadline.
+        let read = retry::download(until, |idle_timeout| self.get_once(key, bytes, idle_timeout));
+        // A large data object may overrun the deadline while it is arriving. Leases and decisions rely on the deadline.
         if key.is_data() { read.await } else { tokio::time::timeout_at(until, read).await? }
     }
 
-    /// Fails when nothing has arrived for `patience`.
+    /// Makes one read attempt, which fails if nothing arrives for `idle_timeout`.
     async fn get_once(
         &self,
         key: &ObjectKey,
         bytes: Option<&Range<u64>>,
-        patience: Duration,
+        idle_timeout: Duration,
     ) -> Result<GetOutcome, S3Failure> {
         if bytes.is_some_and(Range::is_empty) {
-            return tokio::time::timeout(patience, self.head(key)).await?;
+            return tokio::time::timeout(idle_timeout, self.head(key)).await?;
         }
+
         let range = bytes.map(|bytes| format!("bytes={}-{}", bytes.start, bytes.end - 1));
         let request = self.client.get_object().bucket(&self.bucket).key(self.name(key)).set_range(range);
         let response = request.customize().interceptor(ServerTime::new(&self.meter)).send();
-        match tokio::time::timeout(patience, response).await?.map_err(S3Failure::from) {
-            Ok(output) => Ok(GetOutcome::Found(collected(key, bytes, output, patience).await?)),
-            Err(failure) if failure.is_beyond_the_end() => tokio::time::timeout(patience, self.head(key)).await?,
+        match tokio::time::timeout(idle_timeout, response).await?.map_err(S3Failure::from) {
+            Ok(output) => Ok(GetOutcome::Found(collected(key, bytes, output, idle_timeout).await?)),
+            Err(failure) if failure.is_beyond_the_end() => tokio::time::timeout(idle_timeout, self.head(key)).await?,
             Err(failure) if failure.is_absent() => Ok(GetOutcome::Absent),
             Err(failure) => Err(failure),
         }
@@ -79,10 +80,10 @@ impl S3Store {
     }
 }
 
-/// Receives a body of any size. Fails when nothing has arrived for `patience`.
-pub(super) async fn receive(mut output: GetObjectOutput, patience: Duration) -> Result<Vec<u8>, S3Failure> {
+/// Receives a body of any size. Fails if nothing arrives for `idle_timeout`.
+pub(super) async fn receive(mut output: GetObjectOutput, idle_timeout: Duration) -> Result<Vec<u8>, S3Failure> {
     let mut chunks = Vec::new();
-    while let Some(chunk) = tokio::time::timeout(patience, output.body.next()).await? {
+    while let Some(chunk) = tokio::time::timeout(idle_timeout, output.body.next()).await? {
         chunks.push(chunk.map_err(|error| S3Failure::transient(error.to_string()))?);
     }
     Ok(chunks.concat())
@@ -93,22 +94,24 @@ async fn collected(
     key: &ObjectKey,
     bytes: Option<&Range<u64>>,
     output: GetObjectOutput,
-    patience: Duration,
+    idle_timeout: Duration,
 ) -> Result<StoredObject, S3Failure> {
-    let most = if key.is_data() { PART_BYTES_MAX } else { OBJECT_BYTES_MAX };
+    let bytes_max = if key.is_data() { PART_BYTES_MAX } else { OBJECT_BYTES_MAX };
     let etag = etag(output.e_tag())?;
     let announced = output.content_length().and_then(|length| usize::try_from(length).ok());
-    if announced.is_none_or(|length| length > most) {
+    if announced.is_none_or(|length| length > bytes_max) {
         return Err(S3Failure::permanent(format!(
-            "{key}: the size is unknown or larger than {most} bytes ({announced:?})"
+            "{key}: the size is unknown or larger than {bytes_max} bytes ({announced:?})"
         )));
     }
+
     // A server may ignore the range and return the whole object.
     let is_whole = output.content_range().is_none();
-    let body = receive(output, patience).await?;
+    let body = receive(output, idle_timeout).await?;
     if announced != Some(body.len()) {
         return Err(S3Failure::transient(format!("received {} of {announced:?} bytes", body.len())));
     }
+
     let body = match bytes {
         Some(range) if is_whole => {
             let within = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(body.len());

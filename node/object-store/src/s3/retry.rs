@@ -49,8 +49,8 @@ where
     .await
 }
 
-/// Like [`until`], for a response of any size. `attempt` must fail when it has received nothing for the time that it is
-/// given. While it makes progress, it may pass the deadline.
+/// Like [`until`], for a response of any size. `attempt` receives an idle timeout, and must fail if nothing arrives for
+/// that long. An attempt that makes progress may overrun the deadline.
 pub(super) async fn download<T, F>(deadline: Instant, attempt: impl FnMut(Duration) -> F) -> Result<T, S3Failure>
 where
     F: Future<Output = Result<T, S3Failure>>,
@@ -70,7 +70,9 @@ where
             Err(failure) if failure.is_transient() => failure,
             settled => return settled,
         };
-        timeouts += u32::from(began.elapsed() >= timeout);
+        if began.elapsed() >= timeout {
+            timeouts += 1;
+        }
 
         let pause = pause(tries, entropy::number());
         if Instant::now() + pause >= deadline {

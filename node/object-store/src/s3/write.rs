@@ -48,7 +48,7 @@ impl UnansweredWrites {
 pub(super) enum EtagForm {
     /// As HTTP requires.
     Quoted,
-    /// Some releases of Ceph take the quotes for a part of the ETag.
+    /// Without quotes, because some releases of Ceph treat them as part of the ETag.
     Bare,
 }
 
@@ -78,7 +78,9 @@ impl S3Store {
         }
     }
 
-    /// The quotes are dropped only after the server has refused the ETag that the object has, because another server
+    /// Sends a conditional write, and learns the server's `EtagForm` from the first writes with `If-Match`.
+    ///
+    /// The quotes are dropped only after the server has rejected the object's current ETag, because another server
     /// might ignore a condition without them.
     pub(super) async fn put(
         &self,
@@ -87,9 +89,10 @@ impl S3Store {
         condition: &PutCondition,
         until: Instant,
     ) -> PutOutcome {
-        let known = self.etag_form.get();
+        let known_form = self.etag_form.get();
         let outcome = self.send(key, body, condition, until).await;
-        let (PutCondition::Matches(expected), None) = (condition, known) else { return outcome };
+        let (PutCondition::Matches(expected), None) = (condition, known_form) else { return outcome };
+
         match outcome {
             PutOutcome::Done(_) => _ = self.etag_form.set(EtagForm::Quoted),
             PutOutcome::Lost => match retry::until(until, || self.head(key)).await {
@@ -124,6 +127,7 @@ impl S3Store {
         if response.is_err() {
             self.unanswered_writes.record(key, timeouts + 1);
         }
+
         // After a timeout the outcome is unknown, and the caller must settle it.
         match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(etag) => {
@@ -151,7 +155,7 @@ impl S3Store {
         outcome
     }
 
-    /// One request, sent once.
+    /// Writes the body in a single request, without retries.
     pub(super) async fn put_whole(
         &self,
         key: &ObjectKey,

@@ -19,7 +19,7 @@ use redb::{Builder, Database};
 
 use super::pieces::{self, CacheEntry, CacheFileError};
 
-/// Memory for pages of the file: each part is read once.
+/// The size of redb's page cache, which can be small because each part is read only once.
 const CACHE_BYTES_MAX: usize = 8 << 20;
 /// How long caching is suspended after a failed write.
 pub(super) const WRITE_BACKOFF: Span = Span::seconds(60);
@@ -37,20 +37,22 @@ pub(super) struct PartFile {
 /// The index of the readable parts.
 #[derive(Default)]
 struct State {
-    /// `None` where none can be opened.
+    /// The open database, or `None` if the file cannot be opened.
     database: Option<Database>,
     /// Incremented on each open, so that a damaged file is discarded only once.
     generation: u64,
     held: BTreeMap<ObjectKey, CacheEntry>,
-    /// By number: the oldest first.
+    /// The keys by entry number, and thus oldest first.
     ages: BTreeMap<u64, ObjectKey>,
     bytes: u64,
+    /// The number of the next entry.
     next: u64,
     /// Parts to delete with the next write.
     forgotten: Vec<CacheEntry>,
-    /// When a write failed, until one succeeds.
+    /// The time of the last failed write. A successful write clears it.
     failed: Option<MonotonicTime>,
-    /// Parts from before it may still be in the queue, and are left out.
+    /// The latest erasure. Older parts may still be queued, and must not be cached because they may contain erased
+    /// entities.
     erasure: ControlIndex,
 }
 
@@ -112,6 +114,7 @@ impl PartFile {
         let range = range.unwrap_or(0..held.bytes);
         let from = range.start.min(held.bytes);
         let range = from..range.end.clamp(from, held.bytes);
+
         match guarded(|| pieces::read(database, key, held, range)) {
             Ok(bytes) => Some(bytes.into()),
             Err(error) => {
@@ -132,10 +135,12 @@ impl PartFile {
         if state.database.is_none() {
             self.reopen(&mut state);
         }
+
         let new = state.make_room(parts, self.budget);
         let gone = std::mem::take(&mut state.forgotten);
         let generation = state.generation;
         drop(state);
+
         // Reads continue during the write: evicted parts have left the index, and new ones are not in it yet.
         let state = self.read_state();
         let written = match &state.database {
@@ -144,18 +149,23 @@ impl PartFile {
             None => Err("the cache file cannot be opened".to_owned()),
         };
         drop(state);
+
         let mut state = self.write_state();
         match written {
-            // It was cleared, or found to be damaged, meanwhile.
+            // The file was cleared, or found to be damaged, during the write.
             _ if state.generation != generation => {}
             Ok(()) => {
-                if state.failed.take().is_some() {
+                let was_failing = state.failed.take().is_some();
+                if was_failing {
                     tracing::info!("the snapshot cache is written again");
                 }
-                new.into_iter().for_each(|(held, key, _)| state.hold(key.clone(), held));
+                for (entry, key, _) in new {
+                    state.hold(key.clone(), entry);
+                }
             }
             Err(error) => {
-                if state.failed.replace(now).is_none() {
+                let is_first_failure = state.failed.replace(now).is_none();
+                if is_first_failure {
                     let advice = "check the disk of node.data; until then, a restart reads more from the object store";
                     tracing::warn!(error, advice, "cannot write the snapshot cache");
                 }
@@ -192,22 +202,27 @@ impl PartFile {
         }
     }
 
+    /// Closes the database, opens it again (empty if `anew`), and rebuilds the index.
     fn begin(&self, state: &mut State, anew: bool) -> Result<(), String> {
         let State { database, generation, failed, erasure, .. } = std::mem::take(state);
         *state = State { generation: generation + 1, failed, erasure, ..State::default() };
+
         let close = move || {
             drop(database);
             Ok::<_, CacheFileError>(())
         };
         // Closing a damaged database may fail or panic; it is not used again.
         let _ = guarded(close);
+
         let (database, held) = guarded(|| {
             let database = (self.open)(anew)?;
             let held = pieces::list(&database)?;
             Ok::<_, CacheFileError>((database, held))
         })?;
         state.database = Some(database);
-        held.into_iter().for_each(|(key, held)| state.hold(key, held));
+        for (key, entry) in held {
+            state.hold(key, entry);
+        }
         Ok(())
     }
 
@@ -228,17 +243,19 @@ impl State {
         budget: u64,
     ) -> Vec<(CacheEntry, &'c ObjectKey, &'c Arc<[u8]>)> {
         let mut new = Vec::new();
-        let mut coming = 0;
+        let mut added_bytes = 0;
         for (key, body) in parts {
             let bytes = body.len() as u64;
-            let is_older = matches!(key, ObjectKey::Part(_, name) if SnapshotPart::erasure_in(name) < self.erasure);
-            if coming + bytes <= budget && !is_older && !self.held.contains_key(key) {
-                coming += bytes;
+            let predates_erasure =
+                matches!(key, ObjectKey::Part(_, name) if SnapshotPart::erasure_in(name) < self.erasure);
+            if added_bytes + bytes <= budget && !predates_erasure && !self.held.contains_key(key) {
+                added_bytes += bytes;
                 new.push((CacheEntry { number: self.next, bytes }, key, body));
                 self.next += 1;
             }
         }
-        while self.bytes + coming > budget
+
+        while self.bytes + added_bytes > budget
             && let Some(oldest) = self.ages.values().next().cloned()
         {
             self.forget(&oldest);
@@ -270,7 +287,7 @@ pub(super) fn builder() -> Builder {
     builder
 }
 
-/// redb trusts its file and may panic over one that was altered, which is damage like any other.
+/// Runs `work` and turns a panic into an error. redb trusts its file, and may panic if the file is damaged.
 fn guarded<T, E: std::fmt::Display>(work: impl FnOnce() -> Result<T, E>) -> Result<T, String> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(done) => done.map_err(|error| error.to_string()),

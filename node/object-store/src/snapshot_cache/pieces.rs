@@ -24,7 +24,7 @@ const NO_PIECE: u32 = u32::MAX;
 
 #[derive(Debug, Error)]
 pub(super) enum CacheFileError {
-    /// redb or the disk.
+    /// An error from redb or the disk.
     #[error(transparent)]
     Redb(#[from] redb::Error),
     /// The content is invalid.
@@ -53,12 +53,13 @@ pub(super) fn list(database: &Database) -> Result<Vec<(ObjectKey, CacheEntry)>, 
         Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
         Err(error) => return Err(redb::Error::from(error).into()),
     };
+
     let mut all = Vec::new();
-    for line in parts.iter().map_err(redb::Error::from)? {
-        let (number, line) = line.map_err(redb::Error::from)?;
+    for row in parts.iter().map_err(redb::Error::from)? {
+        let (number, row) = row.map_err(redb::Error::from)?;
         let number = number.value();
-        let line = unseal(line.value(), "", number, NO_PIECE)?;
-        let named = line.split_first_chunk().and_then(|(bytes, path)| {
+        let row = unseal(row.value(), "", number, NO_PIECE)?;
+        let named = row.split_first_chunk().and_then(|(bytes, path)| {
             let key = ObjectKey::parse(std::str::from_utf8(path).ok()?)?;
             Some((key, CacheEntry { number, bytes: u64::from_le_bytes(*bytes) }))
         });
@@ -67,11 +68,11 @@ pub(super) fn list(database: &Database) -> Result<Vec<(ObjectKey, CacheEntry)>, 
     Ok(all)
 }
 
-/// The bytes of a part within `range`, which lies within it.
+/// Reads `range` of a cached part. The range must lie within the part.
 pub(super) fn read(
     database: &Database,
     key: &ObjectKey,
-    held: CacheEntry,
+    entry: CacheEntry,
     range: Range<u64>,
 ) -> Result<Vec<u8>, CacheFileError> {
     let path = key.path();
@@ -79,13 +80,15 @@ pub(super) fn read(
     if range.is_empty() {
         return Ok(all);
     }
+
     let reading = database.begin_read().map_err(redb::Error::from)?;
     let pieces = reading.open_table(PIECES).map_err(redb::Error::from)?;
     for piece in range.start / PIECE_BYTES..=(range.end - 1) / PIECE_BYTES {
-        let place = (held.number, piece as u32);
+        let place = (entry.number, piece as u32);
         let found =
             pieces.get(place).map_err(redb::Error::from)?.ok_or(CacheFileError::Content("a piece is missing"))?;
-        let bytes = unseal(found.value(), &path, held.number, piece as u32)?;
+        let bytes = unseal(found.value(), &path, entry.number, piece as u32)?;
+
         let first = piece * PIECE_BYTES;
         let within = |at: u64| (at.clamp(first, first + PIECE_BYTES) - first) as usize;
         let wanted = bytes.get(within(range.start)..within(range.end));
@@ -104,19 +107,20 @@ pub(super) fn write(
     {
         let mut parts = writing.open_table(PARTS)?;
         let mut pieces = writing.open_table(PIECES)?;
-        for held in gone {
-            parts.remove(held.number)?;
-            for piece in 0..held.pieces() {
-                pieces.remove((held.number, piece))?;
+        for entry in gone {
+            parts.remove(entry.number)?;
+            for piece in 0..entry.pieces() {
+                pieces.remove((entry.number, piece))?;
             }
         }
-        for (held, key, body) in new {
+
+        for (entry, key, body) in new {
             let path = key.path();
             for (piece, bytes) in (0..).zip(body.chunks(PIECE_BYTES as usize)) {
-                pieces.insert((held.number, piece), &*seal(bytes.to_vec(), &path, held.number, piece))?;
+                pieces.insert((entry.number, piece), &*seal(bytes.to_vec(), &path, entry.number, piece))?;
             }
-            let line = [&held.bytes.to_le_bytes(), path.as_bytes()].concat();
-            parts.insert(held.number, &*seal(line, "", held.number, NO_PIECE))?;
+            let row = [&entry.bytes.to_le_bytes(), path.as_bytes()].concat();
+            parts.insert(entry.number, &*seal(row, "", entry.number, NO_PIECE))?;
         }
     }
     Ok(writing.commit()?)
@@ -127,12 +131,14 @@ fn checksum(bytes: &[u8], path: &str, number: u64, piece: u32) -> [u8; CHECKSUM_
     crc32c::crc32c_append(crc32c::crc32c(&place), bytes).to_le_bytes()
 }
 
+/// Appends the checksum to `bytes`.
 fn seal(mut bytes: Vec<u8>, path: &str, number: u64, piece: u32) -> Vec<u8> {
     let checksum = checksum(&bytes, path, number, piece);
     bytes.extend_from_slice(&checksum);
     bytes
 }
 
+/// Verifies and strips the trailing checksum.
 fn unseal<'a>(sealed: &'a [u8], path: &str, number: u64, piece: u32) -> Result<&'a [u8], CacheFileError> {
     let whole = sealed.split_last_chunk().filter(|(bytes, sum)| checksum(bytes, path, number, piece) == **sum);
     whole.map(|(bytes, _)| bytes).ok_or(CacheFileError::Content("a checksum is wrong"))

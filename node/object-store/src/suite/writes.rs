@@ -18,7 +18,7 @@ use crate::record::{RecordError, get_stored, update};
 use crate::write::{create, delete, overwrite, try_delete};
 
 const KEY: ObjectKey = ObjectKey::LogEnds;
-/// It is never reached.
+/// A timeout that the tests never reach.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
@@ -30,7 +30,7 @@ enum Fate {
     Overtaken(LogEnds),
 }
 
-/// Its first requests meet these fates, and the others are answered.
+/// A store wrapper whose first requests meet the queued fates. Later requests are answered normally.
 #[derive(Debug)]
 struct LossyStore<'a>(&'a dyn ObjectStore, Mutex<VecDeque<Fate>>);
 

@@ -1,4 +1,6 @@
-//! Computes new features from past events (PROTOCOLS G). `featuregrid_actors::backfill` has the decisions.
+//! Runs backfills, which compute new features from past events before they are served (PROTOCOLS G). One control log
+//! entry begins a backfill, and a second one either switches to the new definitions or abandons them. The decision
+//! logic is in `featuregrid_actors::backfill`.
 //!
 //! While a backfill runs, each node has a `reader`, which passes records through a `sender` to the shards, and a
 //! `supervisor`, which reports the progress and proposes the end.
@@ -25,7 +27,7 @@ use crate::services::{DEFAULT_ACTIVATION, NodeServices, REPLY_TIMEOUT};
 /// Lets ingest continue between two attempts to end a backfill, each of which may pause it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The part of a node in the cluster's backfills.
+/// This node's state in the cluster's backfills.
 pub struct NodeBackfills {
     services: Arc<NodeServices>,
     /// Records per second; `None` is unlimited.
@@ -33,7 +35,8 @@ pub struct NodeBackfills {
     /// The last backfill whose past events this node has read.
     last_read: Mutex<Option<ControlIndex>>,
     progress: Mutex<BackfillProgress>,
-    /// What the fill does that this node runs, if any.
+    /// A progress message of the fill that this node runs, if any. A fill computes the lookups of a derived source's
+    /// past events.
     pub(crate) fill_state: Mutex<Option<String>>,
 }
 
@@ -53,16 +56,16 @@ impl NodeBackfills {
         tasks::spawn(TaskKind::Backfills, Arc::clone(self), supervisor::run)
     }
 
-    /// That of this node, in the running or the latest backfill.
+    /// This node's progress in the running or the latest backfill.
     #[must_use]
     pub fn progress(&self) -> BackfillProgress {
         self.progress.lock().clone()
     }
 
-    /// The name and the progress of each live node. One that does not reply has made none.
+    /// The name and the progress of each live node. A node that does not reply is reported with no progress.
     pub async fn progress_of_all(&self) -> Vec<(String, BackfillProgress)> {
         let replies = self.services.ask_members(self.progress(), Instant::now() + REPLY_TIMEOUT, PeerCalls::backfill);
-        replies.await.into_iter().map(|it| (it.name, it.reply.unwrap_or_default())).collect()
+        replies.await.into_iter().map(|member| (member.name, member.reply.unwrap_or_default())).collect()
     }
 
     /// Whether this node has read the past events of the backfill that began with this entry.
@@ -70,18 +73,19 @@ impl NodeBackfills {
         *self.last_read.lock() == Some(backfill)
     }
 
-    /// Tries one time to end the backfill without a switch.
+    /// Makes one attempt to end the backfill as failed, which leaves the old definitions in force.
     pub(crate) async fn fail(&self, backfill: &BackfillPlan, why: QuotingMessage) {
         self.propose_end(backfill, BackfillEnd::Failed(why)).await;
     }
 
-    /// Tries one time, and then pauses.
+    /// Makes one attempt to activate the entry that ends the backfill, then pauses for `RETRY_INTERVAL`.
     async fn propose_end(&self, backfill: &BackfillPlan, end: BackfillEnd) {
         let definitions = match end {
             BackfillEnd::Switched => backfill.request.definitions.to_string(),
             BackfillEnd::Cancelled | BackfillEnd::Failed(_) => self.services.plans.text(backfill.index).to_string(),
         };
         let change = ControlChange::EndBackfill { definitions, end };
+
         if let Err(error) = self.services.activate(&change, backfill.index, DEFAULT_ACTIVATION).await {
             tracing::warn!(%error, "cannot end the backfill; trying again");
         }

@@ -1,8 +1,10 @@
-//! Plans changes of definitions and imports (PROTOCOLS G). Planning changes nothing.
+//! Plans definition changes and imports (PROTOCOLS G). Planning has no side effects.
 //!
-//! `planner` turns a request into a control entry, with what `past` finds in the event history and the log. An `import`
-//! becomes such a request after `seam` has compared it with their `event_times`. `local_topics` has the checks for a
-//! node without Kafka.
+//! - `planner`: turns a request into a control log entry, which may begin a backfill.
+//! - `past`: finds which past events the event history and the log still contain.
+//! - `import`: turns uploaded event files into such a request.
+//! - `seam`: checks that no events fall between an import and the topic, whose events `event_times` scans.
+//! - `local_topics`: additional checks for a node without Kafka.
 
 mod event_times;
 mod import;

@@ -1,8 +1,14 @@
-//! Runs derived sources (PROTOCOLS L). `featuregrid_actors::lookups` has the decisions.
+//! Runs derived sources (PROTOCOLS L). The decision logic is in `featuregrid_actors::lookups`.
 //!
-//! Each node has a `loader` for the partitions whose ranges it owns. That takes records from the `parent`, makes the
-//! `reads` for them, and writes segments. The owner of the first range runs the `fill` of a backfill, and begins each
-//! `repair`. `summary` answers `featuregrid tables`.
+//! A derived source consists of the events of another source, its *parent*, enriched with fields that are looked up in
+//! tables or views. Each lookup is made once and written to a *derived log* in the object store, so that all replicas
+//! see the same values.
+//!
+//! - `loader`: writes the log's segments, for the partitions assigned to this node.
+//! - `parent` and `reads`: supply the loader with the parent's records and with the looked-up values.
+//! - `fill`: computes the lookups of past events for a backfill, on the owner of the first range.
+//! - `repair`: starts a backfill that replaces approximate lookups, on the same node.
+//! - `summary`: answers `featuregrid tables`.
 
 mod fill;
 mod loader;
@@ -39,13 +45,13 @@ use crate::tables::NodeTables;
 /// Bounds the time in which a partition has no loader after a move or a change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The part of a node in the derived sources.
+/// This node's share of the work on derived sources.
 pub(crate) struct DerivedSources {
     pub(crate) services: Arc<NodeServices>,
     pub(crate) backfills: Arc<NodeBackfills>,
     pub(crate) tables: Arc<NodeTables>,
     pub(crate) registry: Option<RegistryClient>,
-    /// For the records of one loader that wait for their lookups.
+    /// The memory limit of one loader for records that wait for their lookups.
     pub(crate) buffer_bytes: usize,
     /// `backfill.repair`
     pub(crate) repair_pause: Option<Span>,
@@ -61,20 +67,26 @@ impl DerivedSources {
         ]
     }
 
-    /// Also tells the derived logs when to look for segments.
+    /// Keeps one loader thread running for each derived source. Also tells each derived log the end of its parent, so
+    /// that the log polls for new segments while it is behind.
     async fn run_loaders(self: &Arc<Self>) {
         let NodeServices { plans, progress, table_logs, .. } = &*self.services;
         let mut loaders: BTreeMap<SourceId, ThreadHandle> = BTreeMap::new();
         loop {
             let plan = plans.latest();
-            for (removed, _) in loaders.extract_if(.., |source, _| plan.declaring(*source).next().is_none()) {
-                self.logs(removed).iter().for_each(|log| log.expected_end.store(0, Ordering::Relaxed));
+            let obsolete = loaders.extract_if(.., |source, _| plan.declaring(*source).next().is_none());
+            for (removed, _) in obsolete {
+                for log in self.logs(removed) {
+                    log.expected_end.store(0, Ordering::Relaxed);
+                }
             }
+
             for source in plan.loaded_derived() {
                 table_logs.set_pause(source, every(&plan, source));
                 for log in self.logs(source) {
                     log.expected_end.store(progress.log_end(plan.root_partition(log.partition)), Ordering::Relaxed);
                 }
+
                 let Entry::Vacant(absent) = loaders.entry(source) else { continue };
                 let this = Arc::clone(self);
                 match tasks::spawn_thread(TaskKind::DerivedLoader, move |until| loader::run(&this, source, until)) {
@@ -86,7 +98,8 @@ impl DerivedSources {
         }
     }
 
-    /// Whether this node may write the log of a partition now (PROTOCOLS L R2).
+    /// Whether this node may write the log of a partition now: it must hold a lease, and own the range to which the
+    /// source name and partition number hash (PROTOCOLS L R2).
     fn may_load(&self, source: &str, partition: PartitionId) -> bool {
         let replicas = self.services.router.replicas();
         let view = replicas.view();
@@ -99,7 +112,7 @@ impl DerivedSources {
             .progress
             .partitions_of(source)
             .into_iter()
-            .map(|it| self.services.table_logs.of_derived(it))
+            .map(|partition| self.services.table_logs.of_derived(partition))
             .collect()
     }
 
@@ -112,7 +125,7 @@ impl DerivedSources {
         OffsetVector(self.logs(source).iter().map(|log| (log.partition, log.end())).collect())
     }
 
-    /// Sets or removes what `featuregrid tables` shows of a task of this node.
+    /// Sets the status that `featuregrid tables` shows for a task of this node, or removes it if `outcome` is `None`.
     fn report(&self, source: &str, task: TaskKind, outcome: Option<Result<(), LoadError>>) {
         let mut statuses = self.tables.derived_statuses.lock();
         let key = (source.to_owned(), task.name());
@@ -122,7 +135,8 @@ impl DerivedSources {
         };
     }
 
-    /// Waits for a record of the parent in a derived partition, and returns its rows; `None` at the deadline.
+    /// Waits until the derived log has passed the parent's record at `offset`, and returns the record's rows. Returns
+    /// `None` at the deadline.
     pub(crate) async fn rows_of(
         &self,
         plan: &Arc<Plan>,
@@ -133,18 +147,26 @@ impl DerivedSources {
         let NodeServices { visible, table_logs, schemas, .. } = &*self.services;
         let log = table_logs.of_derived(partition);
         let attempt = async || {
-            if log.end() <= offset && (visible.offsets().get(partition) <= offset || log.refresh().await.is_err()) {
-                return None;
+            if log.end() <= offset {
+                // Ask the store only if this node has already applied the record.
+                if visible.offsets().get(partition) <= offset {
+                    return None;
+                }
+                log.refresh().await.ok()?;
             }
+
             let segment = log.segment_with(offset).await.ok()??;
             let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-            if let Some((place, record)) = segment.records_from(offset).next().filter(|(it, _)| it.offset == offset) {
+            if let Some((place, record)) =
+                segment.records_from(offset).next().filter(|(place, _)| place.offset == offset)
+            {
                 let record = RawRecord::at(place, record);
                 decoder.load_schemas(&record, |needed| schemas.get(needed)).ok()?;
                 decoder.record(&record);
             }
             Some(decoder.cut().map(|chunk| chunk.rows).unwrap_or_default())
         };
+
         loop {
             if let Some(rows) = tokio::time::timeout_at(deadline.into(), attempt()).await.ok()? {
                 return Some(rows);
@@ -154,6 +176,7 @@ impl DerivedSources {
     }
 }
 
+/// The source's setting `every`: the interval at which its loader writes segments.
 fn every(plan: &Plan, source: SourceId) -> Duration {
     Duration::from_micros(plan.derived(source).map_or(0, |derived| derived.every.0.unsigned_abs()))
 }

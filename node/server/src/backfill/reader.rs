@@ -1,5 +1,8 @@
-//! The thread that reads past records for the replicas of this node. In each round, it reads one stretch of each
-//! partition.
+//! The thread that reads past records during a backfill, for the replicas of this node.
+//!
+//! The reader works in rounds. Each round asks the shards how far they are, and reads the next *stretch* of each
+//! partition: an offset interval that comes from an import, the event history or the log. A derived source is read only
+//! after its *fill*, which computes the lookups of its past events, has been stored.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -27,7 +30,7 @@ use super::sender::{FrameSender, ReaderState};
 use crate::past::{PastReader, PastRecord};
 use crate::services::NodeServices;
 
-/// Each check is a billed request.
+/// How often the reader looks for completed fills. Each check is a billed request.
 const FILL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 struct BackfillReader<'a> {
@@ -39,7 +42,7 @@ struct BackfillReader<'a> {
     past: PastReader<'a>,
     catalogs: BTreeMap<SourceId, SourceHistory>,
     imports: BTreeMap<SourceId, StoredImport>,
-    /// Of the derived sources whose fills have ended.
+    /// The looked-up values of each derived source whose fill is complete.
     fills: BTreeMap<SourceId, FilledLookups>,
     next_fill_check: Instant,
 }
@@ -48,11 +51,14 @@ struct BackfillReader<'a> {
 pub(super) async fn replicas(services: &NodeServices) -> (RangeSet, RangePositions) {
     let ranges = services.router.replicas().view().wanted();
     let mut positions = services.router.positions(&ranges, &OffsetVector::default()).await;
+
     let progress = &services.progress;
     for partition in progress.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
         let start = progress.start_position(partition);
-        positions.values_mut().for_each(|at| _ = at.entry(partition).or_insert_with(|| start.clone()));
+        for range_positions in positions.values_mut() {
+            range_positions.entry(partition).or_insert_with(|| start.clone());
+        }
     }
     (ranges, positions)
 }
@@ -76,29 +82,34 @@ pub(super) fn run(
         fills: BTreeMap::new(),
         next_fill_check: Instant::now(),
     };
-    let mut earlier = Vec::new();
+
+    let mut previous_stretches = Vec::new();
     loop {
         let (ranges, positions) = services.runtime.block_on(replicas(services));
         reader.open_fills()?;
         state.is_filled.store(reader.fills.len() == backfill.fills.len(), Ordering::Relaxed);
+
         let is_ready = |source| reader.fills.contains_key(&source) || !backfill.fills.contains_key(&source);
         let partitions = backfill.partitions.keys().filter(|partition| is_ready(partition.source()));
-        let stretches: Vec<_> = partitions.filter_map(|it| BackfillStretch::next(history, *it, &positions)).collect();
+        let stretches: Vec<_> =
+            partitions.filter_map(|partition| BackfillStretch::next(history, *partition, &positions)).collect();
         // Nothing is left, or the shards have not activated the backfill yet.
-        if stretches.is_empty() || stretches == earlier {
+        if stretches.is_empty() || stretches == previous_stretches {
             state.wait("")?;
         }
+
         reader.sender.begin_round(ranges);
-        match stretches.iter().try_for_each(|stretch| reader.read(*stretch)) {
+        let result = stretches.iter().try_for_each(|stretch| reader.read(*stretch));
+        match result {
             Err(PastError::StoreUnavailable(_)) => state.wait("the object store")?,
             Err(PastError::LogUnavailable(_)) => state.wait("the log")?,
             result => result?,
         }
-        earlier = stretches;
+        previous_stretches = stretches;
     }
 }
 
-/// The node's schemas, as for live records. The reader waits for one that is missing.
+/// Resolves schemas through the node's catalog, as for live records, and blocks until a missing schema is available.
 fn schemas(services: &NodeServices, state: Arc<ReaderState>) -> SharedSchemas {
     let catalog = Arc::clone(&services.schemas);
     SharedSchemas::new(move |needed| {
@@ -114,11 +125,13 @@ fn schemas(services: &NodeServices, state: Arc<ReaderState>) -> SharedSchemas {
 }
 
 impl BackfillReader<'_> {
+    /// Opens the fills that have been stored since the last check.
     fn open_fills(&mut self) -> Result<(), PastError> {
         if Instant::now() < self.next_fill_check {
             return Ok(());
         }
         self.next_fill_check = Instant::now() + FILL_CHECK_INTERVAL;
+
         let NodeServices { runtime, objects, .. } = self.services;
         for id in self.backfill.fills.keys() {
             let Entry::Vacant(unknown) = self.fills.entry(*id) else { continue };
@@ -127,7 +140,8 @@ impl BackfillReader<'_> {
                 Ok(Some(index)) => {
                     let blocks = StoredFills { store: Arc::clone(objects), runtime: runtime.clone(), source };
                     unknown.insert(FilledLookups::new(index, Arc::new(blocks)));
-                    // The fill has had the event history written up to the backfill's entry.
+                    // The fill caused the event history to be written up to the backfill's entry, so the cached
+                    // catalogs are outdated.
                     self.catalogs.clear();
                 }
                 Ok(None) | Err(PastError::StoreUnavailable(_)) => {}
@@ -153,8 +167,9 @@ impl BackfillReader<'_> {
         let mut decoder = self.decoder(stretch);
         let offsets = decoder.next_offset()..stretch.until;
         let Self { past, sender, schemas, .. } = self;
-        let _ =
-            past.read_log(stretch.partition, offsets, &mut |record| take(record, &mut decoder, schemas, sender, None))?;
+        let _ = past.read_log(stretch.partition, offsets, &mut |record| {
+            process_record(record, &mut decoder, schemas, sender, None)
+        })?;
         decoder.records.advance_to(stretch.until);
         sender.send(&mut decoder).map_err(PastError::of)
     }
@@ -170,13 +185,14 @@ impl BackfillReader<'_> {
                 unknown.insert(runtime.block_on(self.services.history_of(target, source))?)
             }
         };
+
         let files = catalog.partition(partition.number());
         for piece in self.past.scan(&files, stretch.first_offset()..stretch.until, ScanLength::OneBatch)? {
             let file = piece?.require_file()?;
             let footer = file.footer;
             let mut decoder = stretch.decoder(self.history, self.backfill, progress.start_offset(partition));
-            let take = &mut |record: &PastRecord<'_>| {
-                take(
+            let on_record = &mut |record: &PastRecord<'_>| {
+                process_record(
                     record,
                     &mut decoder,
                     &self.schemas,
@@ -184,7 +200,8 @@ impl BackfillReader<'_> {
                     self.fills.get_mut(&stretch.partition.source()),
                 )
             };
-            let _ = self.past.read_history(partition.source(), file, take)?;
+            let _ = self.past.read_history(partition.source(), file, on_record)?;
+
             decoder.records.skip_to(LogCursor { next: footer.to.next, max: footer.to.max });
             self.sender.send(&mut decoder).map_err(PastError::of)?;
             let Some(rest) = stretch.after(&decoder) else { return Ok(()) };
@@ -199,6 +216,7 @@ impl BackfillReader<'_> {
         let source = &self.backfill.target.sources[usize::from(id.0)];
         let lacks_rows = || PastError::Unreadable(format!("`{}` has no imported rows", source.name));
         let mut decoder = self.decoder(stretch);
+
         let import = match self.imports.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
@@ -209,26 +227,37 @@ impl BackfillReader<'_> {
                 unknown.insert(runtime.block_on(opened).map_err(PastError::of)?)
             }
         };
+
         let first = stretch.first_offset();
         let file = import.index.files.iter().rfind(|file| file.first_row <= first).ok_or_else(lacks_rows)?;
-        let take = &mut |record: &PastRecord<'_>| {
-            take(record, &mut decoder, &self.schemas, &mut self.sender, self.fills.get_mut(&stretch.partition.source()))
+        let on_record = &mut |record: &PastRecord<'_>| {
+            process_record(
+                record,
+                &mut decoder,
+                &self.schemas,
+                &mut self.sender,
+                self.fills.get_mut(&stretch.partition.source()),
+            )
         };
-        let _ = self.past.read_import(id, import, file, first, take)?;
+        let _ = self.past.read_import(id, import, file, first, on_record)?;
         self.sender.send(&mut decoder).map_err(PastError::of)
     }
 }
 
-/// Decodes a record, and sends a frame if one is due.
-fn take(
+/// Decodes a record, with the looked-up values of `filled` for a derived source, and sends a frame if one is due.
+fn process_record(
     record: &PastRecord<'_>,
     decoder: &mut BackfillDecoder,
     schemas: &SharedSchemas,
     sender: &mut FrameSender<'_>,
     filled: Option<&mut FilledLookups>,
 ) -> anyhow::Result<ControlFlow<()>> {
-    filled.map_or(Ok(()), |filled| filled.prepare(&mut decoder.records, record.offset))?;
-    if record.decode(&mut decoder.records, schemas, |_| {})?.is_some() {
+    if let Some(filled) = filled {
+        filled.prepare(&mut decoder.records, record.offset)?;
+    }
+
+    let is_decoded = record.decode(&mut decoder.records, schemas, |_| {})?.is_some();
+    if is_decoded {
         sender.after_record(decoder)?;
     }
     Ok(ControlFlow::Continue(()))

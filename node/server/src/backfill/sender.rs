@@ -1,4 +1,5 @@
-//! Passes the frames of a backfill to the shards, as fast as `backfill.rate`, live ingest and memory allow.
+//! Passes the frames (batches of decoded rows) of a backfill to the shards. The sender throttles the backfill to
+//! respect `backfill.rate` and the memory budget, and to give priority to live ingest.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,10 +17,11 @@ use parking_lot::Mutex;
 
 use crate::services::NodeServices;
 
-/// The pace of the progress that `apply` shows, and of the checks whether a held-up reader may go on.
+/// How often the backfill's progress is published, and how often a waiting reader checks whether it may continue.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
-/// While live ingest is further behind, each frame is followed by a pause.
+/// While live ingest lags by more than this, the sender pauses before each frame.
 const LIVE_LAG_MAX: Span = Span::seconds(1);
+/// Under a rate limit, frames are sent at least this often, even if they are not full.
 const FRAMES_PER_SECOND_MIN: u32 = 10;
 
 /// What a reading thread shares with its supervisor.
@@ -28,18 +30,21 @@ pub(super) struct ReaderState {
     /// Records per second; `None` is unlimited.
     pub(super) rate: Option<u32>,
     pub(super) stop: Arc<AtomicBool>,
+    /// What the reader is waiting for, as shown in the progress. Empty while it is reading.
     pub(super) waiting_for: Mutex<String>,
     pub(super) rejected_rows: AtomicU64,
-    /// Whether all fills of the backfill have ended.
+    /// Whether the past lookups of all derived sources (the backfill's fills) have been computed.
     pub(super) is_filled: AtomicBool,
 }
 
 impl ReaderState {
+    /// Fails if the reader has been told to stop.
     pub(super) fn check(&self) -> anyhow::Result<()> {
         ensure!(!self.stop.load(Ordering::Relaxed), "the backfill has ended");
         Ok(())
     }
 
+    /// Publishes `what` as the reason for waiting, and blocks for one `PAUSE`.
     pub(super) fn wait(&self, what: impl Into<String>) -> anyhow::Result<()> {
         *self.waiting_for.lock() = what.into();
         std::thread::park_timeout(PAUSE);
@@ -63,7 +68,8 @@ impl<'a> FrameSender<'a> {
         Self { services, state, shards: Vec::new(), ranges: Arc::default(), records: 0, due: Instant::now() }
     }
 
-    /// Shards may have restarted since the last round.
+    /// Sets the ranges to feed, and refreshes the shard handles, because shards may have restarted since the last
+    /// round.
     pub(super) fn begin_round(&mut self, ranges: RangeSet) {
         self.shards = self.services.router.handles().iter().map(ShardHandle::with_own_buffer).collect();
         self.ranges = Arc::new(ranges);
@@ -79,7 +85,9 @@ impl<'a> FrameSender<'a> {
     pub(super) fn send(&mut self, decoder: &mut BackfillDecoder) -> anyhow::Result<()> {
         self.wait_for_turn()?;
         let frame = &decoder.frame();
-        self.state.rejected_rows.fetch_add(std::mem::take(&mut decoder.rejected_rows), Ordering::Relaxed);
+        let rejected_rows = std::mem::take(&mut decoder.rejected_rows);
+        self.state.rejected_rows.fetch_add(rejected_rows, Ordering::Relaxed);
+
         let grouped = self.services.assignment.group(&frame.chunk.rows);
         for (at, shard) in self.shards.iter().enumerate() {
             let share = FrameShare { frame, ranges: &self.ranges, rows: grouped.of_shard(at) };
@@ -93,18 +101,21 @@ impl<'a> FrameSender<'a> {
     fn wait_for_turn(&mut self) -> anyhow::Result<()> {
         let records = std::mem::take(&mut self.records);
         if let Some(rate) = self.state.rate {
-            let unused = Instant::now().checked_sub(PAUSE).unwrap_or(self.due);
-            self.due = self.due.max(unused) + Duration::from_secs(records.into()) / rate;
+            // Unused rate accumulates for at most one pause, which limits bursts.
+            let earliest = Instant::now().checked_sub(PAUSE).unwrap_or(self.due);
+            self.due = self.due.max(earliest) + Duration::from_secs(records.into()) / rate;
             while Instant::now() < self.due {
                 self.state.wait("backfill.rate")?;
             }
         }
+
         while self.services.is_short_of_memory() {
             self.state.wait("memory; increase --memory-budget or add nodes")?;
         }
         if self.is_live_behind() {
             return self.state.wait("live ingest");
         }
+
         self.state.waiting_for.lock().clear();
         self.state.check()
     }
@@ -113,9 +124,13 @@ impl<'a> FrameSender<'a> {
         let NodeServices { visible, progress, .. } = self.services;
         let visible = visible.offsets();
         let is_stale = |source: SourceId| progress.staleness(source, &visible).is_some_and(|lag| lag > LIVE_LAG_MAX);
-        // The staleness of a derived source includes the pauses of its loader.
+
+        // Derived sources are ignored, because their staleness includes the pauses of their loaders.
         let plan = self.services.plans.latest();
-        let running = progress.running_partitions().into_iter().filter(|it| plan.derived(it.source()).is_none());
-        running.filter(|it| progress.log_end(*it) > visible.get(*it)).any(|it| is_stale(it.source()))
+        let running =
+            progress.running_partitions().into_iter().filter(|partition| plan.derived(partition.source()).is_none());
+        running
+            .filter(|partition| progress.log_end(*partition) > visible.get(*partition))
+            .any(|partition| is_stale(partition.source()))
     }
 }

@@ -1,4 +1,5 @@
-//! Follows the control log: runs the reader of each backfill, publishes its progress, and proposes its end.
+//! Supervises each backfill that appears in the control log: runs its reader, publishes its progress, and proposes its
+//! end. When all nodes are complete, the coordinator proposes the *switch*, which puts the new definitions in force.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -43,11 +44,12 @@ pub(super) async fn run(backfills: Arc<NodeBackfills>) {
     }
 }
 
-/// Runs until it is dropped.
+/// Runs one backfill. Never returns: the caller drops the future when the next control entry is activated.
 async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, backfill: &BackfillPlan) {
     let services = &backfills.services;
     services.progress.rebuild.begun().await;
     tracing::info!(index = %backfill.index, views = backfill.views.len(), "reading past events for a backfill");
+
     let stop = CancelOnDrop::default();
     let state = Arc::new(ReaderState { rate: backfills.rate, stop: stop.flag(), ..ReaderState::default() });
     let read = {
@@ -56,15 +58,17 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
         let state = Arc::clone(&state);
         move || reader::run(&services, &history, &state)
     };
+
+    // The reader returns only after an error, which fails the backfill.
     let fail = async {
-        let read = background::run(read).await;
-        let why =
-            read.unwrap_or_else(|panic| Err(panic.into())).err().map(|error| format!("{error:#}")).unwrap_or_default();
+        let result = background::run(read).await.unwrap_or_else(|panic| Err(panic.into()));
+        let why = result.err().map(|error| format!("{error:#}")).unwrap_or_default();
         tracing::error!(index = %backfill.index, error = why, "the backfill has failed; the definitions stay as they are");
         loop {
             backfills.fail(backfill, why.as_str().into()).await;
         }
     };
+
     let switch = async {
         loop {
             tokio::time::sleep(PAUSE).await;
@@ -72,7 +76,8 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
                 && backfills.progress.lock().is_complete
                 && state.is_filled.load(Ordering::Relaxed)
             {
-                let members: Vec<_> = backfills.progress_of_all().await.into_iter().map(|(_, it)| it).collect();
+                let members: Vec<_> =
+                    backfills.progress_of_all().await.into_iter().map(|(_, progress)| progress).collect();
                 if may_switch(backfill.index, &members, services.router.ranges() as usize) {
                     crash::at(CrashPoint::BeforeSwitch);
                     match ChangePlanner::new(services).check_import(&history.latest().plan, backfill).await {
@@ -89,10 +94,11 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
             }
         }
     };
+
     tokio::join!(fail, switch, publish_progress(backfills, backfill, &state));
 }
 
-/// Also requests the snapshots that the switch needs.
+/// Updates this node's progress periodically, and requests the snapshots that the switch needs.
 async fn publish_progress(backfills: &NodeBackfills, backfill: &BackfillPlan, state: &ReaderState) {
     let services = &backfills.services;
     let ingest = &services.progress;
@@ -111,28 +117,34 @@ async fn publish_progress(backfills: &NodeBackfills, backfill: &BackfillPlan, st
                 positions: &positions,
                 owned: owned.values().map(|manifest| &**manifest).collect(),
                 log_ends: &ingest.log_ends(),
-                halted: ingest.partitions().into_iter().filter(|it| ingest.halted(*it).is_some()).collect(),
+                halted: ingest
+                    .partitions()
+                    .into_iter()
+                    .filter(|partition| ingest.halted(*partition).is_some())
+                    .collect(),
                 load_end: &|table| staged_end(services, backfill, table),
                 reader_waits_for,
                 rejected_rows: state.rejected_rows.load(Ordering::Relaxed),
             },
         );
+
         if tick.has_read {
             *backfills.last_read.lock() = Some(backfill.index);
         }
         if tick.wants_snapshots {
             services.ownership.request_snapshots();
         }
+
         if !backfill.fills.is_empty() && !state.is_filled.load(Ordering::Relaxed) {
-            let own = backfills.fill_state.lock().clone();
-            tick.progress.waiting_for = own.unwrap_or_else(|| "the node that computes the lookups".to_owned());
+            let fill_state = backfills.fill_state.lock().clone();
+            tick.progress.waiting_for = fill_state.unwrap_or_else(|| "the node that computes the lookups".to_owned());
         }
         *backfills.progress.lock() = tick.progress;
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// The offset after the load of a table for this backfill; `None` until it has ended.
+/// The end offset of the table's load for this backfill, or `None` until that load has finished.
 fn staged_end(services: &NodeServices, backfill: &BackfillPlan, table: &ViewPlan) -> Option<Offset> {
     if backfill.target.source_of(table).level < FormatLevel::FOUR {
         return services.progress.first_loads.read().get(&table.source).copied();

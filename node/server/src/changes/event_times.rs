@@ -1,4 +1,5 @@
-//! Scans the times of the events that a topic has had, for the check of an import.
+//! Scans the event times of a source's past records, in the event history and the log, so that an import can be
+//! compared with them.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -28,16 +29,18 @@ pub(super) struct TopicEvent {
 }
 
 pub(super) trait TopicEventVisitor: Send + 'static {
-    /// Gets the events of a partition in order of offset. A break skips the rest of that partition.
+    /// Receives the events of a partition in offset order. `Break` skips the rest of that partition.
     fn visit(&mut self, event: TopicEvent) -> ControlFlow<()>;
 }
 
 impl ChangePlanner {
-    /// Passes on all events of a source from the time `from` on, and some earlier ones: those of the event history, and
-    /// then those of the log, as far as the node has read it. It runs at low priority, and dropping the future stops it.
+    /// Visits all events of a source from the time `from` on, and possibly some earlier ones. Reads the event history
+    /// first, and then the log as far as this node has consumed it. The scan runs at low priority, and stops if the
+    /// future is dropped.
     ///
     /// # Errors
-    /// The store or the log does not answer. Or a file is damaged or gone; with `allow_gap`, the scan begins after it.
+    /// The store or the log is unavailable, or a history file is damaged or missing. With `allow_gap`, the scan begins
+    /// after such a file instead.
     pub(super) async fn scan_event_times<V: TopicEventVisitor>(
         &self,
         served: &Plan,
@@ -49,6 +52,7 @@ impl ChangePlanner {
         let past = PastEvents::list(&self.services, served).await?;
         let partitions = past.find_files(source, &served.sources[usize::from(source.0)], from, allow_gap).await?;
         let ends = past.reached.offsets;
+
         let services = Arc::clone(&self.services);
         let scanned = read_in_background(move |is_cancelled| {
             let plans = services.plans.history();
@@ -65,6 +69,7 @@ impl ChangePlanner {
     }
 }
 
+/// A decoder for the definitions that were in force at `start`, which also skips the records of later erasures.
 fn decoder_at(plans: &ActivationHistory, partition: PartitionId, start: LogCursor) -> RecordDecoder {
     let plan = plans.plan_at(partition, start.next).with_erasures_of(&plans.latest().plan);
     RecordDecoder::without_views(plan, partition, start.into()).of_log()
@@ -82,20 +87,25 @@ impl<V: TopicEventVisitor> PartitionScan<'_, V> {
         let partition = self.decoder.partition();
         let archived = found.past.read.start.next..found.past.read.history_end;
         for piece in reader.scan(&found.history, archived, ScanLength::Whole)? {
-            if reader.read_history(partition.source(), piece?.require_file()?, &mut |it| self.take(it))?.is_break() {
+            let flow = reader
+                .read_history(partition.source(), piece?.require_file()?, &mut |record| self.visit_record(record))?;
+            if flow.is_break() {
                 return Ok(());
             }
         }
-        reader.read_log(partition, found.past.read.log_start..end, &mut |record| self.take(record)).map(drop)
+
+        reader.read_log(partition, found.past.read.log_start..end, &mut |record| self.visit_record(record)).map(drop)
     }
 
-    fn take(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
+    fn visit_record(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
         let partition = self.decoder.partition();
         let offset = record.offset;
+        // Switch decoders where the definitions have changed.
         if self.plans.index_at(partition, offset) != self.decoder.plan().index {
             self.decoder =
                 decoder_at(self.plans, partition, LogCursor { next: offset, max: self.decoder.position().max });
         }
+
         let mut times = Vec::new();
         record.decode(&mut self.decoder, self.schemas, |event| times.extend(event.event_time))?;
         Ok(times.into_iter().try_for_each(|time| self.visitor.visit(TopicEvent { partition, offset, time })))

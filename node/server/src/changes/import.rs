@@ -1,5 +1,10 @@
-//! Turns the files that a client wants to import into a change: finds the rows that it replaces and what it lacks, and
-//! warns about both.
+//! Plans an import of event files: determines which rows of earlier imports it replaces and which events will still be
+//! missing, warns about both, and builds the change request.
+//!
+//! An import has one of three scopes. A plain import replaces all earlier imports. An interval import replaces their
+//! rows in a time interval. An *addition* appends an interval in which the topic has no events, so its rows can be
+//! added to the existing state without a rebuild. The *seam* is the time at which the import ends and the topic's
+//! events take over.
 
 use std::sync::Arc;
 
@@ -19,18 +24,18 @@ use super::past::PastEvents;
 use super::planner::{ChangeRequest, NewImport, PlannedChange};
 use crate::services::NodeServices;
 
-/// A warning names so many features.
+/// The maximum number of features that a warning lists by name.
 const NAMED_FEATURES_MAX: usize = 5;
 
 #[derive(Debug)]
 pub struct PlannedImport {
     pub seam: ImportSeam,
-    /// The rows of earlier imports that it replaces.
+    /// The number of previously imported rows that this import replaces.
     pub replaced_rows: u64,
     pub change: Result<PlannedChange, ClassifiedError>,
 }
 
-/// An import on its way to a change.
+/// The inputs for planning one import.
 struct ImportDraft<'a> {
     services: &'a NodeServices,
     served: &'a Plan,
@@ -40,7 +45,7 @@ struct ImportDraft<'a> {
 }
 
 impl ChangePlanner {
-    /// Changes nothing.
+    /// Plans the import, without side effects.
     pub async fn plan_import(
         &self,
         served: Arc<Plan>,
@@ -56,6 +61,7 @@ impl ChangePlanner {
         log_ends.0.retain(|partition, _| partition.source() == id);
         let past = PastEvents::list(&self.services, &served).await?;
         let seam = self.examine_seam(&served, &past, id, proposal, allow_gap).await?;
+
         let missing_before = seam.missing_before(earlier.as_ref());
         let keeps_coverage = earlier.as_ref().is_some_and(|earlier| earlier.missing_before == missing_before);
         let scope = match &earlier {
@@ -71,6 +77,7 @@ impl ChangePlanner {
         if let Some(why) = seam.refusal().filter(|_| !allow_gap) {
             return Ok(PlannedImport { seam, replaced_rows, change: Err(ClassifiedError::refused(why)) });
         }
+
         let ImportProposal { until, rows, oldest, newest, .. } = proposal;
         let mut change = ImportChange {
             source: id,
@@ -84,17 +91,20 @@ impl ChangePlanner {
             missing_before,
             log_ends,
         };
+        // An addition that changes the lookups of a derived source needs a rebuild after all.
         if change.scope == ImportScope::Addition
-            && fills::changes_lookups(&served, &change, |id, it| past.clock(id, it))
+            && fills::changes_lookups(&served, &change, |id, source_plan| past.clock(id, source_plan))
         {
             change.scope = draft.interval().await?;
         }
+
         let warnings = [
-            draft.about_beginning(change.apply(earlier.as_ref()).missing_before),
-            draft.about_lateness(past.reached.max_event_time(id) != Some(Timestamp::MIN)),
-            draft.about_shrinking(replaced_rows),
+            draft.coverage_warning(change.apply(earlier.as_ref()).missing_before),
+            draft.lateness_warning(past.reached.max_event_time(id) != Some(Timestamp::MIN)),
+            draft.shrinking_warning(replaced_rows),
         ];
         let loss = draft.loss(earlier.as_ref()).await?;
+
         let definitions = DefinitionSet::of_text(&*self.services.plans.text(served.index), "");
         let request = ChangeRequest {
             definitions,
@@ -102,11 +112,11 @@ impl ChangePlanner {
             import: Some(NewImport { change, index }),
             ..ChangeRequest::default()
         };
-        let change = self.plan(Arc::clone(&served), &request).await.map(|mut planned| {
+        let mut change = self.plan(Arc::clone(&served), &request).await;
+        if let Ok(planned) = &mut change {
             planned.warnings.extend(warnings.into_iter().flatten());
             planned.losses.extend(loss);
-            planned
-        });
+        }
         Ok(PlannedImport { seam, replaced_rows, change })
     }
 }
@@ -121,11 +131,13 @@ impl ImportDraft<'_> {
         Ok(Some(earlier))
     }
 
+    /// Finds the first previously imported row at or after `time`.
     async fn cut(&self, time: Timestamp) -> Result<ImportCut, ClassifiedError> {
         Ok(StoredImport::cut(&*self.services.objects, self.served, self.id, time).await.map_err(PastError::of)?)
     }
 
-    /// A plain import is the remedy for a damaged one, and so must not need its files.
+    /// Like `cut`, but returns `None` if the stored import is damaged. A plain import is the remedy for such damage, so
+    /// it must not depend on the old files.
     async fn cut_unless_damaged(&self, time: Timestamp) -> Result<Option<ImportCut>, ClassifiedError> {
         match self.cut(time).await {
             Err(error) if error.kind() == ErrorKind::Damaged => Ok(None),
@@ -133,21 +145,26 @@ impl ImportDraft<'_> {
         }
     }
 
+    /// The scope that replaces the previously imported rows in the proposal's time interval.
     async fn interval(&self) -> Result<ImportScope, ClassifiedError> {
         let ImportProposal { from, until, .. } = self.proposal;
         let earlier = self.source.past.import.as_ref();
-        let divided = [from, until].into_iter().find_map(|time| earlier?.interval_at(time).filter(|it| it.from < time));
+        // An earlier interval that one end of the new interval would split.
+        let divided = [from, until]
+            .into_iter()
+            .find_map(|time| earlier?.interval_at(time).filter(|interval| interval.from < time));
         if let Some(interval) = divided.filter(|_| self.source.rows_have_own_times()) {
             return Err(ClassifiedError::refused(format!(
                 "the records of `{}` have events of several times, so only whole intervals can be replaced, such as that until {}; `featuregrid status` lists them",
                 self.source.name, interval.until
             )));
         }
+
         let ImportCut { row, newest_before, .. } = self.cut(from).await?;
         Ok(ImportScope::Interval { from, rows: row..self.cut(until).await?.row, newest_before })
     }
 
-    /// What a plain import takes from an earlier one.
+    /// Describes the data that is lost when a plain import replaces an earlier one.
     async fn loss(&self, earlier: Option<&ImportedPast>) -> Result<Option<String>, ClassifiedError> {
         let Some(earlier) = earlier.filter(|_| self.proposal.replaces_all()) else { return Ok(None) };
         let ImportProposal { oldest, newest, .. } = self.proposal;
@@ -158,6 +175,7 @@ impl ImportDraft<'_> {
             earlier.rows(),
             earlier.newest()
         );
+
         if let Some(cut) = self.cut_unless_damaged(oldest).await?.filter(|cut| cut.row > 0) {
             loss += &format!("; the {} rows before {oldest}, where the files begin, are lost", cut.row);
         }
@@ -167,15 +185,18 @@ impl ImportDraft<'_> {
         Ok(Some(loss + "; to keep the other times, use --append or --from"))
     }
 
-    fn about_beginning(&self, missing_before: Timestamp) -> Option<String> {
+    /// Warns about features whose windows reach back before the imported events.
+    fn coverage_warning(&self, missing_before: Timestamp) -> Option<String> {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
         let is_oldest = self.proposal.replaces_all() || self.proposal.from <= missing_before;
         let missing = if missing_before == Timestamp::MIN { oldest - Span::TICK } else { missing_before };
         let longer = self.served.features_reaching(self.id, missing, clock::wall());
-        let mut names: Vec<String> = longer.map(|(view, it)| format!("`{}:{}`", view.name, it.name)).collect();
+        let mut names: Vec<String> =
+            longer.map(|(view, feature)| format!("`{}:{}`", view.name, feature.name)).collect();
         if is_complete || !is_oldest || names.is_empty() {
             return None;
         }
+
         if names.len() > NAMED_FEATURES_MAX {
             let more = format!("and {} more", names.len() - NAMED_FEATURES_MAX);
             names.splice(NAMED_FEATURES_MAX.., [more]);
@@ -193,17 +214,23 @@ impl ImportDraft<'_> {
         })
     }
 
-    /// A team that has only files is not warned with each of its appends.
-    fn about_lateness(&self, topic_has_events: bool) -> Option<String> {
+    /// Warns if the files may lack delayed events from before the seam. Appends to a source whose topic has no events
+    /// get no warning, so that users who only import files do not see it every time.
+    fn lateness_warning(&self, topic_has_events: bool) -> Option<String> {
         let ImportProposal { until, newest_in_files, .. } = self.proposal;
         let lateness = self.source.allowed_lateness;
-        let moves_seam = topic_has_events && self.source.past.import.as_ref().is_some_and(|it| it.until() < until);
-        ((self.proposal.replaces_all() || moves_seam) && until + lateness > newest_in_files).then(|| format!(
+        let moves_seam =
+            topic_has_events && self.source.past.import.as_ref().is_some_and(|earlier| earlier.until() < until);
+        let may_lack_delayed_events =
+            (self.proposal.replaces_all() || moves_seam) && until + lateness > newest_in_files;
+
+        may_lack_delayed_events.then(|| format!(
             "the files end at {newest_in_files}, and allowed_lateness is {lateness}, so they may lack delayed events from before --until; such events of the topic do not count; export files that reach {lateness} beyond --until"
         ))
     }
 
-    fn about_shrinking(&self, replaced_rows: u64) -> Option<String> {
+    /// Warns if an interval import has fewer than half as many rows as it replaces.
+    fn shrinking_warning(&self, replaced_rows: u64) -> Option<String> {
         let ImportProposal { from, until, rows, .. } = self.proposal;
         (!self.proposal.replaces_all() && rows * 2 < replaced_rows).then(|| {
             format!("{rows} rows replace the {replaced_rows} from {from} to {until}; check that the export is whole")

@@ -1,4 +1,8 @@
-//! Checks a change for a node without Kafka, whose log may lack records that a topic would have.
+//! Checks a definitions change on a node without Kafka, whose embedded log may lack records that a topic would have.
+//!
+//! The embedded log stores records by source. Tables of the same topic can share the records of one source, their
+//! *holder*. With `--log-keep`, the log trims old events and compacts table records by the keys of the tables in force.
+//! So a table can miss rows if it gets another holder, uses another key, or rejects a record that compaction retained.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +22,8 @@ use super::planner::{ChangeRequest, PlannedChange, new_or_changed_tables};
 use crate::services::NodeServices;
 
 impl ChangePlanner {
-    /// Refuses a change that needs records which `--log-keep` has deleted, and adds warnings of other missing ones.
+    /// Refuses a change that needs records which `--log-keep` has deleted, and adds warnings about other missing
+    /// records.
     pub(super) async fn check_local_topics(
         &self,
         mut planned: PlannedChange,
@@ -27,6 +32,7 @@ impl ChangePlanner {
         if self.services.kafka.is_some() {
             return Ok(planned);
         }
+
         let services = Arc::clone(&self.services);
         let allow_gap = change.allow_gap;
         let check = move || {
@@ -34,6 +40,7 @@ impl ChangePlanner {
             let topics = services.table_sources.local_topics(&planned.served)?;
             let target = Arc::new(planned.target.clone());
             let change = LocalChange { services: &services, log, topics, served: &planned.served, target };
+
             let tables = change.affected_tables();
             change.check_untrimmed(&tables)?;
             if !allow_gap && log.tombstone_retention()?.is_some() {
@@ -59,7 +66,7 @@ impl LocalChange<'_> {
         self.topics.holder(&self.target, table.source)
     }
 
-    /// `None` if the table is new or keeps its holder.
+    /// The table's holder before the change, or `None` if the table is new or its holder stays the same.
     fn former_holder(&self, table: &ViewPlan) -> Option<SourceId> {
         self.served.table_of(table.source)?;
         Some(self.topics.holder(self.served, table.source)).filter(|former| *former != self.holder(table))
@@ -82,10 +89,13 @@ impl LocalChange<'_> {
         format!("{} `{}`", source.noun(), source.name)
     }
 
+    /// Warnings about the records that sources no longer share after the change.
     fn losses(&self, tables: &[&ViewPlan]) -> Vec<String> {
         let mut losses = Vec::from_iter(&self.topics.unshared(&self.target) - &self.topics.unshared(self.served));
         for table in tables {
-            let Some(former) = self.former_holder(table).filter(|it| self.topics.has_records(*it)) else { continue };
+            let Some(former) = self.former_holder(table).filter(|holder| self.topics.has_records(*holder)) else {
+                continue;
+            };
             losses.push(format!(
                 "without Kafka, {} loses the records that it has shared with `{}`; push its rows again after this change",
                 self.describe(table),
@@ -96,20 +106,24 @@ impl LocalChange<'_> {
     }
 
     fn check_untrimmed(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {
-        // A table shares the records of events only because of a source with `row_key`, so the error names that one.
+        // A table shares an event source's records only because of a source with `row_key`. Check such sources first,
+        // so that the error names the cause.
         let (with_row_key, others): (Vec<_>, Vec<_>) = tables.iter().copied().partition(|table| table.is_row_view());
-        with_row_key.into_iter().chain(others).try_for_each(|table| {
+        for table in with_row_key.into_iter().chain(others) {
             let checked = self.services.table_sources.check_untrimmed(&self.target, table.source);
-            checked.map_err(|error| error.context(self.describe(table)))
-        })
+            checked.map_err(|error| error.context(self.describe(table)))?;
+        }
+        Ok(())
     }
 
+    /// Refuses a table that may need records which compaction has deleted.
     fn check_compacted(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {
         for table in tables {
             let holder = self.holder(table);
             if !self.topics.has_records(holder) || !self.served.is_table(holder) {
                 continue;
             }
+
             let cause = if self.has_unprotected_key(table) {
                 "--log-keep keeps only the last record for each key of the earlier tables of its topic, whose key has another path, type, format, `reading` or `nulls`".to_owned()
             } else if let rows @ 1.. = self.count_rejected_rows(table)? {
@@ -127,7 +141,8 @@ impl LocalChange<'_> {
         Ok(())
     }
 
-    /// Each compaction has protected only the rows of the tables that were in force at its time.
+    /// Whether the log may have been compacted while no table with this table's key was in force. Each compaction
+    /// preserves only the rows of the tables in force at its time.
     fn has_unprotected_key(&self, table: &ViewPlan) -> bool {
         let holder = self.holder(table);
         let protects =
@@ -138,7 +153,8 @@ impl LocalChange<'_> {
         };
 
         let history = self.services.plans.history();
-        !self.was_checked(table) && history.iter().any(|it| may_have_compacted(&it.plan) && !protects(&it.plan))
+        !self.was_checked(table)
+            && history.iter().any(|activation| may_have_compacted(&activation.plan) && !protects(&activation.plan))
     }
 
     /// Whether this table already reads the same rows. Another table with its key proves nothing, because that one may
@@ -155,12 +171,14 @@ impl LocalChange<'_> {
         self.topics.readers(plan).remove(&holder).unwrap_or_default()
     }
 
+    /// Counts the rows whose last record the table would newly reject, while compaction deletes their earlier records.
     fn count_rejected_rows(&self, table: &ViewPlan) -> Result<usize, ClassifiedError> {
         let holder = self.holder(table);
         let mut rejected = NewlyRejectedRows::new(&self.target, table.source, clock::wall());
         if self.was_checked(table) {
             rejected.ignore_rejected_by(self.served, table.source);
         }
+
         let mut definitions = BTreeSet::new();
         for activation in self.services.plans.history().iter() {
             let plan = &activation.plan;
@@ -220,7 +238,8 @@ impl RowIdentity {
     }
 }
 
-/// Moves the slots of the inputs to `slots`, because they change when an unrelated field is added.
+/// Replaces each input slot of `expression` by its position in `slots`, to which it is appended. Raw slots cannot be
+/// compared, because they change when an unrelated field is added.
 fn renumber_inputs(expression: &mut Expression, slots: &mut Vec<usize>) {
     match &mut expression.kind {
         ExpressionKind::Input(slot) => {

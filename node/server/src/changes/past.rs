@@ -1,4 +1,5 @@
-//! Finds out what the event history and the log still have of a source.
+//! Determines which past events of a source are still available in the event history and the log. The planner uses this
+//! to decide where a backfill starts reading, and which events will be missing.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -22,6 +23,7 @@ use parking_lot::Mutex;
 use crate::ingest::log_start::first_records;
 use crate::services::NodeServices;
 
+/// How long planning waits for this node to restore a replica.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The past of all sources, as of one moment.
@@ -30,7 +32,7 @@ pub(super) struct PastEvents<'c> {
     /// How far the node's replicas have read.
     pub(super) reached: ActivationPoint,
     served: Plan,
-    /// By name, the sources that have been searched.
+    /// A cache of the opened event histories, by source name.
     histories: Mutex<BTreeMap<String, Arc<SourceHistory>>>,
     /// The views that have rejected a row.
     pub(super) rejecting: BTreeSet<ViewId>,
@@ -55,6 +57,7 @@ impl<'c> PastEvents<'c> {
         if positions.is_empty() {
             return Err(no_replica());
         }
+
         let reached = ActivationPoint::furthest(positions.values().flatten());
         let counters =
             positions.values().flat_map(|range| range.values()).flat_map(|position| &position.counters.views);
@@ -66,22 +69,24 @@ impl<'c> PastEvents<'c> {
         if let Some(opened) = self.histories.lock().get(source) {
             return Ok(Arc::clone(opened));
         }
+
         let opened = Arc::new(self.services.history_of(&self.served, source).await?);
         self.histories.lock().insert(source.to_owned(), Arc::clone(&opened));
         Ok(opened)
     }
 
+    /// The maximum event time that the replicas have seen in a partition.
     fn max(&self, partition: PartitionId) -> Timestamp {
         self.reached.maxima.get(&partition).copied().unwrap_or(Timestamp::MIN)
     }
 
-    /// T of a source.
+    /// The source's event-time clock (T): the maximum event time of its partitions, but at least its `clock_floor`.
     pub(super) fn clock(&self, id: SourceId, source: &SourcePlan) -> Timestamp {
-        let own = self.reached.maxima.iter().filter(|(partition, _)| partition.source() == id);
-        own.map(|(_, max)| *max).fold(source.past.clock_floor, Timestamp::max)
+        let maxima = self.reached.maxima.iter().filter(|(partition, _)| partition.source() == id);
+        maxima.map(|(_, max)| *max).fold(source.past.clock_floor, Timestamp::max)
     }
 
-    /// How each partition is read if no event before `from` is needed.
+    /// Determines where to start reading each partition if no event before `from` is needed.
     pub(super) async fn find(
         &self,
         id: SourceId,
@@ -93,7 +98,8 @@ impl<'c> PastEvents<'c> {
         Ok(found.into_iter().map(|(partition, found)| (partition, found.past)).collect())
     }
 
-    /// The time of the newest event that the source lacks, with its import, if a partition is read as it was found.
+    /// The time of the newest event that will be missing if the partition is read as `found` describes, taking the
+    /// source's import into account.
     pub(super) fn lacking(&self, source: &SourcePlan, partition: PartitionId, found: &PartitionPast) -> Timestamp {
         let history = self.histories.lock().get(&source.name).map(|history| history.partition(partition.number()));
         let replays = history.and_then(|history| history.extent.trimmed_replays());
@@ -117,11 +123,13 @@ impl<'c> PastEvents<'c> {
                     "a backfill cannot end while a partition is halted: {why}"
                 )));
             }
-            // By then, the ids of all skipped events have expired.
+
+            // Start earlier by the id retention, so that the ids of all skipped events have expired for deduplication.
             let skip_before = from.min(self.max(partition)) - source.id_retention();
             let history = history.partition(partition.number());
             let newest = history.newest_files(skip_before).await?;
             damaged = damaged.or(newest.damaged);
+
             let past = if source.derived.is_some() {
                 let bookmark = history.extent.bookmark();
                 PartitionPast::in_history(&newest.footers, bookmark, log, skip_before, clock::wall() + source.max_skew)
@@ -130,9 +138,15 @@ impl<'c> PastEvents<'c> {
             };
             found.insert(partition, FoundPartition { past, history });
         }
-        damaged.filter(|_| !allow_gap).map_or(Ok(found), |damaged| Err(PastError::Damaged(damaged).into()))
+
+        match damaged {
+            Some(damaged) if !allow_gap => Err(PastError::Damaged(damaged).into()),
+            _ => Ok(found),
+        }
     }
 
+    /// The offsets that the log still retains of each partition, and an upper bound for the times of its deleted
+    /// events.
     async fn retained_logs(
         &self,
         id: SourceId,
@@ -140,8 +154,9 @@ impl<'c> PastEvents<'c> {
     ) -> Result<Vec<(PartitionId, RetainedLog)>, ClassifiedError> {
         let log = Arc::clone(&self.services.log);
         let progress = &self.services.progress;
-        let own: Vec<PartitionId> = progress.partitions_of(id);
-        let (earliest, logged) = OutagePolicy::Fail.spawn_request(move || first_records(&*log, &own)).await?;
+        let partitions: Vec<PartitionId> = progress.partitions_of(id);
+        let (earliest, logged) = OutagePolicy::Fail.spawn_request(move || first_records(&*log, &partitions)).await?;
+
         let retained = |(partition, earliest)| {
             let by_log = logged.get(&partition).map_or(Timestamp::MIN, |logged| *logged + source.max_skew);
             let newest_deleted = by_log.min(self.max(partition));

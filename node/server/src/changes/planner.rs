@@ -1,4 +1,15 @@
-//! Turns new definitions or an import into a control entry. `plan` and `apply` share it, so they report the same.
+//! Turns new definitions or an import into a control log entry. The commands `plan` and `apply` share this code, so
+//! they report the same result.
+//!
+//! A change leads from the *served* plan to a *target* plan, in one of three ways:
+//!
+//! - An amendment changes only metadata.
+//! - An immediate change needs no past events.
+//! - A backfill first computes new ladders (the stored time slices behind a view's windows) from past events, and then
+//!   switches to the target. The planner decides what to read from imports, the event history and the log.
+//!
+//! A feature is *whole* if it includes all events of its window, and otherwise *partial*. That depends on the source's
+//! *clock* (T), its maximum event time, because missing events eventually leave the window.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,12 +43,14 @@ use crate::services::NodeServices;
 
 #[derive(Clone, Debug, Default)]
 pub struct ChangeRequest {
-    /// Those of all owners.
+    /// The complete definitions, including the objects of all owners.
     pub definitions: DefinitionSet,
     /// The views to compute again.
     pub rebuild: BTreeSet<String>,
+    /// Whether to proceed although past events are missing.
     pub allow_gap: bool,
     pub import: Option<NewImport>,
+    /// The derived sources whose past lookups are to be computed again.
     pub fill: FillRequest,
 }
 
@@ -49,9 +62,9 @@ pub struct NewImport {
 
 #[derive(Debug)]
 pub struct PlannedChange {
-    /// The plan that it was checked against.
+    /// The plan in force, against which the change was checked.
     pub served: Arc<Plan>,
-    /// The plan that answers in the end.
+    /// The plan that is served after the change has completed.
     pub target: Plan,
     pub change: ControlChange,
     pub warnings: Vec<String>,
@@ -77,7 +90,7 @@ impl PlannedChange {
     }
 }
 
-/// A request on its way to a backfill.
+/// A backfill request under construction.
 struct BackfillDraft<'a> {
     services: &'a NodeServices,
     served: &'a Plan,
@@ -85,12 +98,12 @@ struct BackfillDraft<'a> {
     request: BackfillRequest,
     warnings: Vec<String>,
     losses: Vec<String>,
-    /// Whether it needs events that neither the event history nor the topic has.
+    /// Whether the backfill needs events that neither the event history nor the topic contains.
     lacks_records: bool,
 }
 
 impl ChangePlanner {
-    /// Changes nothing. The entry is a backfill only if the state lacks something.
+    /// Plans the change, without side effects. The entry is a backfill only if the current state is insufficient.
     pub async fn plan(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
         let planned = self.plan_entry(served, change).await?;
         self.check_local_topics(planned, change).await
@@ -106,9 +119,9 @@ impl ChangePlanner {
         // Release 0.3.0 accepted this conflict with `--from-now`, so a script only gets a warning.
         let conflict = self.find_schema_conflict(&served, &target).await?;
         let mut planned = PlannedChange::immediate(served, target, change.definitions.text());
-        planned
-            .losses
-            .extend(conflict.map(|conflict| format!("updates and deletions may give wrong values: {conflict}")));
+        if let Some(conflict) = conflict {
+            planned.losses.push(format!("updates and deletions may give wrong values: {conflict}"));
+        }
         self.check_local_topics(planned, change).await
     }
 
@@ -122,11 +135,14 @@ impl ChangePlanner {
         {
             return Ok(PlannedChange::immediate(served, target, change.definitions.text()));
         }
+
         let (mut planned, corrected) = self.plan_as_requested(Arc::clone(&served), change).await?;
         if corrected.is_empty() {
             return Ok(planned);
         }
-        // A replayed dead letter counts in all features of a view or in none, so all must have the original (trace G12).
+
+        // Try to rebuild the corrected views completely. A replayed dead letter is included in all features of a view
+        // or in none, so all features must include the original event (trace G12).
         let whole = ChangeRequest { rebuild: &change.rebuild | &corrected, allow_gap: false, ..change.clone() };
         match self.plan_as_requested(served, &whole).await {
             Ok((whole, _)) => return Ok(whole),
@@ -154,11 +170,16 @@ impl ChangePlanner {
         Ok(())
     }
 
-    /// With another schema for its id, a stored row would be retracted with other values than it has added.
+    /// Describes a schema override that conflicts with the stored rows of a source with `row_key`. Under another schema
+    /// for the same id, a row would be retracted with different values than it was added with.
     async fn find_schema_conflict(&self, served: &Plan, target: &Plan) -> Result<Option<String>, ClassifiedError> {
-        for (before, now) in served.sources.iter().zip(&target.sources).filter(|(it, _)| it.row_key().is_some()) {
-            let (RecordFormat::Binary(was), RecordFormat::Binary(is)) = (&before.format, &now.format) else { continue };
-            for (id, schema) in is.overrides.iter().filter(|it| !was.overrides.contains(it)) {
+        for (before, now) in served.sources.iter().zip(&target.sources).filter(|(source, _)| source.row_key().is_some())
+        {
+            let (RecordFormat::Binary(old_format), RecordFormat::Binary(new_format)) = (&before.format, &now.format)
+            else {
+                continue;
+            };
+            for (id, schema) in new_format.overrides.iter().filter(|entry| !old_format.overrides.contains(entry)) {
                 let stored = stored_for_topic(&*self.services.objects, *id, &now.topic).await;
                 let stored = stored.map_err(|error| ClassifiedError::of(&error))?.and_then(|known| known.parse().ok());
                 if stored.is_some_and(|stored| stored != ParsedSchema::Unknown && stored != *schema) {
@@ -172,7 +193,8 @@ impl ChangePlanner {
         Ok(None)
     }
 
-    /// Also returns the views that keep features, although the backfill may accept rows that these have rejected.
+    /// Plans the change without extending the request. Also returns the names of the *corrected* views: those that
+    /// retain some existing features, while the backfill may accept rows that these features have rejected.
     async fn plan_as_requested(
         &self,
         served: Arc<Plan>,
@@ -180,6 +202,7 @@ impl ChangePlanner {
     ) -> Result<(PlannedChange, BTreeSet<String>), ClassifiedError> {
         let level = self.services.plans.format_level();
         level.require(FormatLevel::THREE, "a backfill")?;
+
         let request = BackfillRequest {
             definitions: change.definitions.text().into(),
             rebuild: change.rebuild.clone(),
@@ -196,6 +219,7 @@ impl ChangePlanner {
             losses: Vec::new(),
             lacks_records: false,
         };
+
         let target = draft.compile()?;
         if let Some(name) = change.rebuild.iter().find(|name| target.view_index(name).is_none()) {
             let views: Vec<&str> = target.views.iter().map(|view| view.name.as_str()).collect();
@@ -210,10 +234,13 @@ impl ChangePlanner {
         if let Some(conflict) = self.find_schema_conflict(&served, &target).await? {
             return Err(ClassifiedError::refused(conflict));
         }
+
         draft.stage_tables(&target);
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
+
         let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
-        // Without T, no column with a later start counts as whole.
+        // The first check is conservative: without the sources' clocks, no column that started late is considered
+        // whole. The second check uses the clocks.
         if is_needed(&target) {
             let past = PastEvents::list(&self.services, &served).await?;
             draft.set_clocks(&past);
@@ -224,6 +251,7 @@ impl ChangePlanner {
                 draft.add_addition(&target).await?;
                 let target = draft.compile()?;
                 draft.check(&target)?;
+
                 let BackfillDraft { request, warnings, losses, .. } = draft;
                 let definitions = self.services.plans.text(served.index).to_string();
                 let change = ControlChange::backfill(level, definitions, start_offsets, request);
@@ -236,6 +264,7 @@ impl ChangePlanner {
                 return Ok((PlannedChange { served, target, change, warnings, losses }, corrected));
             }
         }
+
         let target = change.definitions.plan_after(&served, level)?;
         let warnings = draft.warnings;
         Ok((
@@ -268,6 +297,7 @@ impl BackfillDraft<'_> {
         Ok(self.change.definitions.plan_backfill(&self.request, self.served, self.services.plans.format_level())?)
     }
 
+    /// The request's entry for a source, created on first use.
     fn source(&mut self, id: SourceId) -> &mut SourceBackfill {
         self.request.sources.entry(id).or_insert(SourceBackfill::at(Timestamp::MIN))
     }
@@ -286,6 +316,7 @@ impl BackfillDraft<'_> {
                 self.request.rebuild.insert(name.clone());
                 continue;
             }
+
             let why = if before.level < FormatLevel::FOUR {
                 "until `featuregrid upgrade`"
             } else {
@@ -297,7 +328,7 @@ impl BackfillDraft<'_> {
         }
     }
 
-    /// Also marks the views that an import reaches into.
+    /// Records the clock of each source, and schedules a rebuild of the views whose windows overlap an import.
     fn set_clocks(&mut self, past: &PastEvents<'_>) {
         for (id, source) in with_ids(&self.served.sources) {
             self.source(id).clock = past.clock(id, source);
@@ -306,6 +337,7 @@ impl BackfillDraft<'_> {
             else {
                 continue;
             };
+
             let clock = self.source(id).clock.max(import.newest);
             self.source(id).clock = clock;
             let until = match (&import.scope, &source.past.import) {
@@ -317,7 +349,8 @@ impl BackfillDraft<'_> {
         }
     }
 
-    /// Rebuilds the views whose lookups change, and returns the target.
+    /// Schedules a rebuild of the views whose lookups change, and returns the target. Repeats until no view is added,
+    /// because a rebuilt view may itself be looked up.
     fn add_fills(&mut self) -> Result<Plan, ClassifiedError> {
         loop {
             let target = self.compile()?;
@@ -331,12 +364,15 @@ impl BackfillDraft<'_> {
         }
     }
 
-    /// Returns the offsets at which they begin.
+    /// Checks the topics of new sources, and records the end offsets that ingest must reach before the switch. Returns
+    /// the offsets at which the new sources begin.
     async fn add_new_sources(&mut self, target: &Plan) -> Result<OffsetVector, ClassifiedError> {
         let progress = &self.services.progress;
-        let is_pending =
-            |partition: &PartitionId| self.served.source(partition.source()).is_some_and(|it| it.past.is_pending);
+        let is_pending = |partition: &PartitionId| {
+            self.served.source(partition.source()).is_some_and(|source| source.past.is_pending)
+        };
         self.request.ends.0.extend(progress.log_ends().0.into_iter().filter(|(partition, _)| is_pending(partition)));
+
         let known = self.served.sources.len();
         if target.sources.len() == known {
             return Ok(OffsetVector::default());
@@ -347,12 +383,15 @@ impl BackfillDraft<'_> {
             let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
             required.await.map_err(ClassifiedError::internal)??;
         }
+
         let open_log = Arc::clone(&self.services.open_log);
         let plan = target.clone();
         let inspect = move || {
             let log = open_log(&plan)?;
             let [mut earliest, mut ends] = [OffsetVector::default(), OffsetVector::default()];
-            for partition in partitions_of(&*log, &plan)?.into_iter().filter(|it| usize::from(it.source().0) >= known) {
+            for partition in
+                partitions_of(&*log, &plan)?.into_iter().filter(|partition| usize::from(partition.source().0) >= known)
+            {
                 let bounds = log.bounds(partition)?;
                 earliest.0.insert(partition, bounds.earliest);
                 ends.0.insert(partition, bounds.end);
@@ -363,12 +402,15 @@ impl BackfillDraft<'_> {
         if let Some(cluster) = &self.services.kafka {
             featuregrid_kafka::check_topics(cluster, target).await?;
         }
+
         // A derived source is live from its first record on only if its parent is new too.
         ends.0.retain(|partition, _| target.derived(partition.source()).is_none());
         self.request.ends.raise(&target.with_derived_ends(ends));
         for (id, newest) in deleted {
             self.source(id).newest_missing = newest;
-            self.warnings.extend(target.source(id).map(|source| truncation_warning(&source.name)));
+            if let Some(source) = target.source(id) {
+                self.warnings.push(truncation_warning(&source.name));
+            }
         }
         Ok(earliest)
     }
@@ -381,6 +423,7 @@ impl BackfillDraft<'_> {
                 self.source(id).newest_missing = self.source(root).newest_missing;
                 continue;
             }
+
             // The past of a new derived source is all in the history of its parent.
             let stored = if self.served.derived_sources().contains(&id) { id } else { root };
             let source = &SourcePlan { name: target.sources[usize::from(stored.0)].name.clone(), ..source.clone() };
@@ -389,10 +432,12 @@ impl BackfillDraft<'_> {
             if views().next().is_none() {
                 continue;
             }
+
             let ladders = views().flat_map(|view| &view.ladders);
             let new = ladders.filter(|ladder| ladder.columns.iter().all(|column| column.since == target.index));
             let from = needed_from(source, new, self.source(stored).clock);
             let in_log_from = source.log_needed_from(from);
+            // Both are the time of the newest event that is not read. Only `lacking` takes the import into account.
             let mut missing = Timestamp::MIN;
             let mut lacking = source.newest_missing(missing);
             for (partition, found) in past.find(stored, source, in_log_from, self.change.allow_gap).await? {
@@ -400,6 +445,7 @@ impl BackfillDraft<'_> {
                 missing = missing.max(found.newest_missing);
                 lacking = lacking.max(past.lacking(source, partition, &found));
             }
+
             if source.row_key().is_some() && missing > Timestamp::MIN && missing >= from {
                 let advice = "restore its files, or rename the source, which loads its topic again";
                 return Err(ClassifiedError::refused(format!(
@@ -418,6 +464,7 @@ impl BackfillDraft<'_> {
                     source.name
                 )));
             }
+
             self.lacks_records |= missing >= from.max(target.imported_until(id));
             let skipped = self.add_import(target, id, from - source.id_retention()).await?;
             self.source(id).newest_missing = lacking.max(skipped);
@@ -440,6 +487,7 @@ impl BackfillDraft<'_> {
             .await
             .map_err(PastError::of)?
             .index;
+
         let (skipped, read) = index.split_at(skip_before);
         if let Some(first) = read.first() {
             self.read_import(target, id, first.first_row, &index);
@@ -448,7 +496,8 @@ impl BackfillDraft<'_> {
         Ok(skipped.fold(Timestamp::MIN, Timestamp::max))
     }
 
-    /// Adds the rows of an addition, after those whose event ids they may repeat.
+    /// Schedules the rows of an import that only adds to the state. Reading begins at the earlier rows whose event ids
+    /// the new rows may repeat.
     async fn add_addition(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
         let new = self.change.import.as_ref().filter(|new| new.change.scope == ImportScope::Addition);
         let Some(NewImport { change, index }) = new else { return Ok(()) };
@@ -458,6 +507,7 @@ impl BackfillDraft<'_> {
         let cut = StoredImport::cut(&*self.services.objects, self.served, change.source, ids_from)
             .await
             .map_err(PastError::of)?;
+
         let sources: BTreeSet<SourceId> = target.views.iter().map(|view| view.source).chain([change.source]).collect();
         for source in sources.into_iter().filter(|source| target.root_source(*source) == change.source) {
             self.read_import(target, source, cut.row, index);
@@ -465,16 +515,20 @@ impl BackfillDraft<'_> {
         Ok(())
     }
 
+    /// Schedules the import to be read from `first_row` on, and warns about the columns that it lacks.
     fn read_import(&mut self, target: &Plan, id: SourceId, first_row: Offset, index: &ImportIndex) {
         self.request.partitions.insert(PartitionId::import(id), PartitionBackfill::from_offset(first_row));
+
         let name = target.sources[usize::from(id.0)].import_name();
         let reader = ImportReader::new(target, id, &index.tables);
         let warning =
             |column| format!("the import of `{name}` has no column `{column}`, so it is null in those events");
-        let new: BTreeSet<_> = reader.missing_columns().map(warning).filter(|it| !self.warnings.contains(it)).collect();
+        let new: BTreeSet<_> =
+            reader.missing_columns().map(warning).filter(|text| !self.warnings.contains(text)).collect();
         self.warnings.extend(new);
     }
 
+    /// Runs the final checks of the backfill, and warns about Redis sinks that will hold outdated values.
     fn check(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
         if !self.served.backfills.has_room() {
             let count = self.served.backfills.count;
@@ -483,15 +537,13 @@ impl BackfillDraft<'_> {
             )));
         }
         self.check_coverage(target)?;
+
         let is_backfilled = |source| {
             self.request.import.as_ref().is_some_and(|import| import.source == target.root_source(source))
-                || target.views.iter().any(|it| it.source == source && it.is_backfilled_at(target.index))
+                || target.views.iter().any(|view| view.source == source && view.is_backfilled_at(target.index))
         };
-        for sink in target
-            .sinks
-            .iter()
-            .filter(|it| matches!(it.destination, SinkDestination::Redis(_)) && is_backfilled(it.source))
-        {
+        let redis_sinks = target.sinks.iter().filter(|sink| matches!(sink.destination, SinkDestination::Redis(_)));
+        for sink in redis_sinks.filter(|sink| is_backfilled(sink.source)) {
             self.warnings.push(format!(
                 "Redis gets the new values of an entity with its next event; after the switch, `featuregrid sinks resend {}` writes all",
                 sink.name
@@ -500,11 +552,13 @@ impl BackfillDraft<'_> {
         Ok(())
     }
 
-    /// Guards the features that are whole. The warnings of an import name those that its own files make partial.
+    /// Refuses a change that would make whole features partial. If only an import's own files cause that, the import's
+    /// warnings name the features instead.
     fn check_coverage(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
         if self.change.allow_gap || self.change.import.is_some() && !self.lacks_records {
             return Ok(());
         }
+
         let clock = |source| self.request.sources.get(&source).map_or(Timestamp::MIN, |source| source.clock);
         if let Some(source) = fills::replacing_table(self.served, target).map(|view| target.source_of(view)) {
             let kind = source.noun();
@@ -514,6 +568,8 @@ impl BackfillDraft<'_> {
                 "{kind} `{name}` is new and has no {lack}, so all past events would lose the rows that they have looked up, and get today's; keep the name of the earlier {kind}, or add --allow-gap"
             )));
         }
+
+        // A rebuild that the user has not requested must not lose events.
         let is_unasked = |name: &&String| !self.change.fill.repair.is_empty() || !self.change.rebuild.contains(*name);
         let mut unasked = self.request.rebuild.iter().filter(is_unasked).filter_map(|name| self.served.view(name));
         if let Some(view) = unasked.find(|view| {
@@ -525,6 +581,7 @@ impl BackfillDraft<'_> {
                 target.newest_missing(view.source, target.index)
             )));
         }
+
         let mut lost = lost_coverage(self.served, target, |view| clock(view.source));
         lost.dedup_by_key(|lost| lost.view.id);
         for LostCoverage { view, feature, renamed_from } in lost {

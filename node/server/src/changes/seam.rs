@@ -1,4 +1,5 @@
-//! Reads the events of the topic with which an import is compared. [`ImportSeam`] has the decisions.
+//! Scans a topic's events to check the *seam* of an import: the time at which the imported events end and the topic's
+//! events take over. No event may fall between the two. The decision logic is in [`ImportSeam`].
 
 use std::ops::{ControlFlow, Range};
 
@@ -17,6 +18,7 @@ use super::event_times::{TopicEvent, TopicEventVisitor};
 use super::past::PastEvents;
 
 impl ChangePlanner {
+    /// Compares the proposed import with the topic's events, in one pass for its beginning and one for its end.
     pub(super) async fn examine_seam(
         &self,
         served: &Plan,
@@ -27,7 +29,9 @@ impl ChangePlanner {
     ) -> Result<ImportSeam, ClassifiedError> {
         let source = &served.sources[usize::from(id.0)];
         let found = past.find(id, source, proposal.from, true).await?;
-        let missing = found.values().map(|it| it.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
+        let missing =
+            found.values().map(|partition| partition.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
+
         let mut seam = ImportSeam::new(proposal, source.past.import.as_ref(), missing);
         for pass in [SeamPass::Beginning, SeamPass::End] {
             let newest = past.reached.max_event_time(id).unwrap_or(Timestamp::MAX);
@@ -38,7 +42,8 @@ impl ChangePlanner {
         Ok(seam)
     }
 
-    /// The events of some times that count beside the import of these times, because they were replayed after it.
+    /// Counts the topic's events within `times` that are included in addition to the import of those times, because
+    /// they were replayed after the import.
     pub async fn count_replayed(
         &self,
         served: &Plan,
@@ -50,13 +55,14 @@ impl ChangePlanner {
         if times.start >= imported_until {
             return Ok(0);
         }
+
         let from = source.log_needed_from(times.start);
         let count = ReplayCount { source: source.clone(), times, events: 0 };
         Ok(self.scan_event_times(served, id, from, true, count).await?.events)
     }
 
-    /// The last checks before the switch of a backfill with an import. An upload skips the files of an earlier attempt,
-    /// which the janitor may have deleted before the backfill began.
+    /// Runs the last checks before a backfill with an import takes effect. The files must still exist: an upload skips
+    /// the files of an earlier attempt, which the janitor may have deleted before the backfill began.
     pub(crate) async fn check_import(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
         if let Some(import) = backfill.request.import.as_ref().filter(|import| import.rows > 0) {
             let source = &backfill.target.sources[usize::from(import.source.0)];
@@ -66,8 +72,8 @@ impl ChangePlanner {
         self.check_addition(served, backfill).await
     }
 
-    /// Refuses the switch of an addition if the topic got an event of its interval between its check and its entry
-    /// (trace G16).
+    /// Refuses an addition (an import that assumes that the topic has no event in its interval) if such an event
+    /// arrived between the planning and the backfill's control entry (trace G16).
     async fn check_addition(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
         let Some(import) = backfill.request.import.as_ref().filter(|_| backfill.is_addition()) else { return Ok(()) };
         let from = served.sources[usize::from(import.source.0)].past.import.as_ref().map(|earlier| earlier.until());
@@ -75,8 +81,10 @@ impl ChangePlanner {
         if backfill.at.max_event_time(import.source).is_some_and(|newest| newest < from) {
             return Ok(());
         }
-        // The scan ends where the replicas are.
+
+        // The scan ends at the replicas' positions, so wait until they have reached the entry's offsets.
         self.services.router.positions(&self.services.router.replicas().view().fed(), &backfill.at.offsets).await;
+
         let search = IntervalSearch { times: from..import.until, before: backfill.at.offsets.clone(), found: None };
         match self.scan_event_times(served, import.source, from, false, search).await?.found {
             None => Ok(()),
@@ -106,13 +114,14 @@ struct ReplayCount {
 
 impl TopicEventVisitor for ReplayCount {
     fn visit(&mut self, TopicEvent { partition, offset, time }: TopicEvent) -> ControlFlow<()> {
-        self.events +=
-            u64::from(self.times.contains(&time) && self.source.arrives_after_import(partition, offset, time));
+        if self.times.contains(&time) && self.source.arrives_after_import(partition, offset, time) {
+            self.events += 1;
+        }
         ControlFlow::Continue(())
     }
 }
 
-/// Looks for an event of some times before some offsets.
+/// Searches for an event whose time is within `times` and whose offset is below `before`.
 struct IntervalSearch {
     times: Range<Timestamp>,
     before: OffsetVector,

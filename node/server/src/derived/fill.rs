@@ -1,4 +1,8 @@
-//! Runs the fills of a backfill on the owner of the first range (PROTOCOLS L R12). Its readers wait for their indexes.
+//! Runs the fills of a backfill (PROTOCOLS L R12). A *fill* computes the lookups of a derived source's past events from
+//! the event history, and stores the values with an index. The backfill's readers wait for that index.
+//!
+//! Only the coordinator, the owner of the first range, starts a fill. The fill first waits until the history contains
+//! everything that the lookups depend on.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,11 +39,12 @@ struct RunningFill<'a> {
     backfill: &'a Arc<BackfillPlan>,
     source: SourceId,
     name: &'a str,
-    /// All events before the backfill's entry had arrived by then.
+    /// When this node began the fills. All events before the backfill's control entry had arrived by then.
     began: MonotonicTime,
 }
 
 impl DerivedSources {
+    /// Runs the fills of each backfill, and cancels them when the next control entry is activated.
     pub(super) async fn run_fills(&self) {
         let plans = &self.services.plans;
         loop {
@@ -57,9 +62,11 @@ impl DerivedSources {
         }
     }
 
+    /// Fills the sources one after the other. A transient error is retried, and any other fails the backfill.
     async fn fill_all(&self, served: &Arc<Plan>, backfill: &Arc<BackfillPlan>) {
         let began = clock::monotonic();
-        for source in backfill.target.derived_sources().into_iter().filter(|it| backfill.fills.contains_key(it)) {
+        for source in backfill.target.derived_sources().into_iter().filter(|source| backfill.fills.contains_key(source))
+        {
             let name = &backfill.target.sources[usize::from(source.0)].name;
             let fill = RunningFill { node: self, services: &self.services, served, backfill, source, name, began };
             while let Err(error) = fill.run().await {
@@ -68,6 +75,7 @@ impl DerivedSources {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                     continue;
                 }
+
                 tracing::error!(source = name, %error, "the fill has failed; the definitions stay as they are");
                 loop {
                     self.backfills.fail(backfill, format!("the lookups of `{name}`: {error}").into()).await;
@@ -78,11 +86,13 @@ impl DerivedSources {
 }
 
 impl RunningFill<'_> {
+    /// Publishes what the fill is doing or waiting for, as part of the backfill's progress.
     fn show(&self, state: &str) {
         *self.node.backfills.fill_state.lock() = Some(format!("the lookups of `{}` ({state})", self.name));
     }
 
-    /// A node that loses the first range continues its fill, because it is ahead. The first stored index counts.
+    /// Runs the fill unless its index already exists. A node that stops being the coordinator continues, because it is
+    /// ahead of its successor. The first index that is stored wins.
     async fn run(&self) -> Result<(), ClassifiedError> {
         while !self.services.is_coordinator() {
             clock::next_tick(CHECK_INTERVAL).await;
@@ -90,6 +100,7 @@ impl RunningFill<'_> {
         if StoredFills::find(&*self.services.objects, self.name, self.backfill.index).await?.is_some() {
             return Ok(());
         }
+
         self.await_second_reads().await;
         let target = &self.backfill.target;
         let mut needed = self.backfill.at.offsets.clone();
@@ -97,23 +108,27 @@ impl RunningFill<'_> {
         for view in target.looked_up(self.source) {
             needed.raise(&self.ends_of(view).await.map_err(ClassifiedError::unavailable)?);
         }
+
         self.await_history(needed).await;
         self.compute().await
     }
 
-    /// Waits until the `wait` of the newest events has passed.
+    /// A lookup with `wait` is repeated that much later if it misses. Waits until this time has passed for the newest
+    /// events.
     async fn await_second_reads(&self) {
         let target = &self.backfill.target;
         let age = clock::wall() - self.backfill.at.max_event_time(self.source).unwrap_or(Timestamp::MAX);
-        let waits = target.derived(self.source).into_iter().flat_map(|it| &it.lookups).map(|lookup| lookup.wait);
+        let waits =
+            target.derived(self.source).into_iter().flat_map(|derived| &derived.lookups).map(|lookup| lookup.wait);
         let wait = waits.filter(|wait| age < *wait).max().unwrap_or(Span(0));
+
         self.show("their `wait`");
         while clock::monotonic() - self.began < wait {
             clock::next_tick(CHECK_INTERVAL).await;
         }
     }
 
-    /// The offsets up to which a looked-up view needs its history. The error says what it waits for.
+    /// The offsets up to which the history of a looked-up view is needed. An error describes what is not ready yet.
     async fn ends_of(&self, view: &ViewPlan) -> Result<OffsetVector, String> {
         if !self.backfill.stages(view) {
             let mut ends = self.backfill.request.ends.clone();
@@ -123,9 +138,11 @@ impl RunningFill<'_> {
                 || self.services.progress.first_loads.read().contains_key(&view.source);
             return is_loaded.then_some(ends).ok_or_else(|| format!("the first load of `{}`", view.name));
         }
+
+        // The backfill itself loads this table, so the fill needs the end of that load.
         let log = self.services.table_logs.of(view.source);
         let table = self.backfill.target.table_of(view.source);
-        let end = match table.and_then(|it| TableStaging::of(self.served, &it.name)) {
+        let end = match table.and_then(|table_view| TableStaging::of(self.served, &table_view.name)) {
             Some(staging) => log.stage(staging.index).and_then(|stage| stage.end),
             None => Some(log.end()),
         };
@@ -133,6 +150,7 @@ impl RunningFill<'_> {
         Ok(OffsetVector([(PartitionId::of_table(view.source), end)].into()))
     }
 
+    /// Waits until this node has applied the `needed` offsets, and then until the event history covers them.
     async fn await_history(&self, needed: OffsetVector) {
         let NodeServices { objects, visible, progress, history_flush, .. } = self.services;
         let target = &self.backfill.target;
@@ -143,16 +161,17 @@ impl RunningFill<'_> {
                 clock::next_tick(CHECK_INTERVAL).await;
             }
         }
+
         self.show("the event history");
         loop {
             let coverage: HistoryCoverage =
                 get_stored(&**objects, &ObjectKey::HistoryCoverage).await.ok().flatten().unwrap_or_default();
-            let has = |it: &PartitionId, end| {
-                coverage.sources.get(name(it.source())).is_some_and(|known| known.end(it.number()) >= end)
+            let is_covered = |partition: &PartitionId, end| {
+                coverage.sources.get(name(partition.source())).is_some_and(|known| known.end(partition.number()) >= end)
             };
             // A source without events must be listed too.
             let are_listed = target.looked_up(self.source).all(|view| coverage.sources.contains_key(name(view.source)));
-            if are_listed && needed.0.iter().all(|(partition, end)| has(partition, *end)) {
+            if are_listed && needed.0.iter().all(|(partition, end)| is_covered(partition, *end)) {
                 return;
             }
             history_flush.store(true, Ordering::Relaxed);
@@ -160,6 +179,7 @@ impl RunningFill<'_> {
         }
     }
 
+    /// Computes and stores the lookups on a background thread, while publishing the progress.
     async fn compute(&self) -> Result<(), ClassifiedError> {
         let stop = CancelOnDrop::default();
         let progress = Arc::new(TrainingProgress { is_cancelled: stop.flag(), ..TrainingProgress::default() });
@@ -167,29 +187,33 @@ impl RunningFill<'_> {
             Arc::new(self.backfill.target.clone()),
             Arc::clone(&self.services.objects),
             self.services.runtime.clone(),
-            // Where events are gone, a recorded value stays and has a flag.
+            // Whether gaps in the history are tolerated. Where events are missing, the recorded value stays and is
+            // flagged.
             self.backfill.request.fill.allow_gap || self.backfill.is_repair(),
         );
+
         let fills = reader.fills(self.name);
         let history = self.services.plans.history();
         let backfill = Arc::clone(self.backfill);
         let source = self.source;
         let registry = self.node.registry.clone();
-        let counted = Arc::clone(&progress);
+        let job_progress = Arc::clone(&progress);
         let mut work = std::pin::pin!(background::run(move || {
             let memory = memory::share(8, 4 << 30);
             let job =
                 FillJob { history: &history, backfill: &backfill, source, reader, registry, memory, threads: cores() };
-            let index = job.run(&counted).map_err(PastError::of)?;
+            let index = job.run(&job_progress).map_err(PastError::of)?;
             if backfill.is_addition() && index.corrected > 0 {
                 return Err(ClassifiedError::refused(
                     "events have arrived whose lookups see the new rows; repeat the import",
                 ));
             }
+
             crash::at(CrashPoint::InFill);
             tracing::info!(source = fills.source, lookups = index.computed, "the fill is complete");
             Ok(fills.publish(backfill.index, &index)?)
         }));
+
         loop {
             self.show(&format!("{} records read", progress.records.get()));
             if let Ok(outcome) = tokio::time::timeout(CHECK_INTERVAL, &mut work).await {

@@ -1,4 +1,8 @@
-//! The thread that loads the partitions of one derived source which are this node's.
+//! The thread that writes the derived log of one source, for the partitions assigned to this node.
+//!
+//! Each step reads new records of the parent source, makes their lookups in one *round*, and appends the enriched
+//! records to the object store as a *segment* when one is due. `DerivedLoader` buffers the records and makes the
+//! decisions.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,11 +26,12 @@ use super::reads::LookupRound;
 use super::{CHECK_INTERVAL, DerivedSources, every};
 use crate::services::NodeServices;
 
-/// Lookups are made at least this often, whatever `every` is, because a page has only a few exact rows.
+/// Lookups are made at least this often, regardless of the segment interval `every`, because an entity retains only a
+/// few recent rows with their exact times.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a loader without work looks for records.
 const IDLE_INTERVAL: Duration = Duration::from_millis(25);
-/// Longer than a takeover, so that only lasting failures are shown.
+/// How long steps must fail before that is reported. Longer than a takeover, so that only lasting failures are shown.
 const PATIENCE: Duration = Duration::from_secs(8);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,11 +43,13 @@ struct LoaderThread<'a> {
     name: String,
     loader: DerivedLoader,
     parent: ParentReader<'a>,
-    /// Those that `loader` has started.
+    /// The partitions that this node is loading.
     partitions: Vec<PartitionId>,
-    /// One that has failed is continued, so that it does not chase the ends of the logs.
+    /// The unfinished round of lookups. A failed round is resumed, because a new one would wait for ever newer log
+    /// ends.
     round: Option<LookupRound>,
-    /// Whether the tables of files may have missed a change, because this loader was not running.
+    /// Whether file-backed tables must be reloaded before the next lookups, because they may have changed while this
+    /// loader was not running.
     has_paused: bool,
     /// The beginning of the last round that has written a segment.
     written: Option<Instant>,
@@ -63,8 +70,9 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
         has_paused: true,
         written: None,
     };
+
     let obstacle = ObstacleReporter::new(ObstacleCause::Lookup);
-    let mut succeeded = Instant::now();
+    let mut last_success = Instant::now();
     let mut pause = Duration::ZERO;
     while until.pause(pause) {
         tasks::panic_if_requested(TaskKind::DerivedLoader);
@@ -72,11 +80,12 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
         pause = *outcome.as_ref().unwrap_or(&RETRY_INTERVAL);
         match outcome {
             Ok(_) => {
-                succeeded = Instant::now();
+                last_success = Instant::now();
                 obstacle.clear();
-                node.report(&thread.name, TaskKind::DerivedLoader, thread.partitions.first().map(|_| Ok(())));
+                let status = if thread.partitions.is_empty() { None } else { Some(Ok(())) };
+                node.report(&thread.name, TaskKind::DerivedLoader, status);
             }
-            Err(why) if succeeded.elapsed() >= PATIENCE + delay_of_chain(thread.loader.plan(), source) => {
+            Err(why) if last_success.elapsed() >= PATIENCE + delay_of_chain(thread.loader.plan(), source) => {
                 thread.has_paused = true;
                 let help = "no event is lost meanwhile; see `featuregrid tables`";
                 obstacle.report(format!("the lookups of `{}`: {why}", thread.name), help);
@@ -88,7 +97,7 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
     node.report(&thread.name, TaskKind::DerivedLoader, None);
 }
 
-/// How far the derived sources that a source looks up may be behind their parents when all is well.
+/// The normal lag of the derived sources that `source` looks up, accumulated along the longest chain of lookups.
 fn delay_of_chain(plan: &Plan, source: SourceId) -> Duration {
     let delays = plan.looked_up(source).filter_map(|view| {
         let wait = plan.derived(view.source)?.lookups.iter().map(|lookup| lookup.wait.0.unsigned_abs()).max()?;
@@ -98,36 +107,47 @@ fn delay_of_chain(plan: &Plan, source: SourceId) -> Duration {
 }
 
 impl LoaderThread<'_> {
-    /// Returns the pause before the next step, or why it cannot continue.
+    /// Reads, looks up and writes once. Returns the pause before the next step, or the reason why the loader cannot
+    /// continue.
     fn step(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
         self.follow_cluster()?;
-        let is_unwritten =
-            |it: &PartitionId| Some(self.services.table_logs.of_derived(*it).end()) < self.loader.next_offset(*it);
+
+        let is_unwritten = |partition: &PartitionId| {
+            Some(self.services.table_logs.of_derived(*partition).end()) < self.loader.next_offset(*partition)
+        };
         if !self.parent.is_ahead(&self.loader, &self.partitions) && !self.partitions.iter().any(is_unwritten) {
-            self.has_paused |= self.partitions.is_empty();
-            return Ok(if self.partitions.is_empty() { CHECK_INTERVAL } else { IDLE_INTERVAL });
+            if self.partitions.is_empty() {
+                self.has_paused = true;
+                return Ok(CHECK_INTERVAL);
+            }
+            return Ok(IDLE_INTERVAL);
         }
-        // What was read before a failure is still written.
-        let read = if self.round.is_none() { self.parent.read(&mut self.loader, &self.partitions) } else { Ok(()) };
+
+        // A read error is returned only at the end, so that the records before it are still written.
+        let read_result =
+            if self.round.is_none() { self.parent.read(&mut self.loader, &self.partitions) } else { Ok(()) };
         let round = self.round.get_or_insert_with(|| LookupRound::new(self.has_paused));
         self.services.runtime.block_on(round.complete(self.node, &mut self.loader))?;
-        self.has_paused &= !round.has_read();
+        if round.has_read() {
+            self.has_paused = false;
+        }
         self.round = None;
 
         let every = every(self.loader.plan(), self.source);
         let is_full = self.loader.bytes() >= SEGMENT_BYTES.min(self.node.buffer_bytes);
         let is_due = is_full || self.written.is_none_or(|written| began - written >= every);
-        let has_written = is_due && self.write()?;
+        let has_written = if is_due { self.write()? } else { false };
         if has_written {
             self.written = Some(began);
         }
-        read?;
+
+        read_result?;
         let has_backlog = is_full && has_written && self.loader.bytes() < SEGMENT_BYTES;
         Ok(if has_backlog { Duration::ZERO } else { every.min(ROUND_INTERVAL).saturating_sub(began.elapsed()) })
     }
 
-    /// Follows the definitions, and the ranges that this node owns.
+    /// Restarts the loader after a definitions change, and starts or stops partitions as range ownership moves.
     fn follow_cluster(&mut self) -> Result<(), String> {
         let NodeServices { plans, progress, table_logs, runtime, .. } = self.services;
         let history = plans.history();
@@ -135,24 +155,28 @@ impl LoaderThread<'_> {
             self.loader = DerivedLoader::new(history, self.source);
             self.round = None;
         }
+
         let plan = Arc::clone(self.loader.plan());
-        let mut own = progress.partitions_of(self.source);
+        let mut assigned = progress.partitions_of(self.source);
         let is_running = progress.rebuild.has_begun() && plan.declaring(self.source).next().is_some();
-        own.retain(|it| {
-            let parent = plan.root_partition(*it);
+        assigned.retain(|partition| {
+            let parent = plan.root_partition(*partition);
             is_running
                 && progress.contains(parent)
                 && progress.halted(parent).is_none()
-                && self.node.may_load(&self.name, *it)
+                && self.node.may_load(&self.name, *partition)
         });
-        for lost in std::mem::replace(&mut self.partitions, own).into_iter().filter(|it| !self.partitions.contains(it))
-        {
+
+        let previous = std::mem::replace(&mut self.partitions, assigned);
+        for lost in previous.into_iter().filter(|partition| !self.partitions.contains(partition)) {
             self.loader.stop(lost);
             self.parent.reassign();
         }
+
         for &partition in &self.partitions {
             if self.loader.next_offset(partition).is_none() {
-                let head = runtime.block_on(table_logs.of_derived(partition).refresh()).map_err(|it| it.to_string())?;
+                let head =
+                    runtime.block_on(table_logs.of_derived(partition).refresh()).map_err(|error| error.to_string())?;
                 self.loader.start(partition, &head, progress.start_offset(plan.root_partition(partition)));
                 self.parent.reassign();
             }
@@ -160,34 +184,49 @@ impl LoaderThread<'_> {
         Ok(())
     }
 
-    /// Returns whether there was a segment.
+    /// Appends all segments that are ready, and returns whether there were any.
     fn write(&mut self) -> Result<bool, String> {
         let visible = self.parent.visible(&self.loader, &self.partitions);
         let mut has_written = false;
         while self.services.plans.latest().index == self.loader.plan().index {
-            let allowed = self.partitions.iter().filter(|partition| self.node.may_load(&self.name, **partition));
-            let segments: Vec<_> = allowed
-                .filter_map(|it| Some((*it, self.loader.take_segment(*it, visible.get(*it), clock::wall())?)))
-                .collect();
+            let mut segments = Vec::new();
+            for &partition in &self.partitions {
+                if !self.node.may_load(&self.name, partition) {
+                    continue;
+                }
+                if let Some(segment) = self.loader.take_segment(partition, visible.get(partition), clock::wall()) {
+                    segments.push((partition, segment));
+                }
+            }
             if segments.is_empty() {
                 break;
             }
+
             has_written = true;
             let appends = segments.iter().map(|(partition, segment)| append(self.services, *partition, segment));
             let outcomes = self.services.runtime.block_on(join_all(appends));
-            let lost = segments.iter().zip(&outcomes).filter(|(_, outcome)| **outcome != Ok(true));
-            lost.for_each(|((partition, _), _)| self.loader.stop(*partition));
-            outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?;
+
+            // Unless a segment is known to be written, its partition must restart from the stored log.
+            for ((partition, _), outcome) in segments.iter().zip(&outcomes) {
+                if *outcome != Ok(true) {
+                    self.loader.stop(*partition);
+                }
+            }
+            for outcome in outcomes {
+                outcome?;
+            }
         }
         Ok(has_written)
     }
 }
 
-/// Returns false if another loader has taken the name of the segment.
+/// Creates the segment in the object store. Returns `false` if another loader has written a segment at this offset
+/// first.
 async fn append(services: &NodeServices, partition: PartitionId, segment: &TableSegment) -> Result<bool, String> {
     let log = services.table_logs.of_derived(partition);
     let first = segment.head.first;
     let body: Arc<[u8]> = segment.encode(services.plans.format_level()).map_err(|error| error.to_string())?.into();
+
     crash::at(CrashPoint::BeforeDerivedSegment);
     let verdict = create(&*services.objects, &log.key(first), Arc::clone(&body), WRITE_TIMEOUT).await;
     let is_written = matches!(verdict.map_err(|error| error.to_string())?, WriteVerdict::Done { .. });

@@ -1,5 +1,7 @@
-//! Passes the records of the parent to a loader: from its log, or from its event history where the log has deleted
-//! them.
+//! Supplies the loader of a derived source with the records of its *parent*, the source whose events it enriches.
+//! Records come from the parent's log, or from its event history where retention has deleted them from the log.
+//!
+//! The loader may write only records that are *visible*, which means that this node has applied them in the parent.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -21,11 +23,11 @@ use crate::ingest::retrying_consumer::RetryingConsumer;
 use crate::past::{PastReader, PastRecord};
 use crate::services::NodeServices;
 
-/// The longest time for which a round reads.
+/// The longest time for which one call reads the log.
 const TURN: Duration = Duration::from_millis(500);
 const POLL_WAIT: Duration = Duration::from_millis(10);
 
-/// Its methods take partitions of the derived source, and block.
+/// A blocking reader of the parent's records. All partition ids in its interface are those of the derived source.
 pub(super) struct ParentReader<'a> {
     services: &'a NodeServices,
     source: SourceId,
@@ -33,13 +35,14 @@ pub(super) struct ParentReader<'a> {
     consumer: RetryingConsumer,
     /// Whether the consumer is at the offsets of the loader.
     is_assigned: bool,
-    /// The partitions that need deleted records, each with the first offset that the log has.
+    /// The partitions whose next records were deleted from the log, each with the log's earliest offset.
     truncated: BTreeMap<PartitionId, Offset>,
     /// The history of the parent while partitions are truncated. It is opened again after a failure.
     history: Option<SourceHistory>,
     /// The partitions that are not read until the node has applied more than this offset.
     held: BTreeMap<PartitionId, Offset>,
-    /// Since when the parent has had the records that are read next. Those of a backlog thus share one `wait`.
+    /// The parent's visible offsets at some earlier time. All records below them count as arrived by that time, so the
+    /// records of a backlog share one lookup `wait`.
     backlog: Option<LogEndSample>,
 }
 
@@ -59,7 +62,7 @@ impl<'a> ParentReader<'a> {
         }
     }
 
-    /// Must follow each start and stop of a partition.
+    /// Makes the consumer seek before its next read. Must be called whenever the loader starts or stops a partition.
     pub(super) fn reassign(&mut self) {
         self.is_assigned = false;
     }
@@ -68,17 +71,29 @@ impl<'a> ParentReader<'a> {
     pub(super) fn visible(&self, loader: &DerivedLoader, partitions: &[PartitionId]) -> OffsetVector {
         let visible = self.services.visible.offsets();
         let of_parent = |parent| visible.get(parent).max(self.services.progress.start_offset(parent));
-        OffsetVector(partitions.iter().map(|it| (*it, of_parent(loader.plan().root_partition(*it)))).collect())
+        OffsetVector(
+            partitions
+                .iter()
+                .map(|partition| (*partition, of_parent(loader.plan().root_partition(*partition))))
+                .collect(),
+        )
     }
 
+    /// Whether the parent has visible records that the loader has not read.
     pub(super) fn is_ahead(&self, loader: &DerivedLoader, partitions: &[PartitionId]) -> bool {
         !has_reached(loader, &self.visible(loader, partitions))
     }
 
-    /// A partition that the node does not apply must leave the buffer to the others.
+    /// Releases the held partitions that have advanced. Then, if the buffer is full, holds each partition that has
+    /// buffered only records that are not visible yet, so that a stalled partition leaves the buffer to the others.
     fn hold_unapplied(&mut self, loader: &mut DerivedLoader, partitions: &[PartitionId]) {
         let visible = self.visible(loader, partitions);
-        self.is_assigned &= self.held.extract_if(.., |it, offset| visible.get(*it) != *offset).count() == 0;
+        let held_before = self.held.len();
+        self.held.retain(|partition, offset| visible.get(*partition) == *offset);
+        if self.held.len() < held_before {
+            self.reassign();
+        }
+
         if loader.bytes() < self.buffer_bytes {
             return;
         }
@@ -99,9 +114,12 @@ impl<'a> ParentReader<'a> {
         if self.backlog.as_ref().is_none_or(|backlog| has_reached(loader, &backlog.ends)) {
             self.backlog = Some(LogEndSample { ends: self.visible(loader, partitions), at: clock::monotonic() });
         }
+
+        // A failing partition must not block the others, so the first error is returned only at the end.
         let mut outcome = Ok(());
         for (partition, earliest) in std::mem::take(&mut self.truncated) {
-            outcome = outcome.and(self.read_history(loader, partition, earliest).map_err(|error| error.to_string()));
+            let result = self.read_history(loader, partition, earliest).map_err(|error| error.to_string());
+            outcome = outcome.and(result);
             match loader.next_offset(partition) {
                 Some(next) if next < earliest => _ = self.truncated.insert(partition, earliest),
                 _ => self.reassign(),
@@ -110,19 +128,25 @@ impl<'a> ParentReader<'a> {
         if outcome.is_err() || self.truncated.is_empty() {
             self.history = None;
         }
+
         let in_log: Vec<_> = partitions
             .iter()
             .copied()
-            .filter(|it| !self.truncated.contains_key(it) && !self.held.contains_key(it))
+            .filter(|partition| !self.truncated.contains_key(partition) && !self.held.contains_key(partition))
             .collect();
-        outcome.and(self.read_log(loader, &in_log))
+        let log_result = self.read_log(loader, &in_log);
+        outcome.and(log_result)
     }
 
     fn read_log(&mut self, loader: &mut DerivedLoader, partitions: &[PartitionId]) -> Result<(), String> {
-        if !std::mem::replace(&mut self.is_assigned, true) {
-            let start = |it: &PartitionId| Some((loader.plan().root_partition(*it), loader.next_offset(*it)?));
+        if !self.is_assigned {
+            self.is_assigned = true;
+            let start = |partition: &PartitionId| {
+                Some((loader.plan().root_partition(*partition), loader.next_offset(*partition)?))
+            };
             self.consumer.assign(partitions.iter().filter_map(start).collect());
         }
+
         let goal = self.visible(loader, partitions);
         let began = Instant::now();
         let mut taken = Ok(());
@@ -133,10 +157,16 @@ impl<'a> ParentReader<'a> {
         {
             let polled = self.consumer.poll(POLL_WAIT, &mut |event| match event {
                 _ if taken.is_err() => {}
-                LogEvent::Record(of, record) => {
-                    taken = take(self.services, self.backlog.as_ref(), loader, of.in_source(self.source), &record)
+                LogEvent::Record(parent, record) => {
+                    taken = pass_to_loader(
+                        self.services,
+                        self.backlog.as_ref(),
+                        loader,
+                        parent.in_source(self.source),
+                        &record,
+                    )
                 }
-                LogEvent::End(of, end) => loader.skip_to(of.in_source(self.source), LogCursor::start(end)),
+                LogEvent::End(parent, end) => loader.skip_to(parent.in_source(self.source), LogCursor::start(end)),
             });
             self.is_assigned = polled.is_ok() && taken.is_ok();
             match polled {
@@ -150,6 +180,7 @@ impl<'a> ParentReader<'a> {
         taken
     }
 
+    /// Reads one batch of history files, towards the offset `earliest` at which the log begins.
     fn read_history(
         &mut self,
         loader: &mut DerivedLoader,
@@ -161,6 +192,7 @@ impl<'a> ParentReader<'a> {
         let Some(first) = loader.next_offset(partition).filter(|_| loader.bytes() < self.buffer_bytes) else {
             return Ok(());
         };
+
         let history = match &mut self.history {
             Some(opened) => opened,
             unopened => {
@@ -187,12 +219,13 @@ impl<'a> ParentReader<'a> {
                     return Err(lacks(offset, format!(" ({} {})", lost.object, lost.problem)));
                 }
             };
+
             let end = LogCursor { next: file.footer.to.next, max: file.footer.to.max };
             let flow = reader.read_history(parent.source(), file, &mut |record: &PastRecord<'_>| {
-                record
-                    .raw()
-                    .map_or(Ok(()), |raw| take(self.services, self.backlog.as_ref(), loader, partition, raw))
-                    .map_err(anyhow::Error::msg)?;
+                if let Some(raw) = record.raw() {
+                    pass_to_loader(self.services, self.backlog.as_ref(), loader, partition, raw)
+                        .map_err(anyhow::Error::msg)?;
+                }
                 Ok(if loader.bytes() < self.buffer_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             })?;
             if flow.is_break() {
@@ -208,7 +241,8 @@ fn has_reached(loader: &DerivedLoader, goal: &OffsetVector) -> bool {
     goal.0.iter().all(|(partition, end)| loader.next_offset(*partition).is_none_or(|next| next >= *end))
 }
 
-fn take(
+/// Passes a record to the loader, with the earliest time at which it is known to have been in the log.
+fn pass_to_loader(
     services: &NodeServices,
     backlog: Option<&LogEndSample>,
     loader: &mut DerivedLoader,
@@ -216,8 +250,9 @@ fn take(
     record: &RawRecord<'_>,
 ) -> Result<(), String> {
     let sampled = services.progress.arrival(loader.plan().root_partition(partition), record.offset);
-    let arrived =
-        backlog.filter(|it| record.offset < it.ends.get(partition)).map(|it| it.at).into_iter().chain(sampled).min();
+    let in_backlog = backlog.filter(|sample| record.offset < sample.ends.get(partition)).map(|sample| sample.at);
+    let arrived = in_backlog.into_iter().chain(sampled).min();
+
     loader.record(partition, record, arrived.unwrap_or_else(clock::monotonic), |needed| {
         services.schemas.get(needed).map_err(|pending| format!("schema {}: {}", needed.id, pending.reason()))
     })

@@ -1,4 +1,7 @@
-//! Makes the reads of a loader, in a state that has all that the logs had when its events arrived (PROTOCOLS L R6).
+//! Makes the lookups of a derived source's loader, as reads of tables and views.
+//!
+//! A lookup must see everything that the looked-up source contained when the event arrived (PROTOCOLS L R6). So each
+//! round first determines the current end offsets of those sources, and its reads wait for these offsets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,12 +21,12 @@ use super::DerivedSources;
 use crate::routing::{EntityLookup, ReadError, RoutedRead};
 use crate::services::NodeServices;
 
-/// After it, the loader looks at its rights and at the definitions, and tries again.
+/// The timeout of a read. Afterwards the loader rechecks its ownership and the definitions, and tries again.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// For a load of a table, whose loader may have to be taken over first.
+/// The timeout for loading a table, which may have to wait for a takeover of the table's loader.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The reads for the records that a loader has at one time.
+/// The lookups for the records that a loader has buffered at one moment.
 pub(super) struct LookupRound {
     began: MonotonicTime,
     loads_files: bool,
@@ -33,7 +36,7 @@ pub(super) struct LookupRound {
 }
 
 impl LookupRound {
-    /// With `loads_files`, the tables of files are loaded first too.
+    /// With `loads_files`, file-backed tables are also reloaded before they are read.
     pub(super) fn new(loads_files: bool) -> Self {
         Self { began: clock::monotonic(), loads_files, ends: OffsetVector::default(), sources: BTreeSet::new() }
     }
@@ -42,7 +45,7 @@ impl LookupRound {
         !self.sources.is_empty()
     }
 
-    /// The error says what it waits for. It may be called again.
+    /// Makes all lookups that are due. An error describes what the round is waiting for, and the call may be repeated.
     pub(super) async fn complete(&mut self, node: &DerivedSources, loader: &mut DerivedLoader) -> Result<(), String> {
         let plan = &*Arc::clone(loader.plan());
         loop {
@@ -50,13 +53,15 @@ impl LookupRound {
             if batches.is_empty() {
                 return Ok(());
             }
+
             for view in batches.iter().map(|batch| &plan.views[batch.selection.view]) {
                 if !self.sources.contains(&view.source) {
                     self.ends.raise(&node.ends_after(self.began, plan, view, self.loads_files).await?);
                     self.sources.insert(view.source);
                 }
             }
-            // Two at a time, so that a backlog leaves the shards to the reads of clients in between.
+
+            // Only two batches at a time, so that the shards can serve client reads during a backlog.
             for batches in batches.chunks(2) {
                 let answers = join_all(batches.iter().map(|batch| read(&node.services, plan, batch, &self.ends))).await;
                 for (batch, answers) in batches.iter().zip(answers) {
@@ -68,7 +73,8 @@ impl LookupRound {
 }
 
 impl DerivedSources {
-    /// Offsets at which a view has all that its source had at `time`. The error says what it waits for.
+    /// Returns offsets at which a view includes everything that its source contained at `time`. An error describes what
+    /// is not ready yet.
     pub(super) async fn ends_after(
         &self,
         time: MonotonicTime,
@@ -81,19 +87,22 @@ impl DerivedSources {
         if let Some(why) = partitions.iter().find_map(|partition| progress.halted(*partition)) {
             return Err(format!("a partition of `{}` is halted: {why}", plan.source_of(view).name));
         }
+
         if !plan.is_table(view.source) {
             let unknown = "the ends of the topics are unknown; check the brokers";
             let mut ends = sample_after(&self.services, time).await.ok_or(unknown)?;
-            ends.0.retain(|it, end| it.source() == view.source && *end > progress.start_offset(*it));
+            ends.0
+                .retain(|partition, end| partition.source() == view.source && *end > progress.start_offset(*partition));
             return if ends.0.values().any(|end| *end == Offset::MAX) { Err(unknown.to_owned()) } else { Ok(ends) };
         }
+
         let has_files = plan.source_of(view).files().is_some();
-        // Lookups of a staged table are marked.
-        let is_loaded = (loads_files || !has_files) && !plan.backfill().is_some_and(|backfill| backfill.stages(view));
+        // A table that a backfill is still loading is not waited for. Lookups in it are marked for a later repair.
+        let must_load = (loads_files || !has_files) && !plan.backfill().is_some_and(|backfill| backfill.stages(view));
         let loaded =
-            if is_loaded { self.tables.catch_up(view.source, Instant::now() + LOAD_TIMEOUT).await } else { Ok(0) };
+            if must_load { self.tables.catch_up(view.source, Instant::now() + LOAD_TIMEOUT).await } else { Ok(0) };
         let end = match loaded {
-            // Files have no time of arrival. While they are refused or missing, the last good rows count.
+            // Files have no arrival time. While they are rejected or missing, the last good rows are used.
             Err(_) if has_files => 0,
             loaded => loaded.map_err(|why| format!("table `{}` is {why}", plan.source_of(view).name))?,
         };
@@ -101,6 +110,7 @@ impl DerivedSources {
     }
 }
 
+/// Waits for a sample of the log's end offsets that was taken at or after `time`. Returns `None` if sampling stalls.
 async fn sample_after(NodeServices { progress, .. }: &NodeServices, time: MonotonicTime) -> Option<OffsetVector> {
     loop {
         let sampled = progress.sampled.notified();
@@ -111,6 +121,8 @@ async fn sample_after(NodeServices { progress, .. }: &NodeServices, time: Monoto
     }
 }
 
+/// Performs the reads of a batch. If a request is too expensive for the router, continues with requests of half the
+/// size.
 async fn read(
     services: &NodeServices,
     plan: &Plan,
@@ -121,9 +133,10 @@ async fn read(
     let entity =
         |read: &LookupRead| EntityLookup { key: read.key[..].into(), as_of: read.time.map_or(present, AsOf::At) };
     let request_values = 0..plan.views[batch.selection.view].request.len();
+
     let mut answers = Vec::with_capacity(batch.reads.len());
-    let mut most = batch.reads.len();
-    while let Some(reads) = batch.reads[answers.len()..].chunks(most).next() {
+    let mut chunk_size = batch.reads.len();
+    while let Some(reads) = batch.reads[answers.len()..].chunks(chunk_size).next() {
         let column = |value| reads.iter().map(|read| read.sent.row(0).get(value).clone()).collect();
         let read = RoutedRead {
             index: plan.index,
@@ -135,7 +148,7 @@ async fn read(
             ticket: None,
         };
         match services.router.read(read).await {
-            Err(ReadError::TooManySteps) if most > 1 => most /= 2,
+            Err(ReadError::TooManySteps) if chunk_size > 1 => chunk_size /= 2,
             read => answers.extend(read?.of_selection(0).map(ViewAnswer::to_reading)),
         }
     }

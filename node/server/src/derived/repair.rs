@@ -1,4 +1,6 @@
-//! Starts the backfills that replace marked lookups, on the owner of the first range (PROTOCOLS L R11).
+//! Starts repairs of derived sources (PROTOCOLS L R11). A lookup that could not be made exactly for its event's time,
+//! for example after an outage, is stored with a *mark*. A repair is an automatic backfill that recomputes such
+//! lookups. Only the coordinator, the owner of the first range, starts one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 struct SourceRepairs {
     schedule: RepairSchedule,
-    /// The ends of the parent when the marks were found. A repair before those would miss most of a backlog.
+    /// The parent's end offsets when the marks were found. The repair waits until the derived log reaches them, because
+    /// it would otherwise miss most of a backlog.
     backlog: Option<OffsetVector>,
 }
 
@@ -40,35 +43,43 @@ pub(super) async fn run(node: Arc<DerivedSources>) {
 }
 
 impl SourceRepairs {
+    /// Runs a repair of `source` if one is due and the schedule allows it.
     async fn check(&mut self, node: &DerivedSources, source: SourceId) {
         let services = &node.services;
         let history = services.plans.history();
         let served = &history.latest().plan;
         let name = &served.sources[usize::from(source.0)].name;
-        let is_own = services.is_coordinator() && served.backfill().is_none() && services.progress.rebuild.has_ended();
-        let Some(due) = is_own.then(|| DueRepair::of(&history, source, &node.heads(source))).flatten() else {
+
+        let may_repair =
+            services.is_coordinator() && served.backfill().is_none() && services.progress.rebuild.has_ended();
+        let due = if may_repair { DueRepair::of(&history, source, &node.heads(source)) } else { None };
+        let Some(due) = due else {
             self.backlog = None;
             return node.report(name, TaskKind::Repairs, None);
         };
+
         let backlog = self.backlog.get_or_insert_with(|| served.with_derived_ends(services.progress.log_ends()));
         let has_caught_up = node.log_ends(source).0.iter().all(|(partition, end)| *end >= backlog.get(*partition));
         let began = clock::monotonic();
         if !has_caught_up || !self.schedule.allows(began, &due) {
             return;
         }
+
         self.backlog = None;
         let failure = match repair(node, served, name, &due).await {
             Ok(()) => None,
             Err(error) if error.is_permanent() => Some(error.to_string()),
             Err(error) => return tracing::info!(source = name, %error, "the repair is tried again"),
         };
-        failure.iter().for_each(|why| tracing::warn!(source = name, why, "approximate lookups stay, with their flags"));
+        if let Some(why) = &failure {
+            tracing::warn!(source = name, why, "approximate lookups stay, with their flags");
+        }
         node.report(name, TaskKind::Repairs, failure.map(|why| Err(LoadError::Refused(why.into()))));
         self.schedule.note(began, clock::monotonic(), &due);
     }
 }
 
-/// Returns when the backfill has ended.
+/// Plans and activates the backfill of a repair, and waits until it has ended.
 async fn repair(
     node: &DerivedSources,
     served: &Arc<Plan>,
@@ -81,18 +92,26 @@ async fn repair(
             // The history may suffice for the views with shorter windows.
             let mut possible = BTreeSet::new();
             for view in &due.views {
-                possible.extend(plan(node, served, source, [view.clone()].into()).await.map(|_| view.clone()));
+                let is_possible = plan(node, served, source, [view.clone()].into()).await.is_ok();
+                if is_possible {
+                    possible.insert(view.clone());
+                }
             }
             if possible.is_empty() { Err(error) } else { plan(node, served, source, possible).await }
         }
         planned => planned,
     };
+
     let begun = services.activate(&planned?.change, served.revision(), DEFAULT_ACTIVATION).await;
     let index = begun.map_err(ClassifiedError::unavailable)?.index;
     tracing::info!(source, %index, "a repair replaces approximate lookups");
+
     let history = services.plans.wait_for(ControlIndex(index.0 + 1)).await;
-    let end = history.iter().find(|it| it.index > index).and_then(|it| services.plans.entry(it.index));
-    match end.as_ref().map(|it| &it.entry.change) {
+    let end = history
+        .iter()
+        .find(|activation| activation.index > index)
+        .and_then(|activation| services.plans.entry(activation.index));
+    match end.as_ref().map(|active| &active.entry.change) {
         Some(ControlChange::EndBackfill { end, .. }) => match end {
             BackfillEnd::Switched => Ok(()),
             BackfillEnd::Cancelled => Err(ClassifiedError::refused("it was cancelled")),

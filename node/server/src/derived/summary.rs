@@ -1,4 +1,5 @@
-//! Describes the derived sources, for `featuregrid tables` and the metrics.
+//! Summarizes the state of the derived sources (sources that enrich the events of a parent source with lookups), for
+//! `featuregrid tables` and the metrics.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,7 @@ use super::DerivedSources;
 use crate::services::REPLY_TIMEOUT;
 
 impl DerivedSources {
-    /// What this node knows without a request: all but the loaders, the last fill and the warnings.
+    /// The summaries from local state alone, which lack the loaders' nodes, the size of the last fill and the warnings.
     pub(crate) fn known(&self) -> Vec<v1::TableSummary> {
         let history = self.services.plans.history();
         history.latest().plan.loaded_derived().map(|source| self.describe(&history, source)).collect()
@@ -26,22 +27,31 @@ impl DerivedSources {
         let progress = &self.services.progress;
         let plan = &history.latest().plan;
         let source = &plan.sources[usize::from(id.0)];
+
+        // The last segment of each partition carries that partition's cumulative counts.
         let heads = self.heads(id);
         let mut counts = LoaderCounts::default();
-        heads.values().filter_map(SegmentHead::derived).for_each(|cursor| counts += cursor.counts);
+        for cursor in heads.values().filter_map(SegmentHead::derived) {
+            counts += cursor.counts;
+        }
         let LoaderCounts { copied, refused, later, rounded, unfilled, missed } = counts;
+
         let visible = self.services.visible.offsets();
         let behind = heads.iter().map(|(partition, head)| {
             let parent = plan.root_partition(*partition);
             progress.log_end(parent).max(visible.get(parent)).saturating_sub(head.end)
         });
         let due = DueRepair::of(history, id, &heads);
-        let halted = heads.keys().find_map(|it| progress.halted(*it).or(progress.halted(plan.root_partition(*it))));
+
+        let halted = heads
+            .keys()
+            .find_map(|partition| progress.halted(*partition).or(progress.halted(plan.root_partition(*partition))));
         let (state, reason) = match (halted, self.logs(id).iter().find_map(|log| log.obstacle())) {
             (Some(why), _) => ("halted", why),
             (None, Some(why)) => ("waiting", why.to_string()),
             (None, None) => (if source.past.is_pending { "loading" } else { "ready" }, String::new()),
         };
+
         let derived = v1::DerivedSummary {
             parent: source.import_name().to_owned(),
             copied,
@@ -68,19 +78,23 @@ impl DerivedSources {
         }
     }
 
-    /// The derived sources in force, and those that a backfill is adding.
+    /// The complete summaries of the derived sources in force, and of those that a backfill is adding. Queries the
+    /// other nodes and the object store.
     pub(crate) async fn summarize(&self) -> Vec<v1::TableSummary> {
         let logs: Vec<_> = self.services.plans.latest().loaded_derived().flat_map(|source| self.logs(source)).collect();
         if logs.is_empty() {
             return self.known();
         }
+
         let polls = tokio::time::timeout(REPLY_TIMEOUT, join_all(logs.iter().map(|log| log.poll())));
         let (statuses, _) = tokio::join!(self.tables.all_statuses(), polls);
+
         let mut summaries = self.known();
         for summary in &mut summaries {
             let v1::TableSummary { name, state, reason, loader, warnings, derived: Some(derived), .. } = summary else {
                 continue;
             };
+
             let mut nodes = BTreeSet::new();
             for (node, status) in statuses.iter().filter(|(_, status)| status.table == *name) {
                 match &status.outcome {
@@ -94,12 +108,18 @@ impl DerivedSources {
                     }
                     _ => {}
                 }
-                nodes.extend((!matches!(status.outcome, Some(Err(LoadError::Refused(_))))).then_some(node.as_str()));
+                // A refusal comes from the repair task, so its node need not run a loader.
+                if !matches!(status.outcome, Some(Err(LoadError::Refused(_)))) {
+                    nodes.insert(node.as_str());
+                }
             }
             *loader = Vec::from_iter(nodes).join(", ");
+
             if derived.needs_repair && !derived.completes_change && self.repair_pause.is_none() {
                 warnings.push(format!("`backfill.repair` is off; run `featuregrid apply DEFINITIONS --refill {name}`"));
             }
+
+            // Add the results of the last fill, which computed the lookups of past events.
             if derived.fill_index > 0 {
                 let index = StoredFills::index(&*self.services.objects, name, ControlIndex(derived.fill_index));
                 match tokio::time::timeout(REPLY_TIMEOUT, index).await {

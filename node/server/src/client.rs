@@ -73,7 +73,7 @@ async fn explain_wrong_endpoint(channel: &Channel, dial: &NodeDialer, endpoint: 
         ProbeFailure::Tls(why) => Some(why),
         ProbeFailure::NotHttp2(tls) => Some(format!("{tls}; or it is not a gRPC port: {advice}")),
         ProbeFailure::NoHealthService => {
-            // A proxy may forward the node's own services alone. An empty read has no effect.
+            // A proxy may forward only the node's own services, so try one. An empty read has no effect.
             let mut client = FeatureGridClient::new(dial.authorize(channel.clone(), endpoint));
             let read = client.get_features(GetFeaturesRequest::default()).await;
             read.is_err_and(|status| tls::is_unknown_service(&status)).then(|| {
@@ -89,6 +89,7 @@ async fn channel(address: &str, timeout: Duration) -> anyhow::Result<NodeChannel
     let endpoint =
         Endpoint::from_shared(uri).with_context(|| format!("`{address}` is not an address; write HOST:PORT"))?;
     let endpoint = endpoint.connect_timeout(Duration::from_secs(2)).tcp_nodelay(true);
+
     let begin = Instant::now();
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
@@ -99,6 +100,7 @@ async fn channel(address: &str, timeout: Duration) -> anyhow::Result<NodeChannel
             },
             Err(error) => error,
         };
+
         if let Some(why) = tls::explain_tls_error(&error) {
             bail!("{address}: {why}");
         }

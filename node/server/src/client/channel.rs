@@ -1,4 +1,5 @@
-//! The channel of a command to its node. It explains a connection that fails, of which gRPC says only "transport error".
+//! The gRPC channel from a command to its node. The channel replaces gRPC's generic "transport error" with a message
+//! that explains the failure.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -45,10 +46,12 @@ fn explain(address: &str, error: tonic::transport::Error) -> Status {
     let causes: Vec<_> = std::iter::successors(Some(outermost), |&cause| cause.source()).collect();
     let why = causes.last().map(ToString::to_string).unwrap_or_default();
     if causes.iter().any(|cause| cause.is::<TimeoutExpired>()) {
-        // Commands tell their own timeouts by the code.
+        // Preserve the status code, by which commands recognize their own timeouts.
         return Status::from_error(Box::new(error));
     }
-    Status::unavailable(match causes.iter().any(|cause| cause.is::<ConnectError>()) {
+
+    let failed_to_connect = causes.iter().any(|cause| cause.is::<ConnectError>());
+    Status::unavailable(match failed_to_connect {
         true => {
             format!("the node at {address} no longer answers ({why}); start it again, or set --address to another node")
         }

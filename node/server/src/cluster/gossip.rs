@@ -28,10 +28,10 @@ const RESOLVE_INTERVAL_ALONE: Duration = Duration::from_millis(500);
 /// Failure detection timing: a trade-off between fast detection and tolerance of stalls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GossipProfile {
-    /// About a second; a process that stalls as long is suspected wrongly, which costs little.
+    /// Detects a failure in about a second. A process that stalls as long is wrongly suspected, which costs little.
     #[default]
     Fast,
-    /// Two to three seconds, for noisy machines.
+    /// Detects a failure in two to three seconds, for noisy machines.
     Mid,
 }
 
@@ -41,7 +41,8 @@ pub type MembershipListener = Box<dyn Fn(Vec<(MemberId, MemberLiveness)>) + Send
 pub struct GossipSettings {
     pub socket: UdpSocket,
     pub me: MemberId,
-    /// The cluster's genesis nonce. Datagrams of other clusters are dropped.
+    /// The random number in the cluster's first control entry, which identifies the cluster. Datagrams of other
+    /// clusters are dropped.
     pub cluster: Nonce,
     pub keyring: Arc<ClusterKeyring>,
     /// `HOST:PORT` of the seed nodes; a name may resolve to several addresses.
@@ -67,9 +68,11 @@ impl GossipService {
     pub fn start(settings: GossipSettings) -> std::io::Result<Self> {
         let found = Seeds::default();
         let names = settings.seeds.clone();
-        let own = settings.me.address;
-        let resolver =
-            tasks::spawn(TaskKind::Seeds, Arc::clone(&found), move |found| resolve_seeds(names.clone(), own, found));
+        let own_address = settings.me.address;
+        let resolver = tasks::spawn(TaskKind::Seeds, Arc::clone(&found), move |found| {
+            resolve_seeds(names.clone(), own_address, found)
+        });
+
         let run = move |cancellation: &_| GossipLoop::new(settings, found).run(cancellation);
         Ok(Self { thread: tasks::spawn_thread_once(TaskKind::Gossip, run)?, _resolver: resolver })
     }
@@ -82,16 +85,17 @@ impl Drop for GossipService {
 }
 
 /// Resolves the seeds periodically.
-async fn resolve_seeds(names: Vec<String>, own: SocketAddr, found: Seeds) {
+async fn resolve_seeds(names: Vec<String>, own_address: SocketAddr, found: Seeds) {
     loop {
         let mut addresses = Vec::new();
         for name in &names {
             match tokio::net::lookup_host(name).await {
-                Ok(all) => addresses.extend(all.filter(|address| *address != own)),
+                Ok(all) => addresses.extend(all.filter(|address| *address != own_address)),
                 // A headless service has no name before its first pod.
                 Err(error) => tracing::debug!(name, %error, "cannot resolve a seed"),
             }
         }
+
         let is_alone = addresses.is_empty();
         *found.lock() = addresses;
         tokio::time::sleep(if is_alone { RESOLVE_INTERVAL_ALONE } else { RESOLVE_INTERVAL }).await;

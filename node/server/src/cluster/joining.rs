@@ -1,5 +1,6 @@
-//! Guards against a node in the wrong place: one that would create a second cluster beside that of its seeds, and one
-//! whose store is in use by nodes that it cannot reach. `leases` finds those nodes.
+//! Detects two misconfigurations of a starting node: an empty store while its seeds already form a cluster, which would
+//! create a second cluster; and a store that is in use by nodes that it cannot reach. Each running process holds a
+//! lease object in the store, from which `leases` finds those nodes.
 
 mod leases;
 
@@ -25,20 +26,22 @@ use self::leases::StoredLeases;
 use super::peers::{ClusterMembers, JoinedSeed};
 use crate::state::plans::PlanRegistry;
 
-/// Each check lists the leases and writes a question, while another process may hold this name for hours.
+/// The pause between checks for another process with this node's name. Each check lists the leases and writes a
+/// liveness probe, and the wait may last for hours.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The holder of a lease is reported if it is unknown in two listings this far apart.
 const LISTING_INTERVAL: Duration = Duration::from_secs(5);
 const GENESIS: ObjectKey = ObjectKey::Control(ControlIndex(0));
 
-/// Returns at once unless the store is empty while a seed is a member of a cluster. Then it waits until the store has a
-/// cluster, also if the seeds stop: they may be about to get the same wrong setting.
+/// Returns immediately unless the store is empty while a seed is a member of a cluster. In that case, waits until the
+/// store contains a cluster, even if the seeds stop: they may be restarting with the same wrong setting.
 async fn refuse_second_cluster(members: &ClusterMembers, store: &dyn ObjectStore) -> Result<(), StoreTimeoutError> {
     if has_cluster(store).await? {
         return Ok(());
     }
     let Some(JoinedSeed { address, store: other }) = members.joined_seed().await else { return Ok(()) };
     let other = other.unwrap_or_else(|| "another store".to_owned());
+
     let obstacle = ObstacleReporter::new(ObstacleCause::Cluster);
     // The seed may have created its cluster in this store a moment ago.
     while !has_cluster(store).await? {
@@ -54,7 +57,7 @@ async fn refuse_second_cluster(members: &ClusterMembers, store: &dyn ObjectStore
     Ok(())
 }
 
-/// Returns when the node may take its lease, with the task that watches the other users of the store.
+/// Waits until the node may acquire its lease. Returns the task that reports unreachable users of the store.
 ///
 /// # Errors
 ///
@@ -68,9 +71,11 @@ pub async fn prepare(
     let task = tasks::spawn(TaskKind::ClusterJoin, Arc::clone(members), move |members| {
         report_unreachable(members, Arc::clone(&watched))
     });
+
     loop {
         let leases = StoredLeases::load(&**store).await;
-        let (own, others): (Vec<_>, Vec<_>) = leases.candidates().into_iter().partition(|it| it.node == members.node());
+        let (own, others): (Vec<_>, Vec<_>) =
+            leases.candidates().into_iter().partition(|holder| holder.node == members.node());
         // A second installation with the same names would take the leases of the first, which would then stop.
         let is_in_use = match own.last().filter(|_| !others.is_empty()) {
             Some(own) => members.joined_seed().await.is_none() && leases.confirm(&**store, *own).await,
@@ -95,20 +100,24 @@ pub fn store_name(members: &ClusterMembers, store: Arc<dyn ObjectStore>, plans: 
     })
 }
 
-/// Ends when the node serves and reaches all holders of leases.
+/// Reports the running lease holders that gossip cannot reach. Ends when this node serves and reaches all of them.
 async fn report_unreachable(members: Arc<ClusterMembers>, store: Arc<dyn ObjectStore>) {
     let obstacle = ObstacleReporter::new(ObstacleCause::Cluster);
-    let mut earlier = BTreeSet::new();
+    let mut previously_unknown = BTreeSet::new();
+    // The holders that did not answer a liveness probe, and so are not running.
     let mut silent = BTreeSet::new();
     loop {
         let leases = StoredLeases::load(&*store).await;
         let known = members.all();
-        let is_unknown = |holder: &Incarnation| !known.iter().any(|it| it.member.incarnation == *holder && it.is_up());
+        let is_unknown =
+            |holder: &Incarnation| !known.iter().any(|peer| peer.member.incarnation == *holder && peer.is_up());
         let unknown: BTreeSet<Incarnation> =
             leases.candidates().difference(&silent).copied().filter(is_unknown).collect();
+
         let mut names = Vec::new();
-        let answers = join_all(unknown.intersection(&earlier).map(|holder| leases.confirm(&*store, *holder))).await;
-        for (holder, has_answered) in unknown.intersection(&earlier).zip(answers) {
+        let answers =
+            join_all(unknown.intersection(&previously_unknown).map(|holder| leases.confirm(&*store, *holder))).await;
+        for (holder, has_answered) in unknown.intersection(&previously_unknown).zip(answers) {
             if !has_answered {
                 silent.insert(*holder);
                 continue;
@@ -117,6 +126,7 @@ async fn report_unreachable(members: Arc<ClusterMembers>, store: Arc<dyn ObjectS
             let name = stored.and_then(|object| codec::decode(&object.bytes).ok());
             names.push(name.map_or_else(|| format!("the node with the id {}", holder.node.0), |NodeName(name)| name));
         }
+
         names.sort();
         match names.is_empty() {
             true => obstacle.clear(),
@@ -125,10 +135,11 @@ async fn report_unreachable(members: Arc<ClusterMembers>, store: Arc<dyn ObjectS
                 "a second cluster needs its own store.url; to join these nodes, check seeds, gossip keys and network",
             ),
         }
+
         if unknown.is_empty() && members.is_serving() {
             return;
         }
-        earlier = unknown;
+        previously_unknown = unknown;
         tokio::time::sleep(LISTING_INTERVAL).await;
     }
 }

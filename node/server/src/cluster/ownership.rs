@@ -1,9 +1,13 @@
 //! The ownership task: a thread that runs the range controller (PROTOCOLS B, C and F) and performs its effects.
 //!
-//! Before any record is read, it acquires the lease, reads the control log and activates changed definitions. It then
-//! claims ranges once their previous owners can no longer act, renews the lease while readers, shards and disk make
-//! progress, commits and restores snapshots, and finally releases the lease. Store requests run on the runtime, so a
-//! slow one delays no other.
+//! Keys are hashed into *ranges*. Each range has a *manifest* in the object store, which names its owner and its
+//! snapshot. An *incarnation* (one run of a node's process) may write for its ranges only while it holds a valid
+//! *lease*.
+//!
+//! Before any record is read, the task acquires the lease, reads the control log and activates changed definitions. It
+//! then claims ranges once their previous owners can no longer act, renews the lease while readers, shards and disk
+//! make progress, commits and restores snapshots, and finally releases the lease. Store requests run on the runtime, so
+//! a slow one delays no other.
 //!
 //! `event_loop` is the event loop and `cluster_view` its view of the cluster. `pending_apply` tracks a pending
 //! definitions change, `store_requests` runs requests, and `start_file` decides whether a start applies its file.
@@ -58,7 +62,7 @@ use crate::state::replicas::PublishedReplicas;
 
 /// Capacity of the input queue: enough for the replies to all concurrent range requests. Senders block when it is full.
 pub const INPUTS_MAX: usize = 1 << 14;
-/// A start ends after this long without progress. Waiting for the previous process's lease takes 3 s.
+/// Startup fails after this long without progress. Waiting for the previous process's lease takes 3 s.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why an incarnation did not start. The store is unchanged, except for at most one new control log entry.
@@ -70,7 +74,7 @@ pub enum OwnershipTaskError {
     /// The log's earliest offsets could not be read.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// Something stored does not decode.
+    /// A stored object cannot be decoded.
     #[error("stored object {0}: {1}; restore it from a copy of the object store, or start with a new one")]
     Damaged(String, String),
     #[error(
@@ -97,7 +101,8 @@ pub enum OwnershipTaskError {
 /// Returns the earliest offsets of the partitions of a plan's sources.
 pub type EarliestOffsetsFn = dyn Fn(&Plan) -> Result<OffsetVector, LogError> + Send + Sync;
 
-/// Returns how new the events before these offsets can be, for each source that has some. Empty unless the cluster is new.
+/// Returns an upper bound for the times of the deleted events before these offsets, for each source that has such
+/// events. Empty unless the cluster is new.
 pub type NewestDeletedFn =
     dyn Fn(&Plan, &OffsetVector) -> Result<BTreeMap<SourceId, Timestamp>, LogError> + Send + Sync;
 
@@ -114,14 +119,14 @@ pub struct OwnershipSettings {
     pub barrier: Arc<ReaderBarrier>,
     /// Number of ranges if the cluster is new.
     pub ranges: u32,
-    /// Those of its files.
+    /// The definitions from this node's files.
     pub definitions: DefinitionSet,
-    /// The control log as the start has read it; `None` if the store has no cluster.
+    /// The control log as it was read during startup; `None` if the store has no cluster.
     pub stored_log: Option<StoredControlLog>,
     pub last_start: Option<LastStart>,
-    /// Set for a start without brokers. Until it has reached the log, the node claims no range.
+    /// Set if the node starts while the brokers are unreachable. The node claims no range until it has reached the log.
     pub awaited_log: Option<Arc<IngestProgress>>,
-    /// To the replica task.
+    /// The channel to the replica task.
     pub replica_commands: mpsc::Sender<ReplicaCommand>,
 }
 
@@ -141,13 +146,13 @@ pub struct StartedIncarnation {
     pub must_backfill_file: bool,
 }
 
-/// Reports whether readers and shards make progress. Checked before the lease is renewed.
+/// Returns whether the log readers make progress, and whether the shards do. Checked before the lease is renewed.
 pub type LivenessCheck = Box<dyn Fn() -> (bool, bool) + Send + Sync>;
 
 /// Why the snapshot of a range could not be loaded.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SnapshotLoadError {
-    /// It does not decode.
+    /// A stored object cannot be decoded.
     #[error("stored object {0}: {1}; restore it from a copy of the object store, or start with a new one")]
     Damaged(String, String),
     #[error("the range was split")]
@@ -167,7 +172,7 @@ pub struct OwnedRanges {
 
 #[derive(Debug, Default)]
 pub struct OwnershipCounters {
-    /// The longest time without effects in any outgoing transfer, in microseconds.
+    /// The longest time for which an outgoing transfer has suspended a range's external effects, in microseconds.
     pub longest_pause: AtomicI64,
     /// Writes that were not sent because the lease had ended since they were decided.
     pub refused_effects: AtomicU64,
@@ -194,7 +199,13 @@ impl PublishedState {
 
     /// Marks the incarnation as ended. Only the first reason is kept.
     fn end(&self, why: String) {
-        self.ended.send_if_modified(|ended| ended.is_none() && ended.replace(why).is_none());
+        self.ended.send_if_modified(|ended| {
+            let is_first = ended.is_none();
+            if is_first {
+                *ended = Some(why);
+            }
+            is_first
+        });
     }
 }
 
@@ -234,13 +245,15 @@ impl OwnedRanges {
 
     fn set(&self, manifest: Arc<Manifest>) {
         let mut manifests = self.manifests.write();
-        if manifests.insert(manifest.range, manifest).is_none() {
+        let is_new = manifests.insert(manifest.range, manifest).is_none();
+        if is_new {
             self.moves[0].fetch_add(1, Ordering::Relaxed);
         }
     }
 
     fn remove(&self, range: RangeId) {
-        if self.manifests.write().remove(&range).is_some() {
+        let was_owned = self.manifests.write().remove(&range).is_some();
+        if was_owned {
             self.moves[1].fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -268,7 +281,7 @@ pub enum SnapshotCommitError {
 pub struct StoredSnapshot {
     /// `None` if the range never had an owner.
     pub manifest: Option<Arc<Manifest>>,
-    /// The parts it names, in its order.
+    /// The contents of the manifest's parts, in the manifest's order.
     pub parts: Vec<Arc<[u8]>>,
 }
 
@@ -293,7 +306,7 @@ enum TaskInput {
         message: OwnershipMessage,
     },
     Replica(ReplicaEvent),
-    /// Is dropped once the effects of all earlier inputs are performed.
+    /// The task drops this sender after it has performed the effects of all earlier inputs.
     Flush(oneshot::Sender<()>),
     Transfer {
         range: RangeId,
@@ -446,6 +459,7 @@ pub async fn start(
         OwnershipHandle { inputs: inputs.clone(), published: published.clone(), request_snapshots: Arc::default() };
     let store = StoreRequests::new(store, inputs, published.clone());
     settings.cluster_view.attach(ownership.clone());
+
     let thread = tasks::spawn_thread_once(TaskKind::Lease, move |_| {
         let began = OwnershipEventLoop::start(store, received, published, settings);
         let mut event_loop = match began {
@@ -462,6 +476,7 @@ pub async fn start(
         event_loop.run(&thread_check);
         event_loop.release_lease();
     })?;
+
     let ownership_task = OwnershipTask { ownership, liveness_check, thread };
     match started.await {
         Ok(started) => Ok((started?, ownership_task)),

@@ -141,6 +141,7 @@ impl ClusterMembers {
         let bound = BoundPort::bind(&settings.listen).await.map_err(refused)?;
         let socket = UdpSocket::bind(bound.address).map_err(refused)?;
         let address = advertised_address(&settings, bound.address).await?;
+
         let keyring = Arc::new(keyring);
         let membership = Arc::new(Membership::default());
         let ownership = Arc::new(OnceLock::new());
@@ -154,6 +155,7 @@ impl ClusterMembers {
         let server = PeerServer::start(bound, service, tls);
         let name = settings.name.clone().unwrap_or_else(|| format!("{}:{}", host_name(), address.port()));
         tracing::info!(name, %address, "listening for other nodes");
+
         let runtime = tokio::runtime::Handle::current();
         let dialer = NodeDialer::new(tls.cloned());
         Ok(Arc::new(Self {
@@ -211,12 +213,12 @@ impl ClusterMembers {
     pub fn set_serving(&self, address: SocketAddr) {
         // Remote clients cannot use an unspecified address.
         let ip = if address.ip().is_unspecified() { self.address.ip() } else { address.ip() };
-        let mut own = self.serving.lock();
-        (own.serves, own.address) = (true, SocketAddr::new(ip, address.port()).to_string());
+        let mut serving = self.serving.lock();
+        *serving = ServingState { serves: true, address: SocketAddr::new(ip, address.port()).to_string() };
     }
 
-    /// From now on, and while it lives, `node` gets the requests of other nodes. The port is bound earlier, because a
-    /// node needs heartbeats to start.
+    /// Routes the requests of other nodes to `node` for as long as it exists. The port is bound earlier, because a node
+    /// needs heartbeats to start.
     pub fn accept(&self, node: Weak<dyn PeerRequests>) {
         if self.requests.0.set(node).is_err() {
             tracing::error!("two nodes use the same port");
@@ -292,22 +294,23 @@ impl ClusterMembers {
 
     /// Requests immediate snapshots from the other nodes.
     pub fn request_snapshots(&self) {
-        self.membership
-            .peers()
-            .iter()
-            .for_each(|member_id| self.links.send(member_id.incarnation.node, PeerMessage::SnapshotNow));
+        for peer in self.membership.peers() {
+            self.links.send(peer.incarnation.node, PeerMessage::SnapshotNow);
+        }
     }
 
-    /// Tells the next two nodes a time that the object store confirms. Needs format level 3.
+    /// Sends this node's time, which agrees with the object store's clock, to the next two peers in the rotation. Needs
+    /// format level 3.
     pub fn announce_verified_time(&self, time: Timestamp, rotation: &mut PeerRotation) {
         let peers = self.membership.peers();
-        let next = || rotation.next_peer(self.node(), peers.iter().map(|peer| peer.incarnation.node));
-        std::iter::from_fn(next)
-            .take(peers.len().min(2))
-            .for_each(|node| self.links.send(node, PeerMessage::VerifiedTime(time)));
+        for _ in 0..peers.len().min(2) {
+            let nodes = peers.iter().map(|peer| peer.incarnation.node);
+            let Some(node) = rotation.next_peer(self.node(), nodes) else { break };
+            self.links.send(node, PeerMessage::VerifiedTime(time));
+        }
     }
 
-    /// When such a time last arrived, and how far the local clock was ahead of it.
+    /// When a peer's verified time last arrived, and how far the local clock was ahead of it.
     #[must_use]
     pub fn ahead_of_verified_time(&self) -> Option<(MonotonicTime, Span)> {
         *self.membership.verified_time.lock()
@@ -322,7 +325,9 @@ impl ClusterMembers {
     /// Whether some node can take over from `leaving`.
     #[must_use]
     pub fn has_successors(&self, leaving: NodeId) -> bool {
-        self.all().iter().any(|it| it.member.node() != leaving && it.is_up() && it.member.intent == MemberIntent::Stay)
+        self.all()
+            .iter()
+            .any(|peer| peer.member.node() != leaving && peer.is_up() && peer.member.intent == MemberIntent::Stay)
     }
 
     /// Announces departure, so that peers need not wait for failure detection.
@@ -333,7 +338,7 @@ impl ClusterMembers {
         }
     }
 
-    /// Sets a node's intent on behalf of an operator.
+    /// Sets a node's intent (whether it stays in the cluster) on behalf of an operator.
     pub fn request_intent(&self, node: NodeId, intent: MemberIntent) {
         if node == self.node() {
             self.membership.set_intent(intent)
@@ -348,14 +353,14 @@ impl ClusterMembers {
     }
 
     fn heartbeat(&self, me: Incarnation) -> Heartbeat {
-        let own = self.serving.lock().clone();
+        let ServingState { serves, address } = self.serving.lock().clone();
         let owned = self.ownership.get().map(|ownership| ownership.owned().all()).unwrap_or_default();
-        let ServingState { serves, address } = own;
         let node = self.requests.get();
         let router = node.as_ref().map(|node| node.router());
         let held = router.map(|router| router.replicas().view().serving()).unwrap_or_default();
         let index = router.map_or(ControlIndex(0), |router| router.plan().index);
         let durable = router.map(|router| self.durable.lock().get(&owned, router.progress())).unwrap_or_default();
+
         Heartbeat {
             from: me,
             name: self.name.clone(),
@@ -377,7 +382,8 @@ impl ClusterMembers {
         let mut schedule = self.heartbeats.lock();
         let heartbeat = self.heartbeat(me);
         let change = self.membership.record_heartbeat(heartbeat.clone());
-        // A node that starts has rounds in quick succession, while the others may not know it yet.
+        // Treat every heartbeat of a starting node as a role change, which goes to all peers. Such a node sends
+        // heartbeats in quick succession, while the others may not know it yet.
         let change = if heartbeat.serves { change } else { HeartbeatChange::Role };
         for node in schedule.recipients(me.node, self.membership.liveness(), change) {
             self.links.send(node, PeerMessage::Heartbeat(heartbeat.clone()));
@@ -399,6 +405,7 @@ impl ClusterView for ClusterMembers {
         let member_id = MemberId { incarnation: me, address: self.address, rejoins: 0 };
         self.membership.join(member_id.clone(), cluster);
         self.membership.record_heartbeat(self.heartbeat(me));
+
         let _guard = self.runtime.enter();
         let membership = Arc::clone(&self.membership);
         let gossip = GossipService::start(gossip::GossipSettings {
@@ -419,11 +426,12 @@ impl ClusterView for ClusterMembers {
     fn is_discovery_done(&self) -> bool {
         let Some((me, since)) = self.joined.get() else { return false };
         self.send_heartbeat(*me);
+
         let waited = Span::millis(since.elapsed().as_millis() as i64);
         let has_lasting_peer =
-            self.all().iter().any(|it| it.serves && it.is_up() && it.member.intent == MemberIntent::Stay);
-        (self.membership.has_all_heartbeats() || since.elapsed() >= DISCOVERY_TIMEOUT)
-            && !self.awaited.lock().are_missing(waited, &self.members(), has_lasting_peer)
+            self.all().iter().any(|peer| peer.serves && peer.is_up() && peer.member.intent == MemberIntent::Stay);
+        let has_heard_enough = self.membership.has_all_heartbeats() || since.elapsed() >= DISCOVERY_TIMEOUT;
+        has_heard_enough && !self.awaited.lock().are_missing(waited, &self.members(), has_lasting_peer)
     }
 
     fn members(&self) -> Vec<PlacementMember> {
@@ -440,7 +448,7 @@ impl ClusterView for ClusterMembers {
 
     fn has_serving_peer(&self) -> bool {
         let me = self.node();
-        self.all().iter().any(|it| it.member.node() != me && it.serves && it.is_up())
+        self.all().iter().any(|peer| peer.member.node() != me && peer.serves && peer.is_up())
     }
 
     fn send(&self, to: Incarnation, message: OwnershipMessage) {
@@ -457,7 +465,9 @@ impl FeedPeers for ClusterMembers {
         if level >= FormatLevel::FOUR {
             self.feeds.send(to, PeerMessage::FeedBundle(messages));
         } else {
-            messages.into_iter().for_each(|message| self.feeds.send(to, PeerMessage::Feed(message)));
+            for message in messages {
+                self.feeds.send(to, PeerMessage::Feed(message));
+            }
         }
     }
 }
@@ -502,6 +512,7 @@ async fn send_heartbeats(cluster_members: Arc<ClusterMembers>, replicas: Publish
         if let Some((me, _)) = cluster_members.joined.get() {
             cluster_members.send_heartbeat(*me);
         }
+
         let changed =
             replicas.wait_until(|view| !std::ptr::eq(view, &*advertised) && view.serving() != advertised.serving());
         tokio::select! {
@@ -523,7 +534,7 @@ fn host_name() -> String {
 
 /// The address to advertise to other nodes.
 async fn advertised_address(settings: &ClusterSettings, bound: SocketAddr) -> Result<SocketAddr, PeerError> {
-    let with = |ip: IpAddr| SocketAddr::new(ip, bound.port());
+    let with_port = |ip: IpAddr| SocketAddr::new(ip, bound.port());
     if let Some(host) = &settings.advertise {
         let found = tokio::net::lookup_host((host.as_str(), bound.port())).await;
         let found = found.map_err(|error| PeerError::Listen(host.clone(), error))?.next();
@@ -532,12 +543,13 @@ async fn advertised_address(settings: &ClusterSettings, bound: SocketAddr) -> Re
     if !bound.ip().is_unspecified() {
         return Ok(bound);
     }
+
     // Connecting a UDP socket sends nothing; it only selects the route.
     for seed in &settings.seeds {
         let socket =
             UdpSocket::bind((bound.ip(), 0)).and_then(|socket| socket.connect(seed).and_then(|()| socket.local_addr()));
-        if let Ok(own) = socket {
-            return Ok(with(own.ip().to_canonical()));
+        if let Ok(local) = socket {
+            return Ok(with_port(local.ip().to_canonical()));
         }
     }
     Err(PeerError::NoAddress(bound))

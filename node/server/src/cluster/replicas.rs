@@ -1,4 +1,5 @@
-//! Performs the commands of the replica table and reports their results to the ownership task. It decides nothing.
+//! Adds and removes this node's replicas of key ranges. The replica table, a state machine in the ownership task, makes
+//! all decisions; this task performs its commands and reports the results.
 //!
 //! ```text
 //! add:  restore (object store) -> replay (dedicated thread) -> attach to the node's readers -> catch up -> serve
@@ -66,7 +67,8 @@ async fn run(context: Arc<ReplicaContext>, mut commands: Receiver<ReplicaCommand
 }
 
 impl ReplicaContext {
-    /// Messages to readers and removals are sent here, so that they keep the order of the commands.
+    /// Starts a command. Messages to readers and removals are sent before any task is spawned, so that they preserve
+    /// the order of the commands.
     fn begin(self: Arc<Self>, command: ReplicaCommand, running: &mut JoinSet<Option<ReplicaEvent>>) {
         match command {
             ReplicaCommand::Restore { id, ranges, cause } => {
@@ -74,7 +76,9 @@ impl ReplicaContext {
                 // The table waits for a reply, even after a panic.
                 let restore = AssertUnwindSafe(self.restore(ranges, cause)).catch_unwind();
                 running.spawn_on(
-                    restore.map(move |it| Some(ReplicaEvent::Restored { id, positions: it.unwrap_or_default() })),
+                    restore.map(move |positions| {
+                        Some(ReplicaEvent::Restored { id, positions: positions.unwrap_or_default() })
+                    }),
                     &runtime,
                 );
             }
@@ -83,10 +87,8 @@ impl ReplicaContext {
                 for (_, ranges) in self.router.by_shard(&positions.into_keys().collect()) {
                     let context = Arc::clone(&self);
                     running.spawn(async move {
-                        Some(ReplicaEvent::CaughtUp {
-                            id,
-                            ranges: context.catch_up(ranges.into_iter().collect()).await,
-                        })
+                        let ranges = context.catch_up(ranges.into_iter().collect()).await;
+                        Some(ReplicaEvent::CaughtUp { id, ranges })
                     });
                 }
             }
@@ -94,12 +96,18 @@ impl ReplicaContext {
                 running.spawn(self.readers.detach(&ranges).map(|()| Some(ReplicaEvent::Detached(ranges))));
             }
             ReplicaCommand::Drop(ranges) => {
-                // A stopped shard no longer holds the range.
-                ranges.iter().for_each(|range| _ = self.router.shard_of(range).remove(range));
+                for range in ranges.iter() {
+                    // Fails only for a stopped shard, which no longer holds the range.
+                    _ = self.router.shard_of(range).remove(range);
+                }
                 tracing::info!(ranges = ranges.len(), "replicas dropped");
             }
-            // A stopped shard has no ranges.
-            ReplicaCommand::Split(bits) => self.router.handles().iter().for_each(|shard| _ = shard.split(bits)),
+            ReplicaCommand::Split(bits) => {
+                for shard in self.router.handles().iter() {
+                    // Fails only for a stopped shard, which has no ranges.
+                    _ = shard.split(bits);
+                }
+            }
             ReplicaCommand::ReportOffsets(range) => {
                 running.spawn(async move {
                     let positions = self.router.shard_of(range).positions(vec![range], OffsetVector::default()).await;
@@ -112,12 +120,13 @@ impl ReplicaContext {
         }
     }
 
+    /// Encodes the last snapshot of a range that is being transferred. Returns `None` after a failure.
     async fn final_snapshot(&self, range: RangeId, since: Option<OffsetVector>) -> Option<Box<EncodedSnapshot>> {
         let scanned = self.router.shard_of(range).scan(range, since).await.ok()??;
         let encoded = background::run(move || EncodedSnapshot::of_scan(scanned)).await.ok()?;
-        encoded
-            .inspect_err(|error| tracing::warn!(%range, %error, "cannot encode the last snapshot of a moving range"))
-            .ok()
-            .map(Box::new)
+        if let Err(error) = &encoded {
+            tracing::warn!(%range, %error, "cannot encode the last snapshot of a moving range");
+        }
+        encoded.ok().map(Box::new)
     }
 }

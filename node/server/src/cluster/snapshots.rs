@@ -1,5 +1,6 @@
 //! Snapshots owned ranges while the shards keep processing rows. [`SnapshotScheduler`] selects the next range, its
-//! shard scans it in slices, and the ownership task writes part and manifest.
+//! shard scans it in slices, and the ownership task uploads the result and commits it in the range's manifest. Each
+//! upload is a *part*: either a full *base*, or a *delta* with the changes since an earlier part.
 //!
 //! ```text
 //! changed range -> scan (in slices) -> encode (background) -> upload -> manifest by CAS -> offsets for lag tools
@@ -40,7 +41,7 @@ use crate::machine::affordable;
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;
 
-/// How late a snapshot may begin.
+/// How often the scheduler is polled, and thus how late a snapshot may begin.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum interval between warnings about failed snapshots.
 const WARN_INTERVAL: Span = Span::seconds(30);
@@ -62,7 +63,8 @@ enum SnapshotAttemptError {
 }
 
 impl SnapshotAttemptError {
-    /// A slow start, a write that is still under way, and a switch of definitions during the attempt are no faults.
+    /// Whether the failure is normal and needs no warning: a shard restart, a slow start, a write that is still in
+    /// flight, or a definitions change during the attempt.
     fn is_expected(&self) -> bool {
         use CommitError::{NotLeased, OldIndex, Undecided};
         matches!(
@@ -108,7 +110,7 @@ pub struct SnapshotStats {
     pub pending_bytes: u64,
     /// Age of the oldest snapshot.
     pub oldest: Span,
-    /// Whether that is too old.
+    /// Whether the oldest snapshot is overdue.
     pub alarm: bool,
 }
 
@@ -137,7 +139,7 @@ struct SnapshotContext {
     applied: AppliedRecordsFn,
     scheduler: Arc<Mutex<SnapshotScheduler>>,
     durability: Arc<SnapshotCounters>,
-    /// The offsets of idle ranges do not fit into the lease, so they are committed like other ranges.
+    /// Set while the offsets of idle ranges do not fit into the lease. Idle ranges are then committed like the others.
     is_record_full: Arc<AtomicBool>,
 }
 
@@ -214,7 +216,7 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
                     || matches!(done, Err(SnapshotAttemptError::Durable(SnapshotCommitError::Lost(_))));
                 let is_leaving =
                     matches!(done, Err(SnapshotAttemptError::Durable(SnapshotCommitError::Refused(CommitError::NotOwner(_)))));
-                if let (Err(error), false) = (&done, is_gone || is_leaving) {
+                if let Err(error) = &done && !is_gone && !is_leaving {
                     context.durability.failed.fetch_add(1, Ordering::Relaxed);
                     if error.is_expected() {
                         tracing::debug!(%range, %error, "the snapshot of a range is repeated");
@@ -230,6 +232,7 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
                 }
             }
         }
+
         let now = clock::monotonic();
         let applied = applied();
         let mut scheduler = scheduler.lock();
@@ -244,9 +247,11 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
             let context = context.clone();
             attempts.spawn(async move { (range, context.snapshot_range(range).await) });
         }
+
         let alarm = scheduler.is_overdue(now);
         context.durability.oldest.store(scheduler.oldest(now).0, Ordering::Relaxed);
-        if context.durability.alarm.swap(alarm, Ordering::Relaxed) != alarm {
+        let previous_alarm = context.durability.alarm.swap(alarm, Ordering::Relaxed);
+        if alarm != previous_alarm {
             if alarm {
                 tracing::error!("no snapshots for three intervals; check the object store; reads and ingest continue");
             } else {
@@ -262,38 +267,44 @@ impl SnapshotContext {
             return Err(SnapshotCommitError::Lost(range).into());
         };
         let shard = self.router.shard_of(range);
-        let v = manifest.parts_offsets();
-        let changed = shard.changed(range, v).await.map_err(|_| SnapshotAttemptError::ShardRestarting)?;
+        let stored_offsets = manifest.parts_offsets();
+        let changed = shard.changed(range, stored_offsets).await.map_err(|_| SnapshotAttemptError::ShardRestarting)?;
         let plan = self.router.plans.latest();
         let may_idle = !self.is_record_full.load(Ordering::Relaxed) && !must_replace_parts(&manifest, &plan);
         if may_idle && changed.is_some_and(|changed| !changed.has_rows) {
             return Ok(AttemptOutcome::Idle);
         }
+
         let mut scanned = shard
             .scan(range, SnapshotScope::next(&manifest, &plan))
             .await
             .map_err(|_| SnapshotAttemptError::ShardRestarting)?
             .ok_or(SnapshotAttemptError::ShardRestarting)?;
-        // A shard has no position in an empty partition, which may begin at any offset.
+        // Record the latest erasure that the snapshot has passed. The start offsets are added because a shard has no
+        // position in an empty partition, which may begin at any offset.
         if let Some(plan) = self.router.plans.history().plan(scanned.head().index) {
             scanned.erasure =
                 plan.erasures.last_passed(&self.progress.with_starts(all_offsets(&scanned.head().positions)));
         }
         let is_delta = scanned.head().since.is_some();
-        // An upper bound: length prefixes enlarge pages and ids before compression.
-        let ids: usize = scanned.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();
-        let most = scanned.bytes() / 4 * 5 + ids + BLOCK_BYTES;
+
+        // Reserve an upper bound of the encoded size: length prefixes enlarge pages and ids before compression.
+        let id_bytes: usize = scanned.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();
+        let bytes_max = scanned.bytes() / 4 * 5 + id_bytes + BLOCK_BYTES;
         let mut reservation =
-            self.durability.pending_uploads.reserve(most).await.ok_or(SnapshotAttemptError::ShardRestarting)?;
+            self.durability.pending_uploads.reserve(bytes_max).await.ok_or(SnapshotAttemptError::ShardRestarting)?;
+
         let encoded = background::run(move || EncodedSnapshot::of_scan(scanned)).await;
         let snapshot = encoded.flatten().map_err(SnapshotAttemptError::Encode)?;
         if snapshot.part.len() > PART_BYTES_MAX {
             return Err(SnapshotAttemptError::TooLarge(snapshot.part.len()));
         }
         reservation.fill(snapshot.part.len());
+
         let bytes = snapshot.part.len() as u64;
         self.ownership.commit(range, snapshot).await?;
         drop(reservation);
+
         self.durability.bytes.fetch_add(bytes, Ordering::Relaxed);
         let counter = if is_delta { &self.durability.deltas } else { &self.durability.bases };
         counter.fetch_add(1, Ordering::Relaxed);

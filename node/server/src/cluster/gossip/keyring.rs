@@ -11,7 +11,7 @@ use featuregrid_base::reload::ReloadedValue;
 use featuregrid_protocol::ids::Nonce;
 use thiserror::Error;
 
-/// Random, so that no two messages share one even after a restart.
+/// The size of the encryption nonce. Nonces are random, so that no two messages share one even after a restart.
 const NONCE_BYTES: usize = 24;
 /// Encryption overhead per message: nonce and tag.
 pub(super) const SEAL_BYTES: usize = NONCE_BYTES + 16;
@@ -34,7 +34,8 @@ pub trait MessageLoss: Send + Sync {
 }
 
 impl ClusterKeyring {
-    /// Takes base64 keys, separated by commas or line breaks; or `file:PATH`, whose changes it follows.
+    /// Parses base64 keys, separated by commas or line breaks. With `file:PATH`, reads them from that file and reloads
+    /// them when it changes.
     pub fn load(setting: &str) -> anyhow::Result<Self> {
         let key = |(at, key): (usize, &str)| {
             let bytes = BASE64_STANDARD.decode(key.trim()).map_err(|_| ClusterKeyError(at + 1))?;
@@ -68,13 +69,15 @@ impl ClusterKeyring {
         if self.loss.as_ref().is_some_and(|loss| loss.loses_outgoing()) {
             return Vec::new();
         }
+
         let associated_data = cluster.0.to_le_bytes();
         let keys = self.keys.get();
         let Some(key) = keys.first() else { return [&associated_data, message].concat() };
+
         let mut nonce = [0; NONCE_BYTES];
         let random = [entropy::bytes(), entropy::bytes()].concat();
         nonce.copy_from_slice(&random[..NONCE_BYTES]);
-        // It fails for messages of more than 256 GB.
+        // Encryption fails only for messages of more than 256 GB.
         let sealed = key
             .encrypt(XNonce::from_slice(&nonce), Payload { msg: message, aad: &associated_data })
             .unwrap_or_default();
@@ -87,11 +90,13 @@ impl ClusterKeyring {
         if self.loss.as_ref().is_some_and(|loss| loss.loses_incoming()) {
             return None;
         }
+
         let associated_data = cluster.0.to_le_bytes();
         let keys = self.keys.get();
         if keys.is_empty() {
             return sealed.strip_prefix(&associated_data).map(<[u8]>::to_vec);
         }
+
         let (nonce, message) = sealed.split_at_checked(NONCE_BYTES)?;
         keys.iter().find_map(|key| {
             key.decrypt(XNonce::from_slice(nonce), Payload { msg: message, aad: &associated_data }).ok()

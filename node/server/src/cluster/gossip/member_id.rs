@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use featuregrid_protocol::ids::Incarnation;
 use serde::{Deserialize, Serialize};
 
-/// An incarnation and its address. Gossip and gRPC use the same port number.
+/// An incarnation (one run of a node's process) and its address. Gossip and gRPC use the same port number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberId {
     pub incarnation: Incarnation,

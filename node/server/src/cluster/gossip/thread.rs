@@ -1,4 +1,4 @@
-//! The gossip thread: feeds datagrams and timers to foca and sends its output.
+//! The gossip thread: feeds datagrams and timers to foca, a SWIM implementation without I/O, and sends its output.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -29,12 +29,13 @@ const ANNOUNCE_INTERVAL_ALONE: Duration = Duration::from_millis(200);
 const REMEMBER_DEAD: Duration = Duration::from_secs(300);
 
 fn config(profile: GossipProfile) -> Config {
+    // All four are in milliseconds.
     let (period, rtt, suspect, gossip) = match profile {
         GossipProfile::Fast => (250, 80, 600, 50),
         GossipProfile::Mid => (500, 150, 1500, 100),
     };
     let three = NonZeroUsize::MIN.saturating_add(2);
-    let often = |millis, num_members| Some(PeriodicParams { frequency: Duration::from_millis(millis), num_members });
+    let periodic = |millis, num_members| Some(PeriodicParams { frequency: Duration::from_millis(millis), num_members });
     Config {
         probe_period: Duration::from_millis(period),
         probe_rtt: Duration::from_millis(rtt),
@@ -44,9 +45,9 @@ fn config(profile: GossipProfile) -> Config {
         remove_down_after: Some(REMEMBER_DEAD),
         max_packet_size: NonZeroUsize::MIN.saturating_add(DATAGRAM_BYTES - SEAL_BYTES - 1),
         notify_down_members: true,
-        periodic_announce: often(5_000, NonZeroUsize::MIN),
-        periodic_announce_to_down_members: often(5_000, NonZeroUsize::MIN),
-        periodic_gossip: often(gossip, three),
+        periodic_announce: periodic(5_000, NonZeroUsize::MIN),
+        periodic_announce_to_down_members: periodic(5_000, NonZeroUsize::MIN),
+        periodic_gossip: periodic(gossip, three),
     }
 }
 
@@ -57,7 +58,9 @@ pub(super) struct GossipLoop {
     runtime: AccumulatingRuntime<MemberId>,
     /// Ordered by due time, then by insertion.
     timers: BTreeMap<(Instant, u64), Timer<MemberId>>,
+    /// The number of timers scheduled so far, which makes their keys unique.
     count: u64,
+    /// When the next announcement to the seeds is due.
     announce: Instant,
     last_members: Vec<(MemberId, MemberLiveness)>,
 }
@@ -80,13 +83,14 @@ impl GossipLoop {
             self.receive(&mut buffer);
             while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= Instant::now()) {
                 let timer = timer.remove();
-                let done = self.foca.handle_timer(timer, &mut self.runtime);
-                self.flush_effects(done);
+                let result = self.foca.handle_timer(timer, &mut self.runtime);
+                self.flush_effects(result);
             }
             self.notify_listener();
         }
-        let done = self.foca.leave_cluster(&mut self.runtime);
-        self.flush_effects(done);
+
+        let result = self.foca.leave_cluster(&mut self.runtime);
+        self.flush_effects(result);
     }
 
     /// Waits for a datagram, but not past the next timer.
@@ -96,14 +100,15 @@ impl GossipLoop {
             .first_key_value()
             .map_or(WAIT_MAX, |((due, _), _)| due.saturating_duration_since(Instant::now()));
         let wait = due.clamp(Duration::from_millis(1), WAIT_MAX);
+
         let received =
             self.settings.socket.set_read_timeout(Some(wait)).and_then(|()| self.settings.socket.recv(buffer));
         match received {
             Ok(length) => {
                 // A datagram that fails to decrypt is not from this cluster.
                 if let Some(message) = self.settings.keyring.open(self.settings.cluster, &buffer[..length]) {
-                    let done = self.foca.handle_data(&message, &mut self.runtime);
-                    self.flush_effects(done);
+                    let result = self.foca.handle_data(&message, &mut self.runtime);
+                    self.flush_effects(result);
                 }
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
@@ -119,18 +124,21 @@ impl GossipLoop {
         }
         let every = if self.foca.num_members() == 0 { ANNOUNCE_INTERVAL_ALONE } else { ANNOUNCE_INTERVAL };
         self.announce = Instant::now() + every;
+
         let seeds = self.seeds.lock().clone();
         for address in seeds {
             let seed = MemberId { incarnation: Incarnation::default(), address, rejoins: 0 };
-            let done = self.foca.announce(seed, &mut self.runtime);
-            self.flush_effects(done);
+            let result = self.foca.announce(seed, &mut self.runtime);
+            self.flush_effects(result);
         }
     }
 
-    fn flush_effects(&mut self, done: Result<(), foca::Error>) {
-        if let Err(error) = done {
+    /// Logs the error of a foca call, sends the datagrams that it produced, and schedules its timers.
+    fn flush_effects(&mut self, result: Result<(), foca::Error>) {
+        if let Err(error) = result {
             tracing::trace!(%error, "gossip");
         }
+
         while let Some((to, message)) = self.runtime.to_send() {
             let sealed = self.settings.keyring.seal(self.settings.cluster, &message);
             // The protocol tolerates lost datagrams.
@@ -140,6 +148,7 @@ impl GossipLoop {
             self.count += 1;
             self.timers.insert((Instant::now() + after, self.count), timer);
         }
+        // Discard foca's notifications, because `notify_listener` compares the whole member list.
         while self.runtime.to_notify().is_some() {}
     }
 
@@ -151,11 +160,11 @@ impl GossipLoop {
             State::Down => MemberLiveness::Down,
         };
         let members = self.foca.iter_membership_state();
-        let now: Vec<(MemberId, MemberLiveness)> =
+        let current: Vec<(MemberId, MemberLiveness)> =
             members.map(|member| (member.id().clone(), liveness(member.state()))).collect();
-        if now != self.last_members {
-            self.last_members.clone_from(&now);
-            (self.settings.listener)(now);
+        if current != self.last_members {
+            self.last_members.clone_from(&current);
+            (self.settings.listener)(current);
         }
     }
 }

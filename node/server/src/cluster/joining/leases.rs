@@ -1,5 +1,8 @@
-//! Which other processes use a store. A lease that is rewritten shows that by its age. The holder of a lease that is only
-//! read must be asked (PROTOCOLS C6).
+//! Finds the other processes that use an object store, from their lease objects.
+//!
+//! A holder renews its lease either by rewriting it or by only reading it. A rewritten lease shows by its age that the
+//! holder is running. The holder of a lease that is only read must be probed: this node sets the state to `Asked`, and
+//! a running holder answers by writing the lease again (PROTOCOLS C6).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,7 +19,7 @@ use featuregrid_protocol::limits::{LEASE_HOLDER, STORE_READS_MAX};
 use featuregrid_protocol::time::Span;
 use futures_util::future::join_all;
 
-/// A lease that is rewritten is no older than this, by a store that reports whole seconds.
+/// The maximum age of a lease that is being rewritten, as listed by a store that reports whole seconds.
 const REWRITTEN_AGE: Span = Span::seconds(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_micros(LEASE_HOLDER.0.unsigned_abs());
 /// Each poll is a billed request, and the holder needs up to one renewal to answer.
@@ -29,17 +32,20 @@ pub(super) struct StoredLeases {
 }
 
 impl StoredLeases {
-    /// Empty if the store does not answer.
+    /// Lists the leases and reads the newest one of each node. The result is empty if the store is unavailable.
     pub(super) async fn load(store: &dyn ObjectStore) -> Self {
         let listed = try_list(store, ObjectPrefix::Leases).await.unwrap_or_default();
         let ascending: BTreeSet<Incarnation> = listed.iter().filter_map(|lease| lease.key.holder()).collect();
-        let newest: BTreeMap<NodeId, Incarnation> = ascending.into_iter().map(|it| (it.node, it)).collect();
+        let newest: BTreeMap<NodeId, Incarnation> = ascending.into_iter().map(|holder| (holder.node, holder)).collect();
+
         let mut leases = Vec::new();
         for holders in Vec::from_iter(newest.into_values()).chunks(STORE_READS_MAX) {
             leases.extend(join_all(holders.iter().map(|holder| read(store, *holder))).await);
         }
+
         let is_open = |lease: &Lease| lease.renewal == LeaseRenewal::Read && lease.state.is_open();
-        let open = leases.into_iter().flatten().map(|(lease, _)| lease).filter(is_open).map(|it| it.holder).collect();
+        let open =
+            leases.into_iter().flatten().map(|(lease, _)| lease).filter(is_open).map(|lease| lease.holder).collect();
         Self { listed, open }
     }
 
@@ -61,18 +67,20 @@ async fn read(store: &dyn ObjectStore, holder: Incarnation) -> Option<(Lease, Ob
     Some((codec::decode(&object.bytes).ok()?, object.etag))
 }
 
-/// Returns `None` unless the holder answers.
+/// Probes the holder of a lease. Returns `Some` if the holder answers in time.
 async fn ask(store: &dyn ObjectStore, holder: Incarnation) -> Option<()> {
     let (lease, etag) = read(store, holder).await?;
-    let asked_at = lease.sequence;
+    let sequence_before = lease.sequence;
     if lease.state == LeaseState::Active {
         let body = codec::encode(&Lease { state: LeaseState::Asked, nonce: Nonce(entropy::number()), ..lease }).ok()?;
         put(store, &ObjectKey::Lease(holder), body.into(), PutCondition::Matches(etag), ANSWER_TIMEOUT).await.ok()?;
     }
+
     let deadline = Instant::now() + ANSWER_TIMEOUT;
     while Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if read(store, holder).await.is_some_and(|(lease, _)| lease.sequence > asked_at && lease.state.is_open()) {
+        if read(store, holder).await.is_some_and(|(lease, _)| lease.sequence > sequence_before && lease.state.is_open())
+        {
             return Some(());
         }
     }

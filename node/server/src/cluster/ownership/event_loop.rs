@@ -1,5 +1,6 @@
-//! The event loop of the ownership task: feeds inputs to the controller, performs its effects and replies to callers.
-//! `definitions` has the part that concerns the control log.
+//! The event loop of the ownership task. The `RangeController` is a state machine without I/O that decides about the
+//! lease, range ownership, replicas and definition changes. This loop feeds it inputs and ticks, performs its effects,
+//! and replies to waiting callers. `definitions` has the part that concerns the control log.
 
 mod definitions;
 
@@ -44,9 +45,9 @@ use crate::telemetry::watchdog::WatchedLoop;
 const TICK: Duration = Duration::from_millis(20);
 /// Timeout for releasing the lease. Releasing is optional: it saves the next incarnation 3 s.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A start that is otherwise overdue waits for its proposal until that has stalled for this long.
+/// Even after `START_TIMEOUT`, startup waits for its proposed definitions until the proposal has stalled for this long.
 const PROPOSAL_STALL: Span = Span::seconds(5);
-/// A damaged object that is needed is read again within this time.
+/// A damaged object that is still needed is read again within this time. Without a new error, the obstacle is cleared.
 const DAMAGE_REPEATS_WITHIN: Duration = Duration::from_secs(10);
 
 pub(super) struct OwnershipEventLoop {
@@ -54,6 +55,7 @@ pub(super) struct OwnershipEventLoop {
     store: Arc<StoreRequests>,
     replica_commands: mpsc::Sender<ReplicaCommand>,
     received: Receiver<TaskInput>,
+    /// Whether the definitions file was edited, and can be applied only after the node has started.
     must_backfill_file: bool,
     me: Option<Incarnation>,
     plans: Option<Arc<PlanRegistry>>,
@@ -66,6 +68,7 @@ pub(super) struct OwnershipEventLoop {
     pending_apply: Option<PendingApply>,
     /// The text of the active definitions.
     definitions: String,
+    /// The start offset of each partition, from the control log.
     v0: OffsetVector,
     /// The genesis nonce, which identifies the cluster.
     cluster: Nonce,
@@ -74,6 +77,7 @@ pub(super) struct OwnershipEventLoop {
     has_joined: bool,
     awaited_log: Option<Arc<IngestProgress>>,
     published: PublishedState,
+    /// The callers waiting for the commit of a range's snapshot.
     commits: BTreeMap<RangeId, oneshot::Sender<Result<(), SnapshotCommitError>>>,
     /// The caller waiting for idle ranges to be recorded in the lease.
     recording: Option<oneshot::Sender<Result<Vec<RangeId>, SnapshotCommitError>>>,
@@ -95,7 +99,8 @@ fn genesis(settings: &OwnershipSettings, plan: &Plan) -> Result<ControlChange, O
     })
 }
 
-/// A new cluster begins at the newest level. Builds with mutations can begin lower, to test a level without its release.
+/// A new cluster begins at the newest level. Builds with mutations can begin lower, to test a level without its
+/// release.
 fn first_level() -> FormatLevel {
     let requested = std::env::var("FEATUREGRID_FIRST_LEVEL").ok().filter(|_| mutations::AVAILABLE);
     requested.and_then(|level| level.parse().ok()).map_or(FormatLevel::NEWEST, FormatLevel)
@@ -111,7 +116,9 @@ impl OwnershipEventLoop {
     ) -> Result<(Self, StartedIncarnation), OwnershipTaskError> {
         let stored_log = settings.stored_log.take();
         let settings = &settings;
-        // Validate the requested definitions before writing anything. Those of one owner may need the cluster's.
+
+        // Validate the requested definitions before writing anything. The files of a single owner are exempt, because
+        // they may refer to other definitions of the cluster.
         let is_partial = stored_log.is_some() && settings.definitions.owner().is_some();
         let plan = (!is_partial).then(|| settings.definitions.plan()).transpose()?;
         let genesis =
@@ -119,6 +126,7 @@ impl OwnershipEventLoop {
         let engine = OwnershipEngine::new(settings.node, entropy::number(), genesis)
             .with_garbage_settings(settings.garbage)
             .with_known_log(stored_log.as_ref().map(StoredControlLog::position));
+
         let mut event_loop = Self {
             controller: RangeController::new(settings.node, engine, settings.replicas),
             store: Arc::new(store),
@@ -145,19 +153,23 @@ impl OwnershipEventLoop {
             ended: None,
             stopped: false,
         };
+
         if let Some(log) = stored_log {
             event_loop.adopt_log(log);
         }
         event_loop.run_until("reading the control log", |event_loop| event_loop.controller.engine.is_running())?;
         let Some(me) = event_loop.me else { return Err(OwnershipTaskError::Timeout("no lease".to_owned())) };
+
         event_loop.cluster_view.join(me, event_loop.cluster)?;
         event_loop.discover()?;
         event_loop.has_joined = true;
+
         event_loop.reconcile_file(settings, plan.as_ref())?;
         event_loop
             .run_until("computing the ranges of this node", |event_loop| event_loop.controller.may_start_replicas())?;
         event_loop.controller.start_replicas(clock::monotonic());
         event_loop.perform_all()?;
+
         let ranges = event_loop.controller.engine.ranges().len() as u32;
         let Some(plans) = event_loop.plans.clone() else {
             return Err(OwnershipTaskError::Timeout("the control log is empty".to_owned()));
@@ -176,24 +188,28 @@ impl OwnershipEventLoop {
         while !self.stopped {
             watched.mark_iteration();
             tasks::panic_if_requested(TaskKind::Lease);
+
             // Until a liveness check is set, assume progress.
-            let (reads, folds) = liveness_check.get().map_or((true, true), |liveness_check| liveness_check());
-            if reads {
+            let (readers_advance, shards_advance) =
+                liveness_check.get().map_or((true, true), |liveness_check| liveness_check());
+            if readers_advance {
                 self.controller.engine.report_progress(ProgressSource::Reader);
             }
-            if folds {
+            if shards_advance {
                 self.controller.engine.report_progress(ProgressSource::Fold);
             }
+
             let now = clock::monotonic();
-            let rest = self.controller.rests_until().map_or(0, |until| (until.max(now) - now).0.unsigned_abs());
-            if let Err(error) = self.step(Duration::from_micros(rest).max(TICK)) {
+            let rest_micros = self.controller.rests_until().map_or(0, |until| (until.max(now) - now).0.unsigned_abs());
+            if let Err(error) = self.step(Duration::from_micros(rest_micros).max(TICK)) {
                 tracing::error!(%error, "error in the lease thread; it continues");
                 if let OwnershipTaskError::Damaged(key, why) = error {
                     obstacle.report(format!("{key}: {why}"), "restore it from a copy of the object store");
                     damage_seen = Some(Instant::now());
                 }
             }
-            if damage_seen.take_if(|seen| seen.elapsed() >= DAMAGE_REPEATS_WITHIN).is_some() {
+            if damage_seen.is_some_and(|seen| seen.elapsed() >= DAMAGE_REPEATS_WITHIN) {
+                damage_seen = None;
                 obstacle.clear();
             }
         }
@@ -214,7 +230,8 @@ impl OwnershipEventLoop {
     /// Handles queued inputs, waiting up to `wait` for the first, then ticks the engine and performs its effects.
     fn step(&mut self, wait: Duration) -> Result<(), OwnershipTaskError> {
         let mut input = self.received.recv_timeout(wait).ok();
-        // The lease is renewed only between steps, and replies can cause new requests without an end.
+        // Limit the time spent on inputs: the lease is renewed only between steps, and replies can cause new requests
+        // indefinitely.
         let end = Instant::now() + TICK;
         while let Some(next) = input {
             self.handle_input(next);
@@ -222,13 +239,16 @@ impl OwnershipEventLoop {
             self.perform_all()?;
             input = if Instant::now() < end { self.received.try_recv().ok() } else { None };
         }
+
         self.controller.tick(clock::monotonic());
         self.report_offsets();
+
         let stalled = self.controller.engine.proposal_stalled_for(clock::monotonic());
         if let Some(expired) = self.pending_apply.take_if(|pending_apply| pending_apply.is_expired(stalled)) {
             self.controller.engine.withdraw();
             expired.time_out();
         }
+
         self.rebalance();
         self.perform_all()
     }
@@ -268,10 +288,11 @@ impl OwnershipEventLoop {
             match effect {
                 ControllerEffect::Publish(view) => {
                     // A task that sees a range as owned must find its manifest.
-                    view.owned
-                        .iter()
-                        .filter(|range| self.published.owned.of(*range).is_none())
-                        .for_each(|range| self.publish_manifest(range));
+                    for range in view.owned.iter() {
+                        if self.published.owned.of(range).is_none() {
+                            self.publish_manifest(range);
+                        }
+                    }
                     self.published.replicas.publish(view);
                 }
                 ControllerEffect::Ownership(effect) => self.perform(effect)?,
@@ -288,6 +309,7 @@ impl OwnershipEventLoop {
         Ok(())
     }
 
+    /// Runs the loop during startup until `done` holds. `what` names the step in a timeout error.
     fn run_until(&mut self, what: &str, done: impl Fn(&Self) -> bool) -> Result<(), OwnershipTaskError> {
         // Readers and shards have not started yet, so assume progress.
         while !done(self) {
@@ -297,6 +319,7 @@ impl OwnershipEventLoop {
             if let Some(lapse) = self.ended {
                 return Err(OwnershipTaskError::Ended(lapse));
             }
+
             let stalled = self.controller.engine.proposal_stalled_for(clock::monotonic());
             let is_proposal_advancing = stalled.is_some_and(|span| span < PROPOSAL_STALL);
             if self.stopped || (self.progressed.elapsed() >= START_TIMEOUT && !is_proposal_advancing) {
@@ -306,7 +329,7 @@ impl OwnershipEventLoop {
         Ok(())
     }
 
-    /// Each check sends a heartbeat, so the checks are a [`TICK`] apart.
+    /// Waits for peer discovery. Each check sends a heartbeat, so the checks are a [`TICK`] apart.
     fn discover(&mut self) -> Result<(), OwnershipTaskError> {
         while !self.cluster_view.is_discovery_done() {
             let next = Instant::now() + TICK;
@@ -382,7 +405,8 @@ impl OwnershipEventLoop {
                 key: ObjectKey::Control(_) | ObjectKey::Decision(_),
                 error: CodecError::Version { found, .. },
             } => {
-                // This node could never end its hold. It stops, so that other nodes take over its ranges.
+                // This node cannot read the entry or its decision, so its readers would stay paused forever. The node
+                // stops, so that other nodes take over its ranges.
                 let error = OwnershipTaskError::ReleaseTooOld(FormatLevel(found.into()));
                 self.published.end(error.to_string());
                 return Err(error);
@@ -390,7 +414,8 @@ impl OwnershipEventLoop {
             OwnershipEffect::Damaged { key, error } => {
                 let error = error.to_string();
                 if let ObjectKey::Manifest(range) | ObjectKey::Part(range, _) = key {
-                    for done in self.restores.extract_if(.., |own, _| range.includes(*own)).flat_map(|(_, done)| done) {
+                    let affected = self.restores.extract_if(.., |restoring, _| range.includes(*restoring));
+                    for done in affected.flat_map(|(_, callers)| callers) {
                         let _ = done.send(Err(SnapshotLoadError::Damaged(key.to_string(), error.clone())));
                     }
                 }
@@ -424,7 +449,9 @@ impl OwnershipEventLoop {
                 }
             }
             OwnershipEffect::Recorded { ranges } => {
-                ranges.iter().for_each(|range| self.publish_manifest(*range));
+                for range in &ranges {
+                    self.publish_manifest(*range);
+                }
                 if let Some(done) = self.recording.take() {
                     let _ = done.send(Ok(ranges));
                 }
@@ -468,15 +495,13 @@ impl OwnershipEventLoop {
         Ok(())
     }
 
-    /// Answers all who wait for a range that was split.
+    /// Unpublishes the ranges that a split into `2^bits` ranges has replaced, and fails the callers that wait for them.
     fn end_parents(&mut self, bits: u8) {
         tracing::info!(ranges = 1_u32 << bits, "the ranges are split");
-        self.published
-            .owned
-            .all()
-            .into_keys()
-            .filter(|range| range.bits < bits)
-            .for_each(|range| self.published.owned.remove(range));
+        for range in self.published.owned.all().into_keys().filter(|range| range.bits < bits) {
+            self.published.owned.remove(range);
+        }
+
         for (range, done) in std::mem::take(&mut self.commits) {
             let _ = done.send(Err(SnapshotCommitError::Lost(range)));
         }

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedDefinitions {
-    /// Their control log index.
+    /// The control log index of the definitions.
     pub index: ControlIndex,
     /// The activation offsets; 0 for partitions without an entry.
     pub at: OffsetVector,
@@ -67,22 +67,25 @@ pub enum RequestedChange {
 }
 
 impl RequestedChange {
-    /// Whether it is needless after `latest`, which another node may have proposed.
+    /// Whether the latest entry, which another node may have proposed, already makes this change.
     pub(super) fn is_in_force(&self, latest: &ControlChange, level: FormatLevel) -> bool {
         match (self, latest) {
             (Self::Level(upgrade), _) => level >= upgrade.to,
             (Self::Entry { change, .. }, _)
-                if let Some((own, other)) = change.backfill_request().zip(latest.backfill_request()) =>
+                if let Some((requested, other)) = change.backfill_request().zip(latest.backfill_request()) =>
             {
-                let import = |request: &BackfillRequest| request.import.as_ref().map(|it| (it.source, it.id));
-                (&own.definitions, &own.rebuild, import(&own)) == (&other.definitions, &other.rebuild, import(&other))
+                let import_id =
+                    |request: &BackfillRequest| request.import.as_ref().map(|import| (import.source, import.id));
+                requested.definitions == other.definitions
+                    && requested.rebuild == other.rebuild
+                    && import_id(&requested) == import_id(&other)
             }
             (Self::Entry { change, .. }, _) => change == latest,
         }
     }
 }
 
-/// When a change that is not active yet is given up.
+/// The limits after which a change that is not yet active is abandoned.
 #[derive(Clone, Copy, Debug)]
 pub struct ActivationDeadline {
     /// The deadline of the caller.
@@ -130,8 +133,8 @@ impl PendingApply {
         Self { change, deadline, attempted: Instant::now(), why, done }
     }
 
-    /// Whether the deadline has passed or the caller has gone. `stalled` is `None` once the proposal has ended, and
-    /// this node has yet to read its decision.
+    /// Whether the deadline has passed or the caller has gone. `stalled` is how long the proposal has made no progress,
+    /// or `None` if the proposal has ended and this node has yet to read the decision.
     pub(super) fn is_expired(&self, stalled: Option<Span>) -> bool {
         let stalled = stalled.map_or(self.attempted.elapsed(), |span| Duration::from_micros(span.0.unsigned_abs()));
         self.done.is_closed() || stalled >= self.deadline.stall || self.deadline.remaining().is_zero()

@@ -17,11 +17,12 @@ use crate::state::plans::PlanRegistry;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastStart {
     file_hash: u64,
-    /// Of the definitions that were active when the node first ran with that file.
+    /// The hash of the definitions that were active when the node first ran with that file.
     active_hash: u64,
-    /// The two hashes combined, so that damage is not taken for an edit. Earlier releases neither write nor read it.
+    /// The sum of the two hashes, so that a damaged record is not mistaken for an edit. Earlier releases neither write
+    /// nor read this field.
     check: Option<u64>,
-    /// The control entry that answered when the node had last started. Releases before 0.3.0 do not write it.
+    /// The control entry that was in force at the node's last start. Releases before 0.3.0 do not write this field.
     index: Option<ControlIndex>,
 }
 
@@ -31,9 +32,10 @@ impl LastStart {
         Self { file_hash, active_hash, check: Some(file_hash.wrapping_add(active_hash)), index: None }
     }
 
-    /// Whether no entry before `index`, which has the definitions `text`, has answered since this start.
+    /// Whether the entry `index`, whose definitions are `text`, had been reached at the recorded start. An older record
+    /// has no index, so the text is compared instead.
     pub(super) fn began_at(&self, index: ControlIndex, text: &str) -> bool {
-        self.index.map_or_else(|| xxh3_64(text.as_bytes()) == self.active_hash, |own| own >= index)
+        self.index.map_or_else(|| xxh3_64(text.as_bytes()) == self.active_hash, |recorded| recorded >= index)
     }
 
     /// A missing or unreadable record is treated like a new data folder.
@@ -46,11 +48,14 @@ impl LastStart {
     /// Records that the node runs with `files`, whether they were applied or not.
     pub(crate) fn record_start(path: &Path, files: &DefinitionSet, plans: &PlanRegistry) {
         let active = plans.latest();
-        // The definitions that answer during the backfill of the file are the version before it, to which an edit may return.
-        let is_backfilled =
-            active.backfill().is_some_and(|it| files.is_in(&it.request.definitions) && it.request.import.is_none())
-                && (files.owner().is_none() || !files.is_in(&plans.text(active.index)));
+        // While the file is being backfilled, the previous version is still served. Record the next index, so that an
+        // edit back to that version is still treated as a request.
+        let is_backfilled = active
+            .backfill()
+            .is_some_and(|backfill| files.is_in(&backfill.request.definitions) && backfill.request.import.is_none())
+            && (files.owner().is_none() || !files.is_in(&plans.text(active.index)));
         let index = ControlIndex(active.revision().0 + u64::from(is_backfilled));
+
         if let Err(error) = Self::record(path, files.text(), &plans.text(active.index), index) {
             let path = path.display();
             tracing::warn!(%path, %error, "cannot record the definitions file; the next start may take it as edited");
@@ -59,20 +64,22 @@ impl LastStart {
 
     fn record(path: &Path, file: &str, active: &str, index: ControlIndex) -> io::Result<()> {
         let last = Self::load(path);
-        let start = Self::new(file, active);
-        let start =
-            Self { index: Some(index), ..last.filter(|last| last.file_hash == start.file_hash).unwrap_or(start) };
+        let current = Self::new(file, active);
+        // While the file is unchanged, retain the hashes of the first start with it.
+        let hashes = last.filter(|last| last.file_hash == current.file_hash).unwrap_or(current);
+        let start = Self { index: Some(index), ..hashes };
         if last == Some(start) {
             return Ok(());
         }
-        // In place: after a crash, a torn record is safer than the previous one, which would count as an edit.
+
+        // Overwrite in place: after a crash, a torn record is safer than the previous one, which would suggest an edit.
         let mut record = std::fs::File::create(path)?;
         record.write_all(&serde_json::to_vec(&start)?)?;
         record.sync_all()
     }
 }
 
-/// For a node that does not use its files.
+/// The advice to log when a node ignores its definitions files.
 pub(crate) fn apply_advice(files: &DefinitionSet) -> String {
     format!("to use the file, run `featuregrid apply {}{}`", files.owner().map_or("", |_| "--only "), files.name())
 }
@@ -83,7 +90,7 @@ pub(super) struct DifferingFile<'t> {
     pub(super) text: &'t str,
     pub(super) active: &'t str,
     pub(super) was_active_before: bool,
-    /// Whether it was in force or being backfilled at any time since the last start.
+    /// Whether the file was in force or being backfilled at any time since the last start.
     pub(super) was_applied_since_start: bool,
     pub(super) adds_source: bool,
     pub(super) has_serving_peer: bool,
@@ -91,7 +98,7 @@ pub(super) struct DifferingFile<'t> {
 }
 
 impl DifferingFile<'_> {
-    /// `None` if the file is to be applied.
+    /// Why the file is ignored, or `None` if it should be applied.
     pub(super) fn reason_to_ignore(&self) -> Option<&'static str> {
         let start = LastStart::new(self.text, self.active);
         match self.last_start {

@@ -1,4 +1,5 @@
-//! Runs the store requests of the ownership engine on the runtime. Each reply arrives as an input.
+//! Runs the object store requests of the ownership engine on the tokio runtime, with concurrency limits. Each reply is
+//! sent back to the ownership task as an input.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -48,13 +49,13 @@ impl StoreRequests {
         #[expect(clippy::disallowed_methods, reason = "one request, for which the engine has a deadline")]
         self.runtime.spawn(async move {
             let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
-            let nothing = request.unanswered();
+            let unanswered = request.unanswered();
             let reply = match request {
                 // The store applies the deadline to each page.
                 StoreRequest::List { .. } => requests.store.perform(request).await,
                 // A large part may take any time while its bytes keep arriving.
                 StoreRequest::Get { key: ObjectKey::Part(..), .. } => requests.perform(request, me).await,
-                _ => tokio::time::timeout(deadline, requests.perform(request, me)).await.unwrap_or(nothing),
+                _ => tokio::time::timeout(deadline, requests.perform(request, me)).await.unwrap_or(unanswered),
             };
             // Fails only if the task has stopped.
             let _ = requests.inputs.send(TaskInput::Reply(reply));
@@ -68,15 +69,18 @@ impl StoreRequests {
         };
         // The semaphores are never closed.
         let _permit = match key {
-            // The lease would expire behind the manifests of many ranges.
+            // This node's lease bypasses the limit, or it could expire while queued behind the manifests of many
+            // ranges.
             Some(ObjectKey::Lease(holder)) if Some(*holder) == me => None,
             // Ingest may be paused until these are answered.
             Some(ObjectKey::Control(_) | ObjectKey::Decision(_)) => None,
             Some(ObjectKey::Part(..)) => self.large.acquire().await.ok(),
             _ => self.small.acquire().await.ok(),
         };
+
         crashing::before_rights_check(&request);
-        // The request may have waited for its permit, or the process may have been frozen since the engine's check.
+        // Check the lease again before a write: the request may have waited for its permit, or the process may have
+        // been frozen since the engine's check.
         if let StoreRequest::Put { key: key @ (ObjectKey::Part(..) | ObjectKey::Manifest(_)), .. }
         | StoreRequest::Delete { key, .. } = &request
             && !self.published.replicas.is_leased()
@@ -88,6 +92,7 @@ impl StoreRequests {
             }
             return request.unanswered();
         }
+
         self.store.perform(request).await
     }
 }

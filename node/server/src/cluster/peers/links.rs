@@ -24,7 +24,7 @@ use crate::tls::NodeDialer;
 /// Queue capacity per peer. Excess messages are dropped.
 const WAITING_MAX: usize = 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// It does not grow: a node that is back must get heartbeats before it gives up its discovery.
+/// The delay is constant, because a restarted node must receive heartbeats before its peer discovery times out.
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 struct PeerLink {
@@ -51,15 +51,17 @@ impl PeerLinks {
     }
 
     /// Sends a message, best effort.
-    pub(super) fn send(&self, to: NodeId, word: PeerMessage) {
+    pub(super) fn send(&self, to: NodeId, message: PeerMessage) {
         let (Some((from, cluster)), Some(member_id)) = (self.membership.me(), self.membership.member_id(to)) else {
             return;
         };
-        let body = match codec::encode(&Envelope { from, message: word }) {
-            Ok(message) => self.keyring.seal(cluster, &message),
+        let body = match codec::encode(&Envelope { from, message }) {
+            Ok(encoded) => self.keyring.seal(cluster, &encoded),
             Err(error) => return tracing::error!(%error, "cannot encode a message to another node"),
         };
+
         let mut links = self.links.lock();
+        // Before adding a link, drop those of nodes that are no longer members.
         if !links.contains_key(&to) {
             links.retain(|node, _| self.membership.member_id(*node).is_some());
         }
@@ -67,6 +69,7 @@ impl PeerLinks {
         if link.address != member_id.address {
             *link = self.open_link(member_id.address);
         }
+
         if link.queue.try_send(Sealed { body }).is_err() {
             tracing::trace!(%to, "a message was dropped because the queue is full");
         }
@@ -93,7 +96,7 @@ async fn run_link(dialer: NodeDialer, address: SocketAddr, queue: Arc<tokio::syn
     }
 }
 
-/// One stream; ends when it breaks.
+/// Opens one stream and forwards messages until the stream breaks or the queue is closed.
 async fn stream(
     dialer: &NodeDialer,
     address: SocketAddr,
@@ -103,12 +106,13 @@ async fn stream(
     let endpoint =
         Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
     let mut client = PeerClient::new(dialer.connect(&endpoint).await?);
-    let (carried, stream) = channel(WAITING_MAX);
-    carried.send(first).await?;
+
+    let (outgoing, stream) = channel(WAITING_MAX);
+    outgoing.send(first).await?;
     let call = client.speak(ReceiverStream::new(stream));
     let pumping = async {
         while let Some(message) = queue.recv().await {
-            if carried.send(message).await.is_err() {
+            if outgoing.send(message).await.is_err() {
                 return;
             }
         }

@@ -1,4 +1,5 @@
-//! The membership state, built from gossip and heartbeats.
+//! This node's view of the cluster members. Gossip supplies each member's address and liveness, and heartbeats supply
+//! its name and the ranges that it owns and serves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,17 +27,17 @@ pub struct ClusterMember {
     /// The input to placement.
     pub member: PlacementMember,
     pub name: String,
-    /// Where other nodes reach it.
+    /// The member's gossip identity, including the address at which other nodes reach it.
     pub member_id: MemberId,
-    /// Whether it serves reads.
+    /// Whether the member serves reads.
     pub serves: bool,
     /// The address at which it serves reads.
     pub address: String,
     /// The control index of its active definitions.
     pub index: ControlIndex,
-    /// How many ranges it owns.
+    /// The number of ranges that the member owns.
     pub owned: usize,
-    /// How many ranges it serves.
+    /// The number of ranges that the member serves.
     pub held: usize,
 }
 
@@ -52,7 +53,7 @@ impl ClusterMember {
         }]
     }
 
-    /// Whether it is alive or only suspected.
+    /// Whether the member has not been declared down. A suspected member is still up.
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.member.liveness < MemberLiveness::Down
@@ -61,6 +62,7 @@ impl ClusterMember {
 
 #[derive(Debug, Default)]
 struct MembershipState {
+    /// This node's identity and the nonce of its cluster, after it has joined.
     me: Option<(MemberId, Nonce)>,
     /// This node's own intent.
     intent: MemberIntent,
@@ -92,7 +94,7 @@ impl KnownMember<'_> {
 }
 
 impl MembershipState {
-    /// All such members, including this node, sorted by name.
+    /// All members known from both gossip and a heartbeat, including this node, sorted by name.
     fn present<'h>(&'h self) -> Vec<KnownMember<'h>> {
         let me = self.me.iter().map(|(member_id, _)| (member_id, MemberLiveness::Alive));
         let peers = self.peers.values().map(|(member_id, liveness)| (member_id, *liveness)).chain(me);
@@ -103,6 +105,7 @@ impl MembershipState {
                 .filter(|heartbeat| heartbeat.from == member_id.incarnation)?;
             Some(KnownMember { member_id, liveness, heartbeat })
         };
+
         let mut all: Vec<_> = peers.filter_map(present).collect();
         all.sort_by(|one, other| one.heartbeat.name.cmp(&other.heartbeat.name));
         all
@@ -119,12 +122,11 @@ impl MembershipState {
     fn holders(&self, range: RangeId) -> Vec<NodeId> {
         let me = self.me.as_ref().map(|(member_id, _)| member_id.incarnation.node);
         let owner = self.claims.owner(range);
+
+        // The tuples are sort keys: (liveness, is not the owner, node).
         let mut holders: Vec<(MemberLiveness, bool, NodeId)> = Vec::new();
-        for heartbeat in self
-            .heartbeats
-            .values()
-            .filter(|heartbeat| Some(heartbeat.from.node) != me && heartbeat.held.contains(range))
-        {
+        let others = self.heartbeats.values().filter(|heartbeat| Some(heartbeat.from.node) != me);
+        for heartbeat in others.filter(|heartbeat| heartbeat.held.contains(range)) {
             // Ignore heartbeats of an earlier incarnation.
             let member_id =
                 self.peers.get(&heartbeat.from.node).filter(|(member_id, _)| member_id.incarnation == heartbeat.from);
@@ -132,6 +134,7 @@ impl MembershipState {
                 holders.push((*liveness, owner != Some(heartbeat.from), heartbeat.from.node));
             }
         }
+
         holders.sort_unstable();
         holders.into_iter().map(|(.., node)| node).collect()
     }
@@ -146,7 +149,8 @@ pub(super) struct Membership {
     pub(super) heard: Notify,
     /// The location of the object store.
     pub(super) store: OnceLock<String>,
-    /// When a verified time last arrived, and how far the local clock was ahead of it.
+    /// When a peer last sent a time that agrees with the object store's clock, and how far the local clock was ahead of
+    /// it.
     pub(super) verified_time: Mutex<Option<(MonotonicTime, Span)>>,
 }
 
@@ -205,6 +209,7 @@ impl Membership {
             Some(known) => heartbeat.change_since(known),
             None => HeartbeatChange::Role,
         };
+
         if change == HeartbeatChange::Role {
             state.claims.update(heartbeat.from, heartbeat.owned.iter().copied());
         }
@@ -213,7 +218,7 @@ impl Membership {
         change
     }
 
-    /// What gossip tells of the other members.
+    /// The liveness of the other members, according to gossip.
     pub(super) fn liveness(&self) -> Vec<(Incarnation, MemberLiveness)> {
         self.read().peers.values().map(|(member_id, liveness)| (member_id.incarnation, *liveness)).collect()
     }
@@ -262,7 +267,10 @@ impl Membership {
         let state = self.read();
         !peers.is_empty()
             && peers.iter().all(|member_id| {
-                state.heartbeats.get(&member_id.incarnation.node).is_some_and(|it| it.from == member_id.incarnation)
+                state
+                    .heartbeats
+                    .get(&member_id.incarnation.node)
+                    .is_some_and(|heartbeat| heartbeat.from == member_id.incarnation)
             })
     }
 
@@ -272,6 +280,7 @@ impl Membership {
         let state = self.read();
         let owners = || state.heartbeats.values().filter(|heartbeat| state.owned(heartbeat).next().is_some());
         let owned: RangeSet = owners().flat_map(|heartbeat| state.owned(heartbeat)).collect();
+
         let least = |least: OffsetVector, durable: &OffsetVector| {
             OffsetVector(
                 least.0.into_iter().map(|(partition, at)| (partition, at.min(durable.get(partition)))).collect(),
@@ -307,18 +316,20 @@ impl Membership {
     /// The nodes eligible to read partitions for the cluster: serving, alive and not leaving.
     pub(super) fn readers(&self) -> Vec<PlacementCandidate> {
         let state = self.read();
-        let reads = |it: &KnownMember<'_>| {
-            it.heartbeat.serves && it.heartbeat.intent == MemberIntent::Stay && it.liveness == MemberLiveness::Alive
+        let reads = |known: &KnownMember<'_>| {
+            known.heartbeat.serves
+                && known.heartbeat.intent == MemberIntent::Stay
+                && known.liveness == MemberLiveness::Alive
         };
-        state.present().into_iter().filter(reads).map(|it| it.member().candidate(false)).collect()
+        state.present().into_iter().filter(reads).map(|known| known.member().candidate(false)).collect()
     }
 
     pub(super) fn serving_members(&self) -> Vec<PlacementMember> {
         let state = self.read();
-        let serves = |it: &KnownMember<'_>| {
-            it.heartbeat.serves && !it.heartbeat.held.is_empty() && it.liveness < MemberLiveness::Down
+        let serves = |known: &KnownMember<'_>| {
+            known.heartbeat.serves && !known.heartbeat.held.is_empty() && known.liveness < MemberLiveness::Down
         };
-        state.present().into_iter().filter(serves).map(|it| it.member()).collect()
+        state.present().into_iter().filter(serves).map(|known| known.member()).collect()
     }
 
     /// All members known from both gossip and a heartbeat.

@@ -22,18 +22,19 @@ pub(super) struct Heartbeat {
     pub(super) zone: String,
     pub(super) weight: u32,
     pub(super) intent: MemberIntent,
-    /// Whether it answers reads, and under which definitions and address.
+    /// Whether the node serves reads. `index` names its active definitions, and `address` is its client address.
     pub(super) serves: bool,
     pub(super) index: ControlIndex,
     pub(super) address: String,
     pub(super) owned: Vec<(RangeId, Epoch)>,
-    /// The offsets up to which all its owned ranges are snapshotted.
+    /// The offsets up to which all of the node's owned ranges are snapshotted.
     pub(super) durable: OffsetVector,
-    /// The ranges it serves.
+    /// The ranges for which the node serves reads.
     pub(super) held: RangeSet,
 }
 
 impl Heartbeat {
+    /// Classifies the difference from an earlier heartbeat: none, only the durable offsets, or anything else.
     pub(super) fn change_since(&self, earlier: &Self) -> HeartbeatChange {
         if self == earlier {
             HeartbeatChange::None
@@ -48,7 +49,7 @@ impl Heartbeat {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum PeerMessage {
     Heartbeat(Heartbeat),
-    /// Protocols B and C, addressed to one incarnation.
+    /// A message about definitions activation or range ownership (protocols B and C), addressed to one incarnation.
     Ownership {
         to: Incarnation,
         message: OwnershipMessage,
@@ -62,7 +63,7 @@ pub(super) enum PeerMessage {
         range: RangeId,
         to: Incarnation,
     },
-    /// Protocol A.
+    /// A message of the replication feed, which carries decoded rows (protocol A).
     Feed(FeedMessage),
     /// The time of a node whose clock agrees with that of the object store. Format level 3.
     VerifiedTime(Timestamp),
@@ -103,7 +104,8 @@ impl StoredRecord for Envelope {
     }
 }
 
-/// The reply to `Peer.Level`. It names the process, because the node may restart with another release.
+/// The reply to `Peer.Level`: the newest format level that a node supports. The reply names the process, because the
+/// node may restart with another release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SupportedLevel {
     pub incarnation: Incarnation,
@@ -136,6 +138,7 @@ impl StoredRecord for SearchedKeys {
     const NAME: &'static str = "search for keys";
 }
 
+/// The reply to `Peer.Search`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct NodeFindings(pub(super) ErasureFindings);
 
@@ -157,6 +160,7 @@ impl StoredRecord for SinkQuery {
     const NAME: &'static str = "request for sinks";
 }
 
+/// The reply to `Peer.Sinks`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SinkStatuses(pub(super) Vec<SinkStatus>);
 

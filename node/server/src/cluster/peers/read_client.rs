@@ -1,5 +1,5 @@
-//! The client for forwarded reads, format levels, sinks, backfills, snapshots, usage and searches.
-//! All messages are encrypted with the cluster's keys.
+//! The client for requests to other nodes: forwarded reads, and queries about format levels, sinks, backfills,
+//! snapshots, usage and erased keys. All messages are encrypted with the cluster's keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -50,15 +50,21 @@ impl PeerReadClient {
     /// Sends a request; `None` if it fails or the deadline passes.
     pub(super) async fn send(&self, node: NodeId, request: &RemoteRequest, deadline: Instant) -> Option<RemoteReply> {
         let answered = tokio::time::timeout_at(deadline.into(), self.try_send(node, request)).await.ok()?;
-        answered
-            .inspect(|_| self.membership.unresponsive_nodes().record_reply(&node))
-            .inspect_err(|error| tracing::debug!(%node, %error, "a node did not answer"))
-            .ok()
+        match answered {
+            Ok(reply) => {
+                self.membership.unresponsive_nodes().record_reply(&node);
+                Some(reply)
+            }
+            Err(error) => {
+                tracing::debug!(%node, %error, "a node did not answer");
+                None
+            }
+        }
     }
 
     async fn try_send(&self, node: NodeId, request: &RemoteRequest) -> anyhow::Result<RemoteReply> {
         match self.client(node)?.ask(self.seal(&codec::encode(request)?)?).await {
-            // No other node and no later attempt would do better.
+            // The message is too large, which neither another node nor a retry would fix.
             Err(status) if status.code() == tonic::Code::OutOfRange => Ok(RemoteReply::Refused(ReadError::TooLarge)),
             reply => self.open(reply?),
         }
@@ -74,12 +80,11 @@ impl PeerReadClient {
 
     fn open<T: StoredRecord>(&self, reply: Response<Sealed>) -> anyhow::Result<T> {
         let opened = self.keyring.open(self.cluster()?, &reply.into_inner().body);
-        Ok(codec::decode(
-            &opened.context("the message is not encrypted with a key of this cluster; check gossip.keys")?,
-        )?)
+        let plaintext = opened.context("the message is not encrypted with a key of this cluster; check gossip.keys")?;
+        Ok(codec::decode(&plaintext)?)
     }
 
-    /// The client for a node. It connects on first use and reconnects after failures.
+    /// The cached client for a node, which connects on first use and reconnects after failures.
     fn client(&self, node: NodeId) -> anyhow::Result<PeerClient<Channel>> {
         let address =
             self.membership.member_id(node).ok_or_else(|| anyhow::anyhow!("the node is not a cluster member"))?.address;
@@ -87,6 +92,7 @@ impl PeerReadClient {
         if let Some((_, client)) = channels.get(&node).filter(|(known, _)| *known == address) {
             return Ok(client.clone());
         }
+
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
@@ -94,20 +100,21 @@ impl PeerReadClient {
             .tcp_nodelay(true);
         let client =
             PeerClient::new(self.dialer.connect_lazy(&endpoint)).max_decoding_message_size(READ_MESSAGE_BYTES_MAX);
+
         channels.retain(|node, _| self.membership.member_id(*node).is_some());
         channels.insert(node, (address, client.clone()));
         Ok(client)
     }
 }
 
-/// The questions to one other node.
+/// Typed requests to one peer.
 pub(crate) struct PeerCalls {
     pub(super) client: Arc<PeerReadClient>,
     pub(crate) member: Incarnation,
 }
 
 impl PeerCalls {
-    /// The newest format level that it reads.
+    /// The newest format level that the peer can read. A release without this call supports only level 1.
     pub(crate) async fn level(self) -> anyhow::Result<SupportedLevel> {
         let Self { client, member } = self;
         match client.client(member.node)?.level(client.seal(&[])?).await {
@@ -142,7 +149,7 @@ impl PeerCalls {
         Ok(client.open::<NodeFindings>(reply.map_err(|status| anyhow::anyhow!("{}", status.message()))?)?.0)
     }
 
-    /// The sizes of the snapshots of its ranges.
+    /// The snapshot size of each range that the peer owns.
     pub(crate) async fn snapshot_bytes(self) -> anyhow::Result<BTreeMap<RangeId, u64>> {
         let Self { client, member } = self;
         let reply = client.client(member.node)?.snapshots(client.seal(&[])?).await?;

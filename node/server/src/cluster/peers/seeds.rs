@@ -1,4 +1,4 @@
-//! Asks the seeds whether they are members of a cluster, before this node is one.
+//! Asks the seed nodes whether they are already members of a cluster, before this node joins or creates one.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -14,17 +14,17 @@ use tonic::transport::Endpoint;
 use crate::cluster::gossip::ClusterKeyring;
 use crate::tls::NodeDialer;
 
-/// Seals what is exchanged before the nonce of the cluster is known.
+/// The placeholder cluster id for encrypting messages before the real one is known.
 pub(super) const ANY_CLUSTER: Nonce = Nonce(0);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a name is tried that does not resolve. That of a headless service appears with its first pod.
+/// How long a failing DNS lookup is retried. The name of a headless service appears only with its first pod.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A seed that is a member of some cluster.
 #[derive(Clone, Debug)]
 pub struct JoinedSeed {
     pub address: SocketAddr,
-    /// Where its cluster is stored. `None` if it runs an earlier release, or has other gossip keys.
+    /// The location of the seed's object store. `None` if the seed runs an earlier release, or has other gossip keys.
     pub store: Option<String>,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct SeedProbe<'a> {
 }
 
 impl SeedProbe<'_> {
-    /// Prefers a seed that names its store.
+    /// Asks all seeds and returns one that has joined a cluster, preferring one that names its store.
     pub(super) async fn find(&self, seeds: &[String]) -> Option<JoinedSeed> {
         let addresses = join_all(seeds.iter().map(|name| resolve(name))).await.concat();
         let replies = addresses.into_iter().map(|address| tokio::time::timeout(REPLY_TIMEOUT, self.ask(address)));
@@ -44,12 +44,15 @@ impl SeedProbe<'_> {
     async fn ask(&self, address: SocketAddr) -> Option<JoinedSeed> {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
         let mut client = PeerClient::new(self.dialer.connect(&endpoint).await.ok()?);
+
         let request = Sealed { body: self.keyring.seal(ANY_CLUSTER, &[]) };
         let reply = match client.store(request.clone()).await {
-            // Every release refuses this message only after it has joined.
+            // An earlier release lacks this call. Fall back to `ask`, to which every release replies with
+            // `PermissionDenied` only after it has joined.
             Err(status) if status.code() == Code::Unimplemented => client.ask(request).await,
             reply => reply,
         };
+
         let store = match reply {
             Ok(reply) => self.keyring.open(ANY_CLUSTER, &reply.into_inner().body),
             Err(status) if status.code() == Code::PermissionDenied => None,
@@ -63,10 +66,12 @@ async fn resolve(name: &str) -> Vec<SocketAddr> {
     let deadline = Instant::now() + RESOLVE_TIMEOUT;
     let mut backoff = RetryPolicy::OUTAGE.backoff();
     loop {
-        match tokio::net::lookup_host(name).await {
-            Ok(addresses) => return addresses.collect(),
-            Err(_) if backoff.pause_before(deadline).await => {}
-            Err(_) => return Vec::new(),
+        if let Ok(addresses) = tokio::net::lookup_host(name).await {
+            return addresses.collect();
+        }
+        let can_retry = backoff.pause_before(deadline).await;
+        if !can_retry {
+            return Vec::new();
         }
     }
 }

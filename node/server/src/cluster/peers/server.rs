@@ -51,10 +51,10 @@ impl PeerServer {
     }
 }
 
-/// What other nodes want of a node that has started.
+/// The handlers for requests from other nodes, available after this node has started.
 #[tonic::async_trait]
 pub trait PeerRequests: Send + Sync {
-    /// For what heartbeats tell of the node.
+    /// The node's read router, from which heartbeats get the served ranges and the active definitions.
     fn router(&self) -> &ReadRouter;
     fn feed(&self, messages: Vec<FeedMessage>);
     async fn answer(&self, request: RemoteRequest) -> RemoteReply;
@@ -74,7 +74,8 @@ impl AttachedNode {
     }
 }
 
-/// Opens messages and seals replies. It answers what concerns membership and ownership, and passes on the rest.
+/// The peer gRPC service. Decrypts requests and encrypts replies, handles membership and ownership messages itself, and
+/// forwards the rest to `PeerRequests`.
 pub(super) struct SealedCalls {
     pub(super) keyring: Arc<ClusterKeyring>,
     pub(super) membership: Arc<Membership>,
@@ -96,32 +97,32 @@ impl Peer for SealedCalls {
 
     async fn level(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
         let (incarnation, _) = started(self.membership.me())?;
-        self.question(request)?;
+        self.open_request(request)?;
         self.reply(&SupportedLevel { incarnation, newest: FormatLevel::NEWEST })
     }
 
     async fn sinks(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let query = decode(&self.question(request)?)?;
+        let query = decode(&self.open_request(request)?)?;
         self.reply(&SinkStatuses(started(self.requests.get())?.sinks(&query)))
     }
 
     async fn backfill(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        self.question(request)?;
+        self.open_request(request)?;
         self.reply(&started(self.requests.get())?.backfill())
     }
 
     async fn usage(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        self.question(request)?;
+        self.open_request(request)?;
         self.reply(&started(self.requests.get())?.usage())
     }
 
     async fn search(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let SearchedKeys(keys) = decode(&self.question(request)?)?;
+        let SearchedKeys(keys) = decode(&self.open_request(request)?)?;
         self.reply(&NodeFindings(started(self.requests.get())?.search(&keys).await))
     }
 
     async fn snapshots(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        self.question(request)?;
+        self.open_request(request)?;
         self.reply(&SnapshotSizes(started(self.ownership.get())?.owned().snapshot_bytes().into_iter().collect()))
     }
 
@@ -132,11 +133,12 @@ impl Peer for SealedCalls {
     }
 
     async fn ask(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let question = decode(&self.question(request)?)?;
+        let question = decode(&self.open_request(request)?)?;
         self.reply(&started(self.requests.get())?.answer(question).await)
     }
 }
 
+/// Requires a component that exists only after startup, and otherwise fails with `Unavailable`.
 fn started<T>(part: Option<T>) -> Result<T, Status> {
     part.ok_or_else(|| Status::unavailable("this node is still starting"))
 }
@@ -146,7 +148,8 @@ fn decode<T: StoredRecord>(message: &[u8]) -> Result<T, Status> {
 }
 
 impl SealedCalls {
-    fn question(&self, request: Request<Sealed>) -> Result<Vec<u8>, Status> {
+    /// Decrypts a request. Calls without arguments use this too, to authenticate the sender.
+    fn open_request(&self, request: Request<Sealed>) -> Result<Vec<u8>, Status> {
         self.open(started(self.membership.me())?.1, &request.into_inner().body)
     }
 
@@ -161,8 +164,8 @@ impl SealedCalls {
         })
     }
 
-    async fn dispatch(&self, Envelope { from, message: word }: Envelope) {
-        match (word, self.ownership.get()) {
+    async fn dispatch(&self, Envelope { from, message }: Envelope) {
+        match (message, self.ownership.get()) {
             (PeerMessage::Heartbeat(heartbeat), _) => _ = self.membership.record_heartbeat(heartbeat),
             (PeerMessage::Ownership { to, message }, Some(ownership)) => ownership.deliver(from, to, message),
             (PeerMessage::VerifiedTime(time), _) => {
@@ -175,8 +178,16 @@ impl SealedCalls {
                 }
             }
             (PeerMessage::SnapshotNow, Some(ownership)) => ownership.request_snapshots(),
-            (PeerMessage::Feed(message), _) => self.requests.get().map_or((), |node| node.feed(vec![message])),
-            (PeerMessage::FeedBundle(messages), _) => self.requests.get().map_or((), |node| node.feed(messages)),
+            (PeerMessage::Feed(message), _) => {
+                if let Some(node) = self.requests.get() {
+                    node.feed(vec![message]);
+                }
+            }
+            (PeerMessage::FeedBundle(messages), _) => {
+                if let Some(node) = self.requests.get() {
+                    node.feed(messages);
+                }
+            }
             (PeerMessage::Ownership { .. } | PeerMessage::Transfer { .. } | PeerMessage::SnapshotNow, None) => {}
         }
     }

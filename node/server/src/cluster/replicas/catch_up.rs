@@ -1,4 +1,5 @@
-//! Waits until attached ranges are up to date. Shards report when offsets are reached.
+//! Waits until restored ranges, which the node's log readers now feed, are recent enough to serve reads. The waiting is
+//! done by `ReadRouter::positions`, which returns when the shards have reached the given offsets.
 
 use std::time::{Duration, Instant};
 
@@ -9,16 +10,18 @@ use super::ReplicaContext;
 
 /// Lag behind the log at which a replica is as good as those of other nodes.
 const SERVING_LAG_MAX: Duration = Duration::from_millis(20);
-/// A replica tries to reach that for this long, or for as long as it has been catching up.
+/// A replica tries to reach `SERVING_LAG_MAX` for this long, or for as long as its catch-up took if that is longer.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl ReplicaContext {
-    /// Returns those of the attached ranges that have reached all offsets that this node may have served.
+    /// Waits until the ranges have reached all offsets that this node may have served, and returns the ranges that did.
     pub(super) async fn catch_up(&self, ranges: RangeSet) -> RangeSet {
         let progress = &self.ingest.progress;
         progress.rebuild.begun().await;
         let began = Instant::now();
         let visible = self.ingest.visible.offsets();
+
+        // Recompute the target whenever a partition stops, because its offsets become unreachable.
         let reached = loop {
             let stopped = progress.rebuild.stopped.notified();
             let mut target = progress.rebuild.target();
@@ -29,9 +32,12 @@ impl ReplicaContext {
                 () = stopped => {}
             }
         };
-        // A quiet partition has no frames, and its event history would wait for the next record.
+
+        // Mark the reached offsets as visible. An idle partition delivers no rows, so its event history would otherwise
+        // wait for the next record.
         self.ingest.visible.include(&progress.reachable(offsets(&common(reached.values()))));
-        // The log has grown meanwhile, and reads that other nodes answer must not become staler by coming here.
+
+        // The log has grown meanwhile. Reads that other nodes now answer must not become staler by moving to this node.
         if self.router.are_served_elsewhere(&ranges) {
             let refresh = self.follow(&ranges, SERVING_LAG_MAX, || progress.reachable(progress.log_ends()));
             let _ = tokio::time::timeout(began.elapsed().max(REFRESH_TIMEOUT), refresh).await;
@@ -39,7 +45,7 @@ impl ReplicaContext {
         reached.into_keys().collect()
     }
 
-    /// Waits until the ranges reach a moving target within `lag`.
+    /// Waits for a moving target repeatedly, until the ranges reach it in less than `lag`.
     pub(super) async fn follow(&self, ranges: &RangeSet, lag: Duration, target: impl Fn() -> OffsetVector) {
         loop {
             let since = Instant::now();

@@ -1,4 +1,4 @@
-//! Limits how many snapshots are installed at a time. Each keeps a thread busy.
+//! Limits how many snapshots are installed into shards concurrently, because each installation keeps a thread busy.
 
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::Semaphore;
@@ -9,9 +9,10 @@ use crate::machine::affordable;
 const PREFETCH: usize = 3;
 
 pub struct InstallPacer {
-    /// For installations that can wait.
+    /// Limits the CPU use of installations that are not urgent.
     permits: Semaphore,
-    /// For all installations, because each holds the event ids of a whole range before the shard counts them.
+    /// Limits all installations, because each holds the event ids of a whole range before the shard accounts for that
+    /// memory.
     memory: Semaphore,
 }
 
@@ -22,8 +23,8 @@ impl InstallPacer {
         Self { permits: Semaphore::new((threads / 2).max(1)), memory: Semaphore::new(affordable(usize::MAX)) }
     }
 
-    /// Installs the snapshots of one shard one after the other.
-    /// `can_wait` is asked before each.
+    /// Installs the snapshots of one shard sequentially, while prefetching the next ones. A snapshot for which
+    /// `can_wait` returns `true` first waits for a CPU permit.
     pub(super) async fn run<T, E, Installing: Future<Output = Result<(), E>>>(
         &self,
         fetches: impl Iterator<Item = impl Future<Output = Result<T, E>>>,

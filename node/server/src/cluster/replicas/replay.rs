@@ -18,7 +18,7 @@ use crate::ingest::context::IngestContext;
 use crate::ingest::worker::{Inbox, IngestWorker};
 use crate::state::progress::IngestProgress;
 
-/// Lag behind the node's readers at which a replay ends. Their ring buffers have the rest.
+/// The lag behind the node's log readers at which a replay ends. The readers' ring buffers supply the remaining rows.
 const REPLAY_LAG_MAX: Duration = Duration::from_millis(500);
 /// How long a replay uses only idle cores. Half of the time for which a leaving node waits for its successors.
 const IDLE_REPLAY_MAX: Duration = Duration::from_secs(15);
@@ -26,7 +26,7 @@ const IDLE_REPLAY_MAX: Duration = Duration::from_secs(15);
 #[derive(Clone, Copy)]
 enum ReplayPriority {
     IdleCores,
-    /// That of the task that restores the ranges.
+    /// The priority of the task that restores the ranges.
     Inherited,
 }
 
@@ -34,16 +34,18 @@ impl ReplicaContext {
     /// Brings the ranges close to the node's readers. No thread feeds them when this returns.
     pub(super) async fn replay(&self, ranges: &RangeSet) -> Result<(), RestoreError> {
         if self.router.are_served_elsewhere(ranges) {
-            let is_urgent = tokio::time::timeout(IDLE_REPLAY_MAX, self.router.unserved_elsewhere(ranges));
-            if self.replay_at(ReplayPriority::IdleCores, ranges, is_urgent).await? {
+            let until_urgent = tokio::time::timeout(IDLE_REPLAY_MAX, self.router.unserved_elsewhere(ranges));
+            let has_ended = self.replay_at(ReplayPriority::IdleCores, ranges, until_urgent).await?;
+            if has_ended {
                 return Ok(());
             }
             tracing::info!(ranges = ranges.len(), "the replay for new replicas continues at a higher priority");
         }
+
         self.replay_at(ReplayPriority::Inherited, ranges, std::future::pending::<()>()).await.map(drop)
     }
 
-    /// Continues from the positions of the ranges. Returns `false` if it was interrupted.
+    /// Replays from the current positions of the ranges. Returns `false` if `interrupt` completed first.
     async fn replay_at(
         &self,
         priority: ReplayPriority,
@@ -54,7 +56,7 @@ impl ReplicaContext {
         let starts = partitions.iter().map(|partition| (*partition, self.ingest.progress.start_offset(*partition)));
         let progress = Arc::new(IngestProgress::new(starts));
         let stop_guard = CancelOnDrop::default();
-        let own = IngestContext {
+        let replay_context = IngestContext {
             peers: None,
             sinks: self.ingest.sinks.for_replay(),
             dead_letters: None,
@@ -64,6 +66,7 @@ impl ReplicaContext {
             sequential_partitions: false,
             ..self.ingest.clone()
         };
+
         let shards = self.router.handles().iter().map(ShardHandle::with_own_buffer).collect();
         let positions = self.router.positions(ranges, &OffsetVector::default()).await;
         let stopped = progress.rebuild.stopped.notified();
@@ -71,7 +74,7 @@ impl ReplicaContext {
             // This worker receives no commands: changes in the meantime are handled when the ranges are attached.
             let (_command_sender, commands) = sync_channel(0);
             let (_message_sender, messages) = sync_channel(0);
-            IngestWorker::new(own, shards, Inbox { commands, messages }, &partitions, positions).run();
+            IngestWorker::new(replay_context, shards, Inbox { commands, messages }, &partitions, positions).run();
         };
         let mut reading = pin!(async {
             match priority {
@@ -79,6 +82,7 @@ impl ReplicaContext {
                 ReplayPriority::Inherited => tokio::task::spawn_blocking(read).await.map_err(io::Error::other),
             }
         });
+
         let failed = |error: io::Error| RestoreError::Log(error.to_string());
         let has_ended = tokio::select! {
             () = self.follow(ranges, REPLAY_LAG_MAX, || progress.reachable(self.ingest.visible.offsets())) => true,
@@ -88,6 +92,7 @@ impl ReplicaContext {
                 return Err(failed(ended.err().unwrap_or_else(|| io::Error::other("the reading thread has ended"))));
             }
         };
+
         drop(stop_guard);
         reading.await.map_err(failed)?;
         progress.any_halted().map_or(Ok(has_ended), |why| Err(RestoreError::Log(why)))

@@ -1,5 +1,5 @@
-//! Restores ranges into their shards, a few at a time to bound memory. The ownership task loads the parts, this
-//! task decodes them, and the shard takes them in slices.
+//! Restores ranges from their snapshots, a few at a time to bound memory. The ownership task loads the snapshot parts,
+//! this task decodes them, and the shard installs them in short slices between reads.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -29,7 +29,7 @@ pub(super) enum RestoreError {
     Rebuild(#[from] RebuildError),
     #[error("snapshot: {0}")]
     Stored(#[from] SnapshotLoadError),
-    /// Usually, retention has deleted records that they need.
+    /// The log cannot be replayed, usually because retention has deleted records that the ranges need.
     #[error("the log of the ranges: {0}")]
     Log(String),
     #[error("a shard stopped during the restore")]
@@ -37,7 +37,7 @@ pub(super) enum RestoreError {
 }
 
 impl ReplicaContext {
-    /// Returns the positions of the ranges, or none after a failure.
+    /// Restores the ranges and returns their positions. The result is empty after a failure.
     pub(super) async fn restore(self: Arc<Self>, ranges: RangeSet, cause: RestoreCause) -> RangePositions {
         let began = Instant::now();
         match self.try_restore(&ranges, cause).await {
@@ -64,8 +64,10 @@ impl ReplicaContext {
     async fn try_restore(&self, ranges: &RangeSet, cause: RestoreCause) -> Result<(), RestoreError> {
         let shards = self.router.by_shard(ranges);
         try_join_all(shards.into_iter().map(|(shard, ranges)| self.load(shard, ranges, cause))).await?;
+
         match cause {
-            // The node's own readers replay: they may feed no other range, and only they write dead letters.
+            // In a recovery, the node's regular readers replay the log: they may have no other range to feed, and only
+            // they write dead letters.
             RestoreCause::Recovery => Ok(()),
             RestoreCause::Assignment if !self.ingest.progress.rebuild.has_begun() => Ok(()),
             RestoreCause::Assignment => self.replay(ranges).await,
@@ -77,13 +79,19 @@ impl ReplicaContext {
         cause == RestoreCause::Assignment && self.router.are_served_elsewhere(ranges)
     }
 
-    async fn load(&self, shard: ShardHandle, mut left: Vec<RangeId>, cause: RestoreCause) -> Result<(), RestoreError> {
-        let order = std::iter::from_fn(|| self.router.recovery().next_of(&mut left));
+    async fn load(
+        &self,
+        shard: ShardHandle,
+        mut remaining: Vec<RangeId>,
+        cause: RestoreCause,
+    ) -> Result<(), RestoreError> {
+        let order = std::iter::from_fn(|| self.router.recovery().next_of(&mut remaining));
         let fetches = order.map(|range| async move { Ok((range, self.ownership.restore(range).await?)) });
         let can_wait = |(range, _): &(RangeId, _)| self.can_wait(&RangeSet::from_iter([*range]), cause);
         self.pacer.run(fetches, can_wait, |(range, stored)| self.install(&shard, range, stored)).await
     }
 
+    /// Installs one snapshot. While the snapshot is outdated, fetches the latest one and tries again.
     async fn install(
         &self,
         shard: &ShardHandle,
@@ -91,6 +99,7 @@ impl ReplicaContext {
         mut stored: StoredSnapshot,
     ) -> Result<(), RestoreError> {
         self.wait_for_memory().await;
+
         let mut backoff = RetryPolicy::OUTAGE.backoff();
         loop {
             match self.try_install(shard, range, stored).await {
@@ -125,14 +134,23 @@ impl ReplicaContext {
         let StoredSnapshot { manifest, parts } = stored;
         tracing::debug!(%range, parts = parts.len(), "restoring");
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
+
         // The snapshot may use definitions that this node has not activated yet.
-        let history = self.ingest.plans.wait_for(manifest.as_ref().map(|it| it.index).unwrap_or_default()).await;
+        let index = manifest.as_ref().map(|manifest| manifest.index).unwrap_or_default();
+        let history = self.ingest.plans.wait_for(index).await;
         let progress = &self.ingest.progress;
-        let starts = progress.partitions().into_iter().map(|it| (it, progress.start_position(it))).collect();
-        // The heads have all event ids, so they take longer than a slice.
+        let starts = progress
+            .partitions()
+            .into_iter()
+            .map(|partition| (partition, progress.start_position(partition)))
+            .collect();
+
+        // The heads of the parts contain all event ids. Decoding them takes longer than a shard's slice, so it runs on
+        // a blocking thread.
         let request = InstallRequest { range, manifest, parts, history, starts };
         let loader = tokio::task::spawn_blocking(move || request.loader()).await.map_err(|_| ShardStopped)??;
         shard.load(loader).await??;
+
         self.router.recovery().count(bytes);
         // Reads with `max_staleness` may accept the snapshot.
         self.ingest.visible.changed.notify_waiters();

@@ -1,4 +1,5 @@
-//! Reports an obstacle when replicas do not get closer to serving, and no other task has named the cause.
+//! Detects replicas that make no progress towards serving, and reports what they wait for as an obstacle in the node's
+//! status, unless another task has already reported a cause.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,29 +22,32 @@ impl ReplicaContext {
     /// Runs until it is dropped.
     pub(super) async fn report_stalls(self: Arc<Self>) {
         let obstacle = ObstacleReporter::new(ObstacleCause::Store);
-        let mut earlier = None;
+        let mut last_awaited = None;
         let mut since = Instant::now();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let awaited = self.awaited().await;
-            if awaited != earlier {
-                earlier = awaited;
+            if awaited != last_awaited {
+                last_awaited = awaited;
                 since = Instant::now();
             }
-            match earlier.as_ref().filter(|_| since.elapsed() >= STALL_AFTER && !is_explained()) {
+
+            match last_awaited.as_ref().filter(|_| since.elapsed() >= STALL_AFTER && !is_explained()) {
                 Some(awaited) => obstacle.report(awaited, HELP),
                 None => obstacle.clear(),
             }
         }
     }
 
-    /// What the first range that does not serve is waiting for. The text changes with each step of that range.
+    /// Describes what the first non-serving range is waiting for. The text changes whenever that range advances, so an
+    /// unchanged text indicates a stall.
     async fn awaited(&self) -> Option<String> {
         let view = self.router.replicas().view();
         let restoring = view.ranges_where(|state| state == ReplicaState::Restoring);
         let waiting: RangeSet =
             if restoring.is_empty() { view.ranges_where(|state| state == ReplicaState::CatchingUp) } else { restoring };
         let first = waiting.iter().next()?;
+
         let positions = self.router.positions(&waiting, &OffsetVector::default()).await;
         if let Some(range) = waiting.iter().find(|range| !positions.contains_key(range)) {
             let why = self.last_failure.lock().as_ref().map(|why| format!(": {why}")).unwrap_or_default();
@@ -54,12 +58,15 @@ impl ReplicaContext {
                 waiting.len()
             ));
         }
+
         let progress = &self.ingest.progress;
-        let at = positions.get(&first)?;
+        let first_positions = positions.get(&first)?;
         let mut target = progress.rebuild.target();
         target.raise(&self.ingest.visible.offsets());
         let behind = progress.reachable(target).0.into_iter().filter_map(|(partition, end)| {
-            let next = at.get(&partition).map_or_else(|| progress.start_offset(partition), |at| at.next);
+            let next = first_positions
+                .get(&partition)
+                .map_or_else(|| progress.start_offset(partition), |position| position.next);
             let log = self.ingest.log.name(partition);
             (next < end).then(|| format!("offset {next} in partition {} of `{log}`", partition.number()))
         });

@@ -1,5 +1,6 @@
-//! Advances the offsets of idle ranges once per interval, in one batch. They are stored in the lease, so this costs
-//! one write, or none if they have not changed.
+//! Advances the snapshot offsets of idle ranges, which have no new rows and so need no new snapshot. Once per interval,
+//! the offsets of all such ranges are stored in the node's lease object. This costs one write, or none if they have not
+//! changed.
 
 use std::sync::atomic::Ordering;
 
@@ -15,17 +16,21 @@ pub(super) async fn run(context: &SnapshotContext) {
     let scheduler = &context.scheduler;
     loop {
         clock::next_tick(CHECK_INTERVAL).await;
-        let begins = || scheduler.lock().begin_record(clock::monotonic());
-        if !context.ownership.is_leased() || !begins() {
+        if !context.ownership.is_leased() {
             continue;
         }
-        let moved = context.advance_idle().await;
-        if let Err(error) = &moved {
+        let has_begun = scheduler.lock().begin_record(clock::monotonic());
+        if !has_begun {
+            continue;
+        }
+
+        let advanced = context.advance_idle().await;
+        if let Err(error) = &advanced {
             // Lease failures and shard restarts are reported separately.
             tracing::debug!(%error, "cannot advance the offsets of unchanged ranges; trying again");
         }
         let mut scheduler = scheduler.lock();
-        scheduler.finish_record(clock::monotonic(), moved.as_deref().ok());
+        scheduler.finish_record(clock::monotonic(), advanced.as_deref().ok());
     }
 }
 
@@ -41,15 +46,18 @@ impl SnapshotContext {
                 idle.push((range, changed.positions));
             }
         }
-        let moved = self.ownership.advance_idle(idle).await;
-        let is_full = matches!(moved, Err(SnapshotCommitError::NotRecorded(IdleAdvanceError::TooLarge)));
-        if self.is_record_full.swap(is_full, Ordering::Relaxed) != is_full && is_full {
+
+        let advanced = self.ownership.advance_idle(idle).await;
+        let is_full = matches!(advanced, Err(SnapshotCommitError::NotRecorded(IdleAdvanceError::TooLarge)));
+        let was_full = self.is_record_full.swap(is_full, Ordering::Relaxed);
+        if is_full && !was_full {
             tracing::warn!(
                 "the offsets of unchanged ranges do not fit into the lease; their manifests are written one by one"
             );
         }
-        let moved = if is_full { Vec::new() } else { moved? };
-        self.durability.quiet.fetch_add(moved.len() as u64, Ordering::Relaxed);
-        Ok(moved)
+
+        let advanced = if is_full { Vec::new() } else { advanced? };
+        self.durability.quiet.fetch_add(advanced.len() as u64, Ordering::Relaxed);
+        Ok(advanced)
     }
 }

@@ -47,7 +47,7 @@ impl RangeInventory {
         offsets(&self.manifest.positions)
     }
 
-    /// Bytes of its parts, or its share of those of its parent.
+    /// The size of the range's snapshot. After a split, this is its share of the parent range's parts.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.manifest.bytes()
@@ -59,18 +59,23 @@ async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, Invento
     if ranges.is_empty() { Err(InventoryError::Empty(store.location())) } else { Ok(ranges) }
 }
 
-/// All ranges in order, each with the age of its manifest. One that was split is listed until all children have one.
+/// All ranges in order, each with the age of its manifest. A range that was split is listed until all its children have
+/// manifests.
 pub(crate) fn current_ranges(listed: &[ListedObject]) -> Vec<(RangeId, Span)> {
     let mut ranges: Vec<(RangeId, Span)> =
         listed.iter().filter_map(|listed| Some((listed.key.range()?, listed.age))).collect();
     ranges.sort_unstable();
+
+    // Go from the finest layout to the coarsest. A range is replaced if the next finer layout covers it.
     let mut finer = RangeSet::default();
     let mut replaced = BTreeSet::new();
-    for bits in ranges.iter().map(|(range, _)| range.bits).collect::<BTreeSet<_>>().into_iter().rev() {
+    let bit_counts: BTreeSet<_> = ranges.iter().map(|(range, _)| range.bits).collect();
+    for bits in bit_counts.into_iter().rev() {
         let layout: RangeSet = ranges.iter().map(|(range, _)| *range).filter(|range| range.bits == bits).collect();
         replaced.extend(layout.iter().filter(|range| finer.contains(*range)));
         finer = layout;
     }
+
     ranges.retain(|(range, _)| !replaced.contains(range));
     ranges
 }
@@ -82,6 +87,7 @@ pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<RangeInventor
     if let Some((key, error)) = stored.undecodable.pop_first() {
         return Err(InventoryError::Damaged(key, store.location(), error));
     }
+
     let entry = |(range, age)| Some(RangeInventory { manifest: stored.readable.remove(&range)?, age });
     Ok(ranges.into_iter().zip(ages).filter_map(entry).collect())
 }
@@ -101,6 +107,7 @@ async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryErr
         {
             tasks.spawn(inspect(Arc::clone(store), range));
         }
+
         match tasks.join_next().await {
             None => return Ok(()),
             Some(Ok(result)) => on_result(result?),

@@ -13,17 +13,17 @@ use crate::state::progress::IngestProgress;
 /// The smallest snapshot offset of each partition: a restore needs the log from there on.
 #[must_use]
 pub fn durable(owned: &BTreeMap<RangeId, Arc<Manifest>>, progress: &IngestProgress) -> OffsetVector {
-    let next = |partition: PartitionId| {
+    let min_offset = |partition: PartitionId| {
         let positions = owned.values().map(|manifest| manifest.positions.get(&partition));
-        let next = |position: Option<&PartitionPosition>| {
-            position.map_or_else(|| progress.start_offset(partition), |at| at.next)
+        let next_offset = |position: Option<&PartitionPosition>| {
+            position.map_or_else(|| progress.start_offset(partition), |position| position.next)
         };
-        positions.map(next).min().unwrap_or_else(|| progress.start_offset(partition))
+        positions.map(next_offset).min().unwrap_or_else(|| progress.start_offset(partition))
     };
-    OffsetVector(progress.partitions().into_iter().map(|partition| (partition, next(partition))).collect())
+    OffsetVector(progress.partitions().into_iter().map(|partition| (partition, min_offset(partition))).collect())
 }
 
-/// Remembers [`durable`], which visits each pair of a range and a partition.
+/// Caches the result of [`durable`], whose cost is the number of ranges times the number of partitions.
 #[derive(Default)]
 pub struct DurableCache {
     manifests: Vec<Arc<Manifest>>,
@@ -32,9 +32,9 @@ pub struct DurableCache {
 
 impl DurableCache {
     pub fn get(&mut self, owned: &BTreeMap<RangeId, Arc<Manifest>>, progress: &IngestProgress) -> OffsetVector {
-        if !self.manifests.iter().map(Arc::as_ptr).eq(owned.values().map(Arc::as_ptr))
-            || !self.offsets.0.keys().eq(&progress.partitions())
-        {
+        let has_same_manifests = self.manifests.iter().map(Arc::as_ptr).eq(owned.values().map(Arc::as_ptr));
+        let is_current = has_same_manifests && self.offsets.0.keys().eq(&progress.partitions());
+        if !is_current {
             *self = Self { manifests: owned.values().cloned().collect(), offsets: durable(owned, progress) };
         }
         self.offsets.clone()

@@ -1,4 +1,4 @@
-//! Counts and bounds the bytes of encoded parts that wait for upload.
+//! Counts and bounds the bytes of encoded snapshot parts that wait for upload.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,6 +21,7 @@ pub(super) struct PendingUploads {
 pub(super) struct UploadReservation {
     permit: OwnedSemaphorePermit,
     bytes: Arc<AtomicU64>,
+    /// The amount that this reservation has added to the shared counter `bytes`.
     taken: u64,
 }
 

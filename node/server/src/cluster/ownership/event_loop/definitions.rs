@@ -1,4 +1,6 @@
-//! The control log in the ownership task: the definitions file at a start, `apply`, `upgrade` and activations.
+//! The part of the ownership task that handles the control log, the numbered sequence of definition changes. This code
+//! reconciles the definitions file at startup, proposes entries for `apply` and `upgrade`, and publishes the plan of
+//! each activated entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,11 +26,12 @@ use crate::cluster::ownership::start_file::{DifferingFile, apply_advice};
 use crate::cluster::ownership::{OwnershipSettings, OwnershipTaskError};
 use crate::state::plans::PlanRegistry;
 
-/// Several times what this node needs to read the decision on its proposal, or the entry of the winner.
+/// The delay before proposing again. Several times what this node needs to read the decision on its proposal, or a
+/// competing node's entry.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl OwnershipEventLoop {
-    /// Takes over the entries that the start has read. The engine continues after them.
+    /// Adopts the entries that were read during startup. The engine continues after them.
     pub(super) fn adopt_log(&mut self, log: StoredControlLog) {
         let plans = PlanRegistry::of_log(&log);
         let index = log.history.latest().index;
@@ -48,7 +51,8 @@ impl OwnershipEventLoop {
         }
     }
 
-    /// Applies or ignores the node's definitions file, which compiles to `requested` on its own.
+    /// Handles a definitions file that differs from the cluster's definitions: activates it now, defers it until the
+    /// node runs (`must_backfill_file`), or ignores it with a warning. `requested` is the file compiled on its own.
     pub(super) fn reconcile_file(
         &mut self,
         settings: &OwnershipSettings,
@@ -62,32 +66,38 @@ impl OwnershipEventLoop {
         if active.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions)) {
             return Ok(());
         }
+
         let can_backfill = plans.format_level() >= FormatLevel::THREE;
         let history = plans.history();
         let texts = plans.texts();
         // A comparison may parse the text. Equal texts have the same address, so each is compared once.
         let mut compared = BTreeMap::new();
         let mut has_files = |text: &str| *compared.entry(text.as_ptr()).or_insert_with(|| files.is_in(text));
-        let earlier = texts.iter().rfind(|(_, text)| has_files(text)).map(|(index, _)| *index);
+        let last_with_files = texts.iter().rfind(|(_, text)| has_files(text)).map(|(index, _)| *index);
         let mut sources = requested.iter().flat_map(|plan| &plan.sources);
-        let adds_source = !can_backfill && sources.any(|it| active.source_id(&it.name).is_none());
-        let since_start = settings
+        let adds_source = !can_backfill && sources.any(|source| active.source_id(&source.name).is_none());
+
+        let index_at_last_start = settings
             .last_start
             .and_then(|last| texts.iter().rfind(|(index, text)| last.began_at(**index, text)))
             .map(|(index, _)| *index);
-        let mut backfills =
-            history.iter().filter(|it| Some(it.index) >= since_start).filter_map(|it| it.plan.backfill());
-        let was_applied_since_start =
-            earlier.is_some() && earlier >= since_start || backfills.any(|it| has_files(&it.request.definitions));
+        let mut backfills = history
+            .iter()
+            .filter(|activation| Some(activation.index) >= index_at_last_start)
+            .filter_map(|activation| activation.plan.backfill());
+        let was_applied_since_start = last_with_files.is_some() && last_with_files >= index_at_last_start
+            || backfills.any(|backfill| has_files(&backfill.request.definitions));
+
         let file = DifferingFile {
             text: files.text(),
             active: &self.definitions,
-            was_active_before: earlier.is_some(),
+            was_active_before: last_with_files.is_some(),
             was_applied_since_start,
             adds_source,
             has_serving_peer: self.cluster_view.has_serving_peer(),
             last_start: settings.last_start,
         };
+
         let reason = match file.reason_to_ignore() {
             Some(reason) => reason,
             None if lacks_an_owner(files, &active) => "the files lack all objects of an owner, which --only would keep",
@@ -111,6 +121,7 @@ impl OwnershipEventLoop {
                 Err(error) => return Err(error),
             },
         };
+
         let advice = match adds_source {
             true => format!(
                 "to add its source, stop all nodes, edit {} (a comment is enough), and start them",
@@ -120,7 +131,7 @@ impl OwnershipEventLoop {
         };
         tracing::warn!(
             file = settings.definitions.name(),
-            file_index = %earlier.map_or_else(|| "none".to_owned(), |it| it.0.to_string()),
+            file_index = %last_with_files.map_or_else(|| "none".to_owned(), |index| index.0.to_string()),
             index = plans.latest().index.0,
             reason,
             advice,
@@ -129,7 +140,7 @@ impl OwnershipEventLoop {
         Ok(())
     }
 
-    /// Runs the same barrier as under load, before any record is read.
+    /// Activates the file before any record is read, with the same protocol as in a running cluster.
     fn activate_file(
         &mut self,
         settings: &OwnershipSettings,
@@ -140,13 +151,16 @@ impl OwnershipEventLoop {
         let plan = settings.definitions.plan_after(active, level)?;
         let mut start_offsets = (settings.earliest)(&plan)?;
         start_offsets.0.retain(|partition, _| active.source(partition.source()).is_none());
+
         let _span = tracing::info_span!("activation", index = %next, file = settings.definitions.name()).entered();
         tracing::info!("activating changed definitions");
         // The coordinator needs every range to have an owner that can report.
         self.run_until("claiming ranges", Self::owns_placed_ranges)?;
+
         let change = ControlChange::Definitions { definitions: settings.definitions.text().to_owned(), start_offsets };
-        let has_changed =
-            |event_loop: &Self| event_loop.plans.as_ref().is_some_and(|it| it.latest().revision() > active.revision());
+        let has_changed = |event_loop: &Self| {
+            event_loop.plans.as_ref().is_some_and(|plans| plans.latest().revision() > active.revision())
+        };
         // Nodes that start together all propose. One that loses tries again, in case the winner's entry is aborted.
         while !has_changed(self) {
             self.controller.try_drive(clock::monotonic(), |engine, now| engine.propose(now, change.clone(), false))?;
@@ -161,15 +175,17 @@ impl OwnershipEventLoop {
         Ok(())
     }
 
+    /// Proposes the requested change, or replies immediately if it is already in force or cannot be proposed.
     pub(super) fn begin_apply(&mut self, pending: PendingApply) {
         let Some(plans) = &self.plans else { return pending.end(Err(ApplyError::Ended)) };
         let latest = plans.history().latest().clone();
-        if plans
+        let is_in_force = plans
             .entry(latest.index)
-            .is_some_and(|it| pending.change.is_in_force(&it.with_text().change, plans.format_level()))
-        {
+            .is_some_and(|entry| pending.change.is_in_force(&entry.with_text().change, plans.format_level()));
+        if is_in_force {
             return pending.end(Ok(AppliedDefinitions { index: latest.index, at: latest.at, paused: Span(0) }));
         }
+
         let now = clock::monotonic();
         let proposed = match pending.change.clone() {
             // The text was checked against other definitions, and no node could read past an entry that is invalid.
@@ -186,30 +202,37 @@ impl OwnershipEventLoop {
                 .controller
                 .try_drive(now, |engine, now| engine.propose_upgrade(now, self.definitions.clone(), upgrade)),
         };
+
         match proposed {
             Ok(()) => self.pending_apply = Some(pending),
             Err(error) => pending.end(Err(error.into())),
         }
     }
 
+    /// Handles the outcome of one attempt of this node's proposal.
     pub(super) fn proposed(&mut self, index: ControlIndex, conclusion: &ProposalOutcome) {
         tracing::info!(%index, ?conclusion, "the proposal of definitions has ended");
-        self.pending_apply = self.pending_apply.take().and_then(|pending| pending.after_attempt(conclusion));
+        if let Some(pending) = self.pending_apply.take() {
+            self.pending_apply = pending.after_attempt(conclusion);
+        }
     }
 
+    /// Handles an entry that changes only metadata, and replies to the caller that requested it.
     pub(super) fn amended(&mut self, entry: &ControlEntry) {
         let Some(plans) = &self.plans else { return };
         entry.change.definitions().clone_into(&mut self.definitions);
         plans.amend(entry.index, &self.compiler.intern(&self.definitions));
         tracing::info!(index = %entry.index, "the metadata of the definitions has changed");
+
         if let Some(pending) =
-            self.pending_apply.take_if(|it| it.change.is_in_force(&entry.change, plans.format_level()))
+            self.pending_apply.take_if(|pending| pending.change.is_in_force(&entry.change, plans.format_level()))
         {
             let latest = plans.history().latest().clone();
             pending.end(Ok(AppliedDefinitions { index: latest.index, at: latest.at, paused: Span(0) }));
         }
     }
 
+    /// Compiles and publishes the plan of an activated entry, resumes the readers, and replies to the waiting caller.
     pub(super) fn activated(
         &mut self,
         entry: &ControlEntry,
@@ -220,15 +243,18 @@ impl OwnershipEventLoop {
             self.cluster = entry.nonce;
         }
         self.add_start_offsets(entry);
+
         let text = entry.change.definitions();
         let previous = self.plans.as_ref().map(|plans| plans.latest());
         let (active, plan) = ActiveEntry::compile(&mut self.compiler, previous.as_deref(), entry.clone(), level, &at)?;
         let shared_text = Arc::clone(&active.text);
+
         let plans = self.plans.get_or_insert_with(|| Arc::new(PlanRegistry::new(Arc::clone(&plan), text)));
         plans.set_format_level(level);
         plans.add_entry(active);
         plans.activate(entry.index, at.offsets.clone(), plan, shared_text);
         text.clone_into(&mut self.definitions);
+
         // Publish the plan before the readers resume.
         let paused = self.resume_readers();
         tracing::info!(index = %entry.index, format_level = level.0, stood_ms = paused.0 / 1000, "definitions are active");
@@ -239,14 +265,18 @@ impl OwnershipEventLoop {
     }
 }
 
+/// Whether the files would remove all objects of some owner from the active definitions or a backfill's target.
 fn lacks_an_owner(files: &DefinitionSet, active: &Plan) -> bool {
     let mut versions = [active].into_iter().chain(active.backfill().map(|backfill| &backfill.target));
     files.owner().is_none()
-        && files.plan().is_ok_and(|plan| versions.any(|it| definition::removed_owners(it, &plan).next().is_some()))
+        && files
+            .plan()
+            .is_ok_and(|plan| versions.any(|version| definition::removed_owners(version, &plan).next().is_some()))
 }
 
-/// Whether the files have a feature that the state lacks, or a new source; or lack something protected. The planner
-/// refuses that with a warning, and the node starts.
+/// Whether the files must go through the change planner of a running node: they add a source or a feature that needs a
+/// backfill, or they remove a protected object. The planner refuses the latter with a warning, so the node still
+/// starts.
 fn needs_planner(files: &DefinitionSet, active: &Plan) -> Result<bool, OwnershipTaskError> {
     let request = BackfillRequest { definitions: files.text().into(), ..BackfillRequest::default() };
     match files.plan_backfill(&request, active, FormatLevel::NEWEST) {

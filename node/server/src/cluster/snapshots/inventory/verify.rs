@@ -1,5 +1,5 @@
-//! Verifies the checksums and order of all parts that manifests reference. Read-only; parts are read in pieces to bound
-//! memory.
+//! Verifies the checksums and order of all snapshot parts (a base and its deltas) that the ranges' manifests reference.
+//! Read-only; parts are read in pieces to bound memory.
 //!
 //! Nodes may run meanwhile. If a part is missing because the manifest was replaced, the range is checked again.
 
@@ -65,12 +65,15 @@ pub async fn verify(
     let mut all = SnapshotVerification::default();
     let verifier = async |store: Arc<dyn ObjectStore>, range| verify_range(&*store, range).await;
     let add = |(parts, damages): (Vec<SnapshotPart>, Vec<SnapshotDamage>)| {
-        damages.iter().for_each(&mut *on_damage);
+        for damage in &damages {
+            on_damage(damage);
+        }
         all.ranges += 1;
         all.parts += parts.len() as u64;
         all.bytes += parts.iter().map(|part| part.bytes).sum::<u64>();
         all.damaged += damages.len() as u64;
     };
+
     each_range(store, VERIFY_RANGES_MAX, verifier, add).await?;
     Ok(all)
 }
@@ -94,6 +97,7 @@ async fn verify_range(
             Some((nonce, damages)) if nonce == found.nonce => return Ok((found.parts, damages)),
             _ => {}
         }
+
         let damages = verify_parts(store, &found).await?;
         if damages.is_empty() {
             return Ok((found.parts, damages));
@@ -104,12 +108,13 @@ async fn verify_range(
 
 async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Vec<SnapshotDamage>, StoreTimeoutError> {
     let mut damages = Vec::new();
-    let mut before = None::<RangeHead>;
+    let mut previous_head = None::<RangeHead>;
     for part in &manifest.parts {
         let mut verifier = PartVerifier { store, manifest, part, damages: &mut damages };
         let Some(head) = verifier.verify().await? else { return Ok(damages) };
-        let previous = before.as_ref().map(|head| (all_offsets(&head.positions), head.index));
-        let follows = head.follows(previous.as_ref().map(|(v, index)| (v, *index)));
+
+        let previous = previous_head.as_ref().map(|head| (all_offsets(&head.positions), head.index));
+        let follows = head.follows(previous.as_ref().map(|(offsets, index)| (offsets, *index)));
         if head.range != manifest.location_of(part).0 || !follows || all_offsets(&head.positions) != part.v {
             verifier.report_damage(
                 0..part.bytes,
@@ -117,7 +122,7 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
             );
             return Ok(damages);
         }
-        before = Some(head);
+        previous_head = Some(head);
     }
     Ok(damages)
 }
@@ -157,6 +162,7 @@ impl PartVerifier<'_> {
                 return Ok(None);
             }
         };
+
         let Some(bytes) = self.fetch(footer.index()).await? else { return Ok(None) };
         let index = match PartIndex::read(&footer, &bytes) {
             Ok(index) => index,
@@ -171,36 +177,40 @@ impl PartVerifier<'_> {
             }
         };
         drop(bytes);
+
         Ok(self.verify_blocks(&index).await?.then_some(index.head))
     }
 
     /// Verifies the blocks in batches. Returns `false` if the part is missing.
     async fn verify_blocks(&mut self, index: &PartIndex) -> Result<bool, StoreTimeoutError> {
-        let mut at = 0;
+        // The byte offset and the block number at which the next batch begins.
+        let mut from = 0;
         let mut number = 0;
-        let mut last = None::<SnapshotPage>;
+        let mut last_page = None::<SnapshotPage>;
         loop {
             let rest = &index.blocks[number..];
-            let fits = rest.iter().take_while(|block| block.stored.end - at <= VERIFY_BYTES).count();
-            let some = &rest[..fits.max(1).min(rest.len())];
-            let to = some.last().map_or(HEADER_BYTES, |block| block.stored.end);
-            let Some(bytes) = self.fetch(at..to).await? else { return Ok(false) };
-            if at == 0
+            let fits = rest.iter().take_while(|block| block.stored.end - from <= VERIFY_BYTES).count();
+            let batch = &rest[..fits.max(1).min(rest.len())];
+            let to = batch.last().map_or(HEADER_BYTES, |block| block.stored.end);
+            let Some(bytes) = self.fetch(from..to).await? else { return Ok(false) };
+
+            if from == 0
                 && let Err(error) = check_start(&bytes)
             {
                 self.report_damage(0..HEADER_BYTES, error);
             }
-            for (number, block) in (number..).zip(some) {
-                let within = (block.stored.start - at) as usize..(block.stored.end - at) as usize;
+            for (number, block) in (number..).zip(batch) {
+                let within = (block.stored.start - from) as usize..(block.stored.end - from) as usize;
                 let read = index.read_block(number, bytes.get(within).unwrap_or_default());
-                let read = read.and_then(|pages| check_order(number, last.as_ref(), &pages).map(|()| pages));
+                let read = read.and_then(|pages| check_order(number, last_page.as_ref(), &pages).map(|()| pages));
                 match read {
-                    Ok(mut pages) => last = pages.pop(),
+                    Ok(mut pages) => last_page = pages.pop(),
                     Err(error) => self.report_damage(block.stored.clone(), error),
                 }
             }
-            number += some.len();
-            at = to;
+
+            number += batch.len();
+            from = to;
             if number == index.blocks.len() {
                 return Ok(true);
             }

@@ -58,13 +58,14 @@ pub struct ConfigError(pub Vec<String>);
 pub struct ListenAddress {
     /// `HOST:PORT`.
     pub address: String,
-    /// Whether the user set it: then failing to bind is an error. Another node may use the default address.
+    /// Whether the user set the address. Only then is a failure to bind an error, because another node may be using the
+    /// default address.
     pub is_explicit: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskBudget {
-    /// Half of what is free.
+    /// Half of the free disk space.
     Half,
     Bytes(u64),
     Off,
@@ -78,11 +79,11 @@ pub struct NodeConfig {
     pub data: Option<PathBuf>,
     /// `node.ranges`
     pub ranges: u32,
-    /// Whether the user set it.
+    /// Whether the user set `node.ranges`.
     pub has_explicit_ranges: bool,
     /// `node.shards`; `None` depends on the number of cores.
     pub shards: Option<usize>,
-    /// `node.memory_limit`; `None` is that of the container or machine.
+    /// `node.memory_limit`; `None` means the limit of the container or machine.
     pub memory_limit: Option<usize>,
     /// `node.memory_budget`; `None` is half of the memory.
     pub memory_budget: Option<usize>,
@@ -102,11 +103,11 @@ pub struct NodeConfig {
     pub garbage_age: Span,
     /// `store.prices`
     pub prices: Option<PriceList>,
-    /// `None` if the history is off or there is no `store.url`.
+    /// The section `history`; `None` if the history is off or there is no `store.url`.
     pub history: Option<HistorySettings>,
     /// `backfill.rate`
     pub backfill_rate: Option<u32>,
-    /// `None` if repairs are off.
+    /// `backfill.repair`; `None` if repairs are off.
     pub repair_pause: Option<Span>,
     pub local_retention: LocalRetention,
     /// `serve.listen`
@@ -124,13 +125,13 @@ pub struct NodeConfig {
     /// The other settings of `console`.
     pub console_options: ConsoleOptions,
     pub health: HealthSettings,
-    /// `None` without TLS.
+    /// The section `tls`; `None` without TLS.
     pub tls: Option<TlsSettings>,
     /// `tls.clients`
     pub client_certificates: ClientCertificates,
-    /// `None` without `access.file`.
+    /// The section `access`; `None` without `access.file`.
     pub access: Option<AccessSettings>,
-    /// `None` without a registry.
+    /// The section `schema_registry`; `None` without a registry.
     pub schema_registry: Option<RegistrySettings>,
     /// `kafka.brokers`
     pub brokers: Option<String>,
@@ -156,6 +157,7 @@ impl NodeConfig {
             Some(ListenAddress { address, is_explicit: effective.origin(name) != SettingOrigin::Default })
         };
         let missing = |name: &str| ConfigError(vec![format!("{name} is not set; set it")]);
+
         let ranges = effective.get("node.ranges").and_then(|text| text.parse().ok());
         let span = |name| effective.get(name).and_then(|text| Span::parse(text).ok()).ok_or_else(|| missing(name));
         let budget = effective.get("node.memory_budget").ok_or_else(|| missing("node.memory_budget"))?;
@@ -167,6 +169,7 @@ impl NodeConfig {
         // Feast's clients present no certificate, so TLS alone cannot protect their port.
         let is_unprotected = text("tls.ca").is_some() && text("access.file").is_none();
         let lines = |name| effective.get(name).unwrap_or_default().lines();
+
         let mut config = Self {
             definitions: text("node.definitions").map(|path| DefinitionInput {
                 paths: vec![path.into()],
@@ -223,13 +226,19 @@ impl NodeConfig {
                 _ => GroupName::OfProject,
             },
         };
+
         let ports = [
             Some(&config.listen),
-            config.feast.as_ref().map(|it| &it.address),
-            config.metrics.as_ref().map(|it| &it.address),
+            config.feast.as_ref().map(|listen| &listen.address),
+            config.metrics.as_ref().map(|listen| &listen.address),
         ];
         config.access = access::access_settings(effective, ports)?;
-        access::check_console(effective, config.access.as_ref().zip(config.console.as_ref().map(|it| &it.address)))?;
+        access::check_console(
+            effective,
+            config.access.as_ref().zip(config.console.as_ref().map(|listen| &listen.address)),
+        )?;
+
+        // The name and the origin of a setting that only makes sense with Kafka.
         let needs_brokers = effective.kafka().map(|(_, layer)| ("kafka.settings", layer.origin.clone())).next();
         let dead_letters = || ("kafka.dead_letters", effective.origin("kafka.dead_letters"));
         let needs_brokers = needs_brokers.or_else(|| config.dead_letters.as_ref().map(|_| dead_letters()));
@@ -248,7 +257,7 @@ impl NodeConfig {
     }
 }
 
-/// The items between commas.
+/// Splits a comma-separated list, dropping empty items.
 fn list(text: &str) -> Vec<String> {
     text.split(',').map(|item| item.trim().to_owned()).filter(|item| !item.is_empty()).collect()
 }
@@ -269,16 +278,17 @@ fn local_retention(effective: &EffectiveSettings) -> LocalRetention {
     LocalRetention { log: span("node.log_keep"), dead_letters: span("node.dead_letters_keep") }
 }
 
-/// `None` if the history is off.
+/// The event history settings, or `None` if the history is off.
 fn history(effective: &EffectiveSettings) -> Option<HistorySettings> {
     let span = |name: &str| Span::parse(effective.get(name)?).ok();
     Some(HistorySettings { interval: span("history.every")?, retention: span("history.keep") })
 }
 
-/// `None` for a single node.
+/// The cluster settings, or `None` for a single node.
 fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, ConfigError> {
     let text = |name: &str| effective.get(name).map(str::to_owned);
     let Some(listen) = text("gossip.listen").filter(|listen| listen != "off") else { return Ok(None) };
+
     let refused =
         |why: &str| Err(ConfigError(vec![format!("{}: gossip.listen: {why}", effective.origin("gossip.listen"))]));
     if text("store.url").is_none() {
@@ -287,6 +297,7 @@ fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, Config
     if text("kafka.brokers").is_none() {
         return refused("a cluster needs Kafka; set kafka.brokers (--brokers)");
     }
+
     let keys = text("gossip.keys");
     if let Some(Err(error)) = keys.as_deref().map(ClusterKeyring::load) {
         return Err(ConfigError(vec![format!("{}: gossip.keys: {error:#}", effective.origin("gossip.keys"))]));
@@ -296,6 +307,7 @@ fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, Config
             "anybody who reaches the gossip port could take part; set gossip.keys (FEATUREGRID_GOSSIP__KEYS), or use --insecure",
         );
     }
+
     Ok(Some(ClusterSettings {
         name: text("node.name"),
         zone: text("node.zone").unwrap_or_default(),
@@ -315,7 +327,7 @@ fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, Config
 /// Settings that contradict each other.
 pub fn tls(effective: &EffectiveSettings) -> Result<Option<TlsSettings>, ConfigError> {
     let file = |name: &str| effective.get(name).map(PathBuf::from);
-    let own = match (file("tls.certificate"), file("tls.key")) {
+    let identity = match (file("tls.certificate"), file("tls.key")) {
         (Some(certificate), Some(key)) => Some(TlsIdentity { certificate, key }),
         (None, None) => None,
         (certificate, _) => {
@@ -324,12 +336,13 @@ pub fn tls(effective: &EffectiveSettings) -> Result<Option<TlsSettings>, ConfigE
             return Err(ConfigError(vec![why]));
         }
     };
+
     let Some(ca) = file("tls.ca") else {
         let origin = || effective.origin("tls.certificate");
         let why = || format!("{}: tls.certificate needs tls.ca to verify other certificates", origin());
-        return if own.is_some() { Err(ConfigError(vec![why()])) } else { Ok(None) };
+        return if identity.is_some() { Err(ConfigError(vec![why()])) } else { Ok(None) };
     };
-    Ok(Some(TlsSettings { ca, identity: own, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
+    Ok(Some(TlsSettings { ca, identity, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
 }
 
 fn bucket(effective: &EffectiveSettings) -> Result<S3Options, ConfigError> {
@@ -348,6 +361,7 @@ fn bucket(effective: &EffectiveSettings) -> Result<S3Options, ConfigError> {
         Some("AES256") => S3Encryption::Aes256,
         _ => S3Encryption::Bucket,
     };
+
     Ok(S3Options {
         endpoint: text("store.endpoint"),
         region: text("store.region"),

@@ -44,11 +44,12 @@ impl WorkFolder {
     /// The named folder, or a new one among the system's temporary files.
     ///
     /// # Errors
-    /// When the system refuses to make one.
+    /// The temporary folder cannot be created.
     pub fn open(named: Option<&Path>) -> io::Result<Self> {
         if let Some(path) = named {
             return Ok(Self { path: path.to_owned(), is_temporary: false });
         }
+
         let name = format!("featuregrid-{}", featuregrid_object_store::local::hex(&featuregrid_base::entropy::bytes()));
         let path = std::env::temp_dir().join(name);
         std::fs::create_dir(&path)?;
@@ -57,7 +58,9 @@ impl WorkFolder {
 
     /// Passes `done` through. On an error the folder is kept for diagnosis.
     pub fn keep_on_error<T, E>(mut self, done: Result<T, E>) -> Result<T, E> {
-        self.is_temporary &= done.is_ok();
+        if done.is_err() {
+            self.is_temporary = false;
+        }
         done
     }
 
@@ -80,7 +83,7 @@ impl Drop for WorkFolder {
 /// Why the folder cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
 pub enum DataDirError {
-    /// Another process works in it.
+    /// Another process has locked the folder.
     #[error("{0}: this folder is in use by another featuregrid process; stop it, or choose another --data")]
     InUse(String),
     #[error("{path}: {error}; choose a folder with write permission")]
@@ -112,7 +115,7 @@ impl DataDir {
         &self.path
     }
 
-    /// A file or folder in it.
+    /// The path of a file or subfolder in the data folder.
     #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {
         self.path.join(name)
@@ -146,8 +149,9 @@ impl DataDir {
 
     /// Free disk space plus the size of the existing snapshot cache, in bytes.
     pub fn available_bytes(&self) -> io::Result<u64> {
-        let copies = std::fs::metadata(self.parts()).map_or(0, |file| file.blocks() * 512);
-        Ok(free_bytes(&self.path)? + copies)
+        // `blocks` counts units of 512 bytes.
+        let cache_bytes = std::fs::metadata(self.parts()).map_or(0, |file| file.blocks() * 512);
+        Ok(free_bytes(&self.path)? + cache_bytes)
     }
 
     /// The path of the snapshot cache.

@@ -1,8 +1,11 @@
-//! Completes erasures in the background, and reports on them (PROTOCOLS X).
+//! Completes erasures in the background, and reports on them (PROTOCOLS X). An erasure is a control log entry that
+//! removes the entities of some keys immediately. Afterwards their data must also be purged from the snapshots, the
+//! other stored objects and each node's data folder.
 //!
-//! `task` polls the stored progress (`records`) while an erasure is incomplete. After each poll, every node takes its
-//! `node_steps`, and the owner of the first range the `store_steps`. `local` changes and searches this node,
-//! and `objects` the object store. `status` and `verify` answer the commands.
+//! - `task`: polls the stored progress (`records`) while an erasure is incomplete.
+//! - `node_steps`: what every node does after each poll. `local` cleans and searches this node.
+//! - `store_steps`: what the owner of the first range does. `objects` cleans and searches the object store.
+//! - `status` and `verify`: answer the commands of those names.
 
 pub(crate) mod local;
 mod node_steps;
@@ -31,9 +34,9 @@ pub(crate) struct ErasureService {
     /// The latest erasure that was seen complete; `None` before the first poll.
     complete: Mutex<Option<ControlIndex>>,
     settled: Mutex<SettledErasures>,
-    /// One at a time, so that none releases the loaders that another holds.
+    /// Allows one erasure request at a time, so that one does not resume the table loaders that another has paused.
     pub(crate) proposals: Semaphore,
-    /// One at a time, because each has whole files in memory.
+    /// Allows one search at a time, because each holds whole files in memory.
     searches: Semaphore,
 }
 

@@ -1,4 +1,5 @@
-//! Reads the past records that can affect a value: from the import, the event history and the log.
+//! Reads the past records that can affect a feature value, so that `explain` can replay them for one entity. The
+//! records come from the import, the event history and the log.
 //!
 //! `stretches` decides what is read, and `scan` reads it.
 
@@ -26,9 +27,9 @@ pub(crate) struct ScanBounds {
     pub(crate) source: SourceId,
     /// The partitions to read, and where they end.
     pub(crate) ends: BTreeMap<PartitionId, LogCursor>,
-    /// No earlier event counts.
+    /// Events before this time cannot affect the value.
     pub(crate) from: Timestamp,
-    /// No event from this time on counts.
+    /// Events at or after this time cannot affect the value.
     pub(crate) to: Timestamp,
     /// A partition ends at its first record that became visible after this time.
     pub(crate) known_at: Timestamp,
@@ -40,13 +41,14 @@ impl ScanBounds {
         &self.plan.sources[usize::from(self.source.0)]
     }
 
-    /// Records of the log may be skipped while all their events lie before this time. By then, their ids have expired.
+    /// Records may be skipped while all their events are before this time. The ids of such events have expired, so they
+    /// do not affect deduplication either.
     fn skip_before(&self) -> Timestamp {
         let source = self.source();
         source.log_needed_from(self.from) - source.id_retention()
     }
 
-    /// After a partition has reached this event time, all events that could count are late.
+    /// The event time at which reading a partition can stop, because any further event before `to` would be late.
     fn stop_after(&self) -> Timestamp {
         let source = self.source();
         if source.row_key().is_some() {
@@ -60,7 +62,7 @@ impl ScanBounds {
 #[derive(Debug, Default)]
 pub(crate) struct ScanReport {
     pub(crate) records: u64,
-    /// Those of them that were erased. They may have been of any entity.
+    /// How many of the records were erased. An erased record may have belonged to any entity.
     pub(crate) erased: u64,
     /// Why records that can matter were not read.
     pub(crate) gap: Option<String>,
@@ -69,7 +71,7 @@ pub(crate) struct ScanReport {
 }
 
 impl ScanReport {
-    /// Keeps an error that another attempt would meet too, and returns any other.
+    /// Records a permanent error as a gap, and returns any other error.
     fn add_gap(&mut self, error: PastError) -> Result<(), PastError> {
         match error {
             PastError::Damaged(damaged) => self.gap = Some(format!("{} {}", damaged.object, damaged.problem)),
@@ -81,7 +83,7 @@ impl ScanReport {
     }
 }
 
-/// Passes the records to `replay`, at low priority. Dropping the future stops that.
+/// Passes the records to `replay`, at low priority. Dropping the future stops the scan.
 ///
 /// # Errors
 /// The object store or the log does not answer.
@@ -92,6 +94,7 @@ pub(crate) async fn scan(
 ) -> Result<(EntityReplay, ScanReport), PastError> {
     let mut report = ScanReport::default();
     let stretches = stretches::select(services, &bounds, &mut report).await?;
+
     let services = Arc::clone(services);
     let reading = read_in_background(move |is_cancelled| {
         scan::read(&services, &bounds, stretches, is_cancelled, &mut replay, &mut report)?;

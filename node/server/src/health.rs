@@ -1,7 +1,8 @@
 //! Feature health: the distributions of the values that models receive. A read only copies a sample into a bounded
 //! queue; everything else happens in the background.
 //!
-//! `sampler` takes that sample, and `store` exchanges profiles through the object store. `report` compares them, and
+//! A *profile* is the distribution of one feature's values, kept per hour. `sampler` takes the sample, and `store`
+//! exchanges profiles with other nodes through the object store. `report` compares them to detect drift, and
 //! [`mod@reference`] profiles a training set.
 
 pub mod reference;
@@ -29,9 +30,9 @@ pub use self::sampler::{ReadSampler, SampleRate};
 use self::store::{StoreExchange, StoredProfiles};
 use crate::state::plans::PlanRegistry;
 
-/// The queue is emptied, and the sampling is adjusted every fifth time.
+/// How often the sample queue is drained. Every fifth time, so once per second, the sampling rate is adjusted.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
-/// A node that stops does not wait longer for the object store.
+/// How long a stopping node waits for the object store to accept its profiles.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -63,7 +64,7 @@ impl Default for HealthSettings {
     }
 }
 
-/// By read index: the series of each result, and last that of the view's staleness.
+/// For each readable view, the series that identifies each of its features, followed by one for the view's staleness.
 type PlanSeries = Vec<Vec<HealthSeries>>;
 
 pub struct HealthMonitor {
@@ -73,7 +74,7 @@ pub struct HealthMonitor {
     plans: Arc<PlanRegistry>,
     objects: Arc<dyn ObjectStore>,
     series: Mutex<Option<(ControlIndex, Arc<PlanSeries>)>>,
-    /// What this incarnation has served, and whether the object store lacks some of it.
+    /// The profiles of what this process has served in each hour, and whether they have changed since they were stored.
     own: Mutex<BTreeMap<HealthHour, (HourProfiles, bool)>>,
     /// The last hour whose profiles were too large to store.
     oversized_hour: AtomicU32,
@@ -105,16 +106,18 @@ impl HealthMonitor {
         }
     }
 
+    /// Whether the cluster's format level allows storing profiles.
     fn is_stored(&self) -> bool {
         self.plans.format_level() >= FormatLevel::THREE
     }
 
-    /// `None` for an index that was never in force.
+    /// The series of the definitions with this control index, or `None` if the index was never in force.
     fn series(&self, index: ControlIndex) -> Option<Arc<PlanSeries>> {
         let mut cached = self.series.lock();
         if let Some((_, series)) = cached.as_ref().filter(|(known, _)| *known == index) {
             return Some(Arc::clone(series));
         }
+
         let plan = Arc::clone(self.plans.history().plan(index)?);
         let written = WrittenDefinitions::parse(&self.plans.text(index));
         let views = plan.readable_views().map(|view| {
@@ -124,9 +127,13 @@ impl HealthMonitor {
                 feature: feature.to_owned(),
                 definition: xxh3_64(format!("{scope}; {}", written.result(view.name(), feature)).as_bytes()),
             };
+            // The staleness series has an empty feature name.
             view.results().chain([""]).map(series).collect()
         });
-        Some(Arc::clone(&cached.insert((index, Arc::new(views.collect()))).1))
+
+        let series: Arc<PlanSeries> = Arc::new(views.collect());
+        *cached = Some((index, Arc::clone(&series)));
+        Some(series)
     }
 
     /// Adds the queued samples to the profiles of this hour.
@@ -138,14 +145,17 @@ impl HealthMonitor {
             let (profiles, is_changed) = own.entry(HealthHour::of(clock::wall())).or_default();
             *is_changed = true;
             for (result, values) in batch.columns {
-                let all = &series[batch.view];
-                let profile = profiles.0.entry(all[result.unwrap_or(all.len() - 1)].clone()).or_default();
-                values.into_iter().for_each(|value| profile.add(value, batch.weight));
+                let view_series = &series[batch.view];
+                let staleness_index = view_series.len() - 1;
+                let profile = profiles.0.entry(view_series[result.unwrap_or(staleness_index)].clone()).or_default();
+                for value in values {
+                    profile.add(value, batch.weight);
+                }
             }
         }
     }
 
-    /// Profiles are stored only while the lease is valid.
+    /// Starts the background task, which stores profiles only while `is_leased` returns `true`.
     pub fn start(self: &Arc<Self>, is_leased: impl Fn() -> bool + Clone + Send + Sync + 'static) -> TaskHandle {
         tasks::spawn(TaskKind::Health, Arc::clone(self), move |monitor| monitor.run(is_leased.clone()))
     }
@@ -160,6 +170,7 @@ impl HealthMonitor {
                 }
             }
         };
+
         let exchanging = async {
             loop {
                 if is_leased() {
@@ -174,6 +185,7 @@ impl HealthMonitor {
 
     /// Stores what has been served since the last time.
     pub async fn flush(&self) {
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.write()).await; // profiles are no state
+        // A timeout is harmless, because no feature value depends on profiles.
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.write()).await;
     }
 }

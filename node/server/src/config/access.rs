@@ -1,4 +1,4 @@
-//! Converts the section `access`.
+//! Validates the configuration section `access` and converts it to typed settings.
 
 use anyhow::Context as _;
 use featuregrid_access::{AccessSettings, AuditTarget, ClientApi, is_loopback};
@@ -7,7 +7,8 @@ use featuregrid_protocol::client::ClientCredential;
 
 use super::{ConfigError, EffectiveSettings};
 
-/// `addresses` are those of gRPC, Feast and metrics.
+/// The access control settings, or `None` without `access.file`. `addresses` are the listen addresses of gRPC, Feast
+/// and metrics.
 pub(super) fn access_settings(
     effective: &EffectiveSettings,
     addresses: [Option<&String>; 3],
@@ -18,6 +19,7 @@ pub(super) fn access_settings(
         "off" => AuditTarget::Off,
         path => AuditTarget::File(path.into()),
     };
+
     let Some(file) = effective.get("access.file") else {
         let (name, why) = match (text("tls.clients"), audit) {
             ("optional", _) => ("tls.clients", "callers without a certificate could do everything"),
@@ -29,6 +31,7 @@ pub(super) fn access_settings(
             effective.origin(name)
         )]));
     };
+
     let ports = [ClientApi::Grpc, ClientApi::Feast, ClientApi::Metrics].into_iter().zip(addresses);
     Ok(Some(AccessSettings {
         file: file.into(),
@@ -40,7 +43,8 @@ pub(super) fn access_settings(
     }))
 }
 
-/// The console receives credentials as the other ports do.
+/// Rejects a console that would receive credentials over the network without TLS, as for the other ports. `console` is
+/// set if both access control and the console are enabled.
 pub(super) fn check_console(
     effective: &EffectiveSettings,
     console: Option<(&AccessSettings, &String)>,
@@ -53,7 +57,7 @@ pub(super) fn check_console(
     )]))
 }
 
-/// What a command sends to nodes.
+/// The credential that a command sends to nodes, from `access.token` or else `FEATUREGRID_TOKEN`.
 ///
 /// # Errors
 /// The file of the token cannot be read.

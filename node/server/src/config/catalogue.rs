@@ -36,7 +36,7 @@ pub struct SettingSpec {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SettingFlag {
-    /// With its dashes.
+    /// The flag's name, including its leading dashes.
     pub name: &'static str,
     pub value_name: &'static str,
     pub group: FlagGroup,
@@ -47,11 +47,11 @@ pub struct SettingFlag {
 /// Which commands take a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlagGroup {
-    /// All that build state from a log.
+    /// The commands that build state from a log.
     Ingest,
-    /// All that open an object store.
+    /// The commands that open an object store.
     Store,
-    /// `serve`, and those that check its settings.
+    /// `serve`, and the commands that check its settings.
     Serve,
 }
 
@@ -88,7 +88,8 @@ impl SettingSpec {
     }
 }
 
-/// Advice for an unknown name. `spell` gives the name of a setting in the place where it was written.
+/// Suggests a correction for an unknown setting name. `spell` formats the suggestion as a file key or as an environment
+/// variable.
 pub(super) fn advice(name: &str, spell: impl Fn(&SettingSpec) -> String) -> String {
     let key = name.rsplit('.').next().unwrap_or(name);
     // The right key under the wrong section, or under none, is more common than a typo.

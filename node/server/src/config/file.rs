@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use featuregrid_protocol::diagnostics::location::{LocatedText, LocatedValue, TextLocation, YamlStyle};
 use featuregrid_protocol::yaml::{YamlFile, YamlNode, YamlProblem, YamlValue};
 
-/// Sections, their keys, and the keys of a table such as `kafka.settings`.
+/// The maximum nesting: sections, their keys, and the keys of a table such as `kafka.settings`.
 const DEPTH_MAX: usize = 3;
 const TOO_DEEP: &str = "this is nested too deep; a configuration consists of sections with keys";
 const NO_LISTS: &str = "lists are not supported; separate several values by commas";
@@ -14,7 +14,7 @@ const NO_LISTS: &str = "lists are not supported; separate several values by comm
 pub(super) struct ConfigEntry {
     /// `section.key`.
     pub(super) name: String,
-    /// `None` is `~`.
+    /// The value, or `None` for YAML's null (`~`).
     pub(super) value: Option<String>,
     /// The location of the key.
     pub(super) at: TextLocation,
@@ -26,11 +26,13 @@ pub(super) fn parse(text: &str) -> Result<Vec<ConfigEntry>, LocatedText> {
     let mut entries = Vec::new();
     let mut seen = BTreeSet::new();
     let wrong_shape = file.documents.iter().try_for_each(|root| collect(root, &[], &mut seen, &mut entries)).err();
+
     let problems = file.problems.iter().filter_map(|problem| refusal(problem, &entries));
-    problems.chain(wrong_shape).min_by_key(|error| error.at).map_or(Ok(entries), Err)
+    let first_error = problems.chain(wrong_shape).min_by_key(|error| error.at);
+    first_error.map_or(Ok(entries), Err)
 }
 
-/// Adds the entries of a node, to which the keys of `path` lead.
+/// Adds the entries below `node` to `entries`. `path` lists the keys that lead to the node.
 fn collect(
     node: &YamlNode,
     path: &[&LocatedText],
@@ -51,9 +53,11 @@ fn collect(
         ),
         (YamlValue::Scalar(scalar), Some(key)) => {
             let name = path.iter().map(|key| key.value.as_str()).collect::<Vec<_>>().join(".");
-            if !seen.insert(name.clone()) {
+            let is_new = seen.insert(name.clone());
+            if !is_new {
                 return Err(LocatedText { at: key.at, value: format!("`{name}` is set twice; remove one") });
             }
+
             let is_null = scalar.style == YamlStyle::Plain && matches!(scalar.text.as_str(), "" | "~" | "null");
             entries.push(ConfigEntry { name, value: (!is_null).then(|| scalar.text.clone()), at: key.at });
             Ok(())
@@ -61,7 +65,8 @@ fn collect(
     }
 }
 
-/// The error for a problem. Anchors and tags of maps and documents without entries have no effect, and are accepted.
+/// The error for a problem that the YAML parser found. Returns `None` for harmless ones: anchors and tags on maps, and
+/// extra documents without entries.
 fn refusal(problem: &LocatedValue<YamlProblem>, entries: &[ConfigEntry]) -> Option<LocatedText> {
     let why: &str = match &problem.value {
         YamlProblem::Syntax(why) => &format!("this is not valid YAML: {why}; check indentation and quotes up to here"),

@@ -15,10 +15,11 @@ use super::catalogue::{SettingSpec, VARIABLE_PREFIX, advice, settings};
 use super::file::{self, ConfigEntry};
 use super::values::SettingKind;
 
-/// Several settings under one name.
+/// The setting that groups all librdkafka settings.
 const KAFKA: &str = "kafka.settings";
 const CONNECTIONS: &str = "connections.";
-/// An error does not quote a line with one of these, also if its key is misspelled.
+/// Error messages never quote a line that contains one of these fragments, so that a secret stays hidden even if its
+/// key is misspelled.
 const SECRET_WORDS: [&str; 6] = ["tok", "passw", "secret", "keys", "headers", "fg1_"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +27,7 @@ pub enum SettingOrigin {
     Default,
     File {
         file: String,
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
     },
     Environment(String),
@@ -56,7 +57,7 @@ pub struct FlagValue {
 /// An effective value and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingValue {
-    /// `None` is: not set.
+    /// The value, or `None` if the setting is not set.
     pub value: Option<String>,
     pub origin: SettingOrigin,
     kind: SettingKind,
@@ -73,9 +74,9 @@ impl SettingValue {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EffectiveSettings {
     values: BTreeMap<&'static str, SettingValue>,
-    /// librdkafka's, by their own names.
+    /// The librdkafka settings, by their librdkafka names.
     kafka: BTreeMap<String, SettingValue>,
-    /// By `connections.NAME.KEY`.
+    /// The connection settings, by `connections.NAME.KEY`.
     connections: BTreeMap<String, SettingValue>,
 }
 
@@ -100,8 +101,9 @@ impl EffectiveSettings {
         for FlagValue { name, flag, value } in flags {
             layers.put(name, Some(value.clone()), SettingOrigin::Flag((*flag).to_owned()), "");
         }
-        let SettingsMerger { values, kafka, connections, errors: wrong } = layers;
-        if wrong.is_empty() { Ok(Self { values, kafka, connections }) } else { Err(ConfigError(wrong)) }
+
+        let SettingsMerger { values, kafka, connections, errors } = layers;
+        if errors.is_empty() { Ok(Self { values, kafka, connections }) } else { Err(ConfigError(errors)) }
     }
 
     /// The value of a setting; `None` where it is not set.
@@ -135,12 +137,12 @@ impl EffectiveSettings {
     pub fn iter(&self) -> impl Iterator<Item = (String, &SettingValue)> {
         settings()
             .flat_map(|setting| {
-                let own = self.values.get(setting.name).map(|layer| (setting.name.to_owned(), layer));
+                let single = self.values.get(setting.name).map(|layer| (setting.name.to_owned(), layer));
                 let kafka = self.kafka().map(|(name, layer)| (format!("{KAFKA}.{name}"), layer));
                 let all: Vec<_> = if setting.name == KAFKA && !self.kafka.is_empty() {
                     kafka.collect()
                 } else {
-                    own.into_iter().collect()
+                    single.into_iter().collect()
                 };
                 all
             })
@@ -148,11 +150,13 @@ impl EffectiveSettings {
     }
 }
 
+/// Applies the layers in rising precedence, and collects all errors. In its methods, `place` is the prefix of an error
+/// message, and `line` is the quoted source line that follows the message.
 #[derive(Default)]
 struct SettingsMerger {
     values: BTreeMap<&'static str, SettingValue>,
     kafka: BTreeMap<String, SettingValue>,
-    /// By `connections.NAME.KEY`.
+    /// The connection settings, by `connections.NAME.KEY`.
     connections: BTreeMap<String, SettingValue>,
     errors: Vec<String>,
 }
@@ -160,16 +164,19 @@ struct SettingsMerger {
 impl SettingsMerger {
     fn file(&mut self, name: &str, text: &str) {
         let origin = |line| SettingOrigin::File { file: name.to_owned(), line };
-        let display = |line: usize| {
-            let shown = text.lines().nth(line - 1).filter(|it| !SECRET_WORDS.iter().any(|word| it.contains(word)));
-            shown.map_or_else(String::new, |it| format!("\n  {line} | {it}"))
+        let quote = |line: usize| {
+            let shown =
+                text.lines().nth(line - 1).filter(|content| !SECRET_WORDS.iter().any(|word| content.contains(word)));
+            shown.map_or_else(String::new, |content| format!("\n  {line} | {content}"))
         };
+
         let entries = match file::parse(text) {
             Ok(entries) => entries,
             Err(LocatedText { at: TextLocation { line, column }, value: why }) => {
-                return self.errors.push(format!("{name}:{line}:{column}: {why}{}", display(line)));
+                return self.errors.push(format!("{name}:{line}:{column}: {why}{}", quote(line)));
             }
         };
+
         for ConfigEntry { name: key, value, at: TextLocation { line, column } } in entries {
             let place = format!("{name}:{line}:{column}: ");
             if let Some(kafka) = key.strip_prefix(KAFKA).and_then(|rest| rest.strip_prefix('.')) {
@@ -182,23 +189,25 @@ impl SettingsMerger {
                 None if value.is_none() && is_section(&key) => {}
                 None => {
                     let meant = advice(&key, |setting| setting.name.to_owned());
-                    self.errors.push(format!("{place}there is no setting `{key}`; {meant}{}", display(line)))
+                    self.errors.push(format!("{place}there is no setting `{key}`; {meant}{}", quote(line)))
                 }
-                Some(setting) => self.put_at(setting, value, origin(line), &place, &display(line)),
+                Some(setting) => self.put_at(setting, value, origin(line), &place, &quote(line)),
             }
         }
     }
 
     fn environment(&mut self, environment: impl IntoIterator<Item = (String, String)>) {
-        let ours = |(name, value): (String, String)| {
+        // Yields the setting's name, the variable's name and the value.
+        let as_setting = |(name, value): (String, String)| {
             let rest = name.strip_prefix(VARIABLE_PREFIX)?;
             // Variables without `__`, such as FEATUREGRID_LOG, are not settings.
             let (section, key) = rest.split_once("__")?;
             Some((format!("{section}.{key}").to_lowercase(), name, value))
         };
-        let mut ours: Vec<_> = environment.into_iter().filter_map(ours).collect();
-        ours.sort();
-        for (key, name, value) in ours {
+        let mut variables: Vec<_> = environment.into_iter().filter_map(as_setting).collect();
+        variables.sort();
+
+        for (key, name, value) in variables {
             match SettingSpec::of(&key).filter(|setting| setting.variable() == name) {
                 None if key.starts_with(CONNECTIONS) => {
                     let key = key.rsplit_once("__").map_or_else(|| key.clone(), |(name, key)| format!("{name}.{key}"));
@@ -232,8 +241,8 @@ impl SettingsMerger {
         }
     }
 
-    /// One of librdkafka's settings from a table of the file; `None` removes it. In an error, the line is not
-    /// shown: it may hold a secret.
+    /// Sets one librdkafka setting from the file, or removes it if `value` is `None`. An error does not quote the line,
+    /// which may contain a secret.
     fn put_kafka(&mut self, name: &str, value: Option<String>, origin: SettingOrigin, place: &str) {
         let Some(value) = value else {
             self.kafka.remove(name);
@@ -245,13 +254,14 @@ impl SettingsMerger {
         }
     }
 
-    /// In an error, the line is not shown: it may hold a secret.
+    /// Sets one key of a connection. An error does not quote the line, which may contain a secret.
     fn put_connection(&mut self, name: String, value: Option<String>, origin: SettingOrigin, place: &str) {
         let key = name.splitn(3, '.').nth(2);
         let Some((_, kind, _)) = CONNECTION_KEYS.into_iter().find(|(known, ..)| key == Some(known)) else {
             let keys = CONNECTION_KEYS.map(|(key, ..)| key).join(", ");
             return self.errors.push(format!("{place}there is no setting `{name}`; a connection has the keys {keys}"));
         };
+
         match value.as_deref().map(|value| kind.check(value)) {
             Some(Err(why)) => self.errors.push(format!("{place}{name}: {why}")),
             _ => drop(self.connections.insert(name, SettingValue { value, origin, kind })),
@@ -272,9 +282,10 @@ impl SettingsMerger {
             self.errors.push(format!("{place}{} cannot be null; remove it to use its default{line}", setting.name));
             return;
         }
+
         if setting.kind == SettingKind::KafkaSettings {
             let text = value.unwrap_or_default();
-            // `check` has parsed it before.
+            // Parsing cannot fail, because `check` has accepted the text.
             for (name, value) in KafkaSettings::parse(text.lines()).unwrap_or_default().into_pairs() {
                 self.insert_kafka(&name, value, origin.clone());
             }

@@ -9,12 +9,14 @@ pub fn effective(config: Option<&Path>, flags: &[FlagValue]) -> anyhow::Result<E
     let named = std::env::var_os("FEATUREGRID_CONFIG").filter(|name| !name.is_empty()).map(PathBuf::from);
     let file = config.map(Path::to_owned).or(named).as_deref().map(read).transpose()?;
     let file = file.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
+
     // Variables that are not UTF-8 cannot be settings.
     let environment =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     Ok(EffectiveSettings::resolve(file, environment, flags)?)
 }
 
+/// Returns the display name and the text of a configuration file.
 fn read(path: &Path) -> anyhow::Result<(String, String)> {
     let text = featuregrid_base::text_file::read(path).map_err(|error| anyhow::anyhow!("configuration {error:#}"))?;
     Ok((path.display().to_string(), text))

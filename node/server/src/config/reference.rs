@@ -22,18 +22,19 @@ const LINE_WIDTH: usize = 130;
 #[must_use]
 pub fn reference() -> String {
     let mut text = HEAD.to_owned();
-    let mut previous = "";
+    let mut previous_section = "";
     for setting in settings() {
         let Some((section, key)) = setting.name.split_once('.') else { continue };
         text.push('\n');
-        if section != previous {
+        if section != previous_section {
             text += &format!("{section}:\n");
-            previous = section;
+            previous_section = section;
         }
         text += &comment(setting.meaning);
         text += &comment(&facts(setting));
         text += &format!("  {key}: {}\n", setting.default.unwrap_or("~"));
     }
+
     text += CONNECTIONS;
     text.extend(CONNECTION_KEYS.map(|(key, _, meaning)| format!("#     {:12} # {meaning}.\n", format!("{key}: ~"))));
     text
@@ -45,6 +46,7 @@ fn facts(setting: &SettingSpec) -> String {
     format!("Range: {}.{unit} Default: {}.{flag}", setting.range, setting.default.unwrap_or("not set"))
 }
 
+/// Wraps `text` into indented YAML comment lines.
 fn comment(text: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {

@@ -1,4 +1,4 @@
-//! Converts the section `schema_registry`.
+//! Validates the configuration section `schema_registry` and converts it to typed settings.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use url::Url;
 
 use super::{ConfigError, EffectiveSettings};
 
-/// `None` without a registry.
+/// The schema registry settings, or `None` if no registry is configured.
 pub fn registry_settings(effective: &EffectiveSettings) -> Result<Option<RegistrySettings>, ConfigError> {
     let refused = |name: &str, why: &str| Err(ConfigError(vec![format!("{}: {name}: {why}", effective.origin(name))]));
     let Some(url) = effective.get("schema_registry.url") else { return Ok(None) };
@@ -19,6 +19,7 @@ pub fn registry_settings(effective: &EffectiveSettings) -> Result<Option<Registr
         let why = "the URL appears in logs; set schema_registry.user and schema_registry.password_file instead";
         return refused("schema_registry.url", why);
     }
+
     let token_file = effective.get("schema_registry.token_file").map(PathBuf::from);
     let login = match (effective.get("schema_registry.user"), effective.get("schema_registry.password_file")) {
         (None, None) => token_file.map(|token_file| RegistryLogin::Bearer { token_file }),
@@ -27,6 +28,7 @@ pub fn registry_settings(effective: &EffectiveSettings) -> Result<Option<Registr
         (Some(_), None) => return refused("schema_registry.user", "set schema_registry.password_file too"),
         (None, Some(_)) => return refused("schema_registry.password_file", "set schema_registry.user too"),
     };
+
     let proxy = match effective.get("schema_registry.proxy").map(HttpProxy::parse).transpose() {
         Ok(proxy) => proxy,
         Err(why) => return refused("schema_registry.proxy", why),

@@ -11,7 +11,7 @@ pub fn schema() -> Value {
     let mut sections = Map::new();
     for setting in settings() {
         let Some((section, key)) = setting.name.split_once('.') else { continue };
-        let mut property = of(setting.kind);
+        let mut property = kind_schema(setting.kind);
         if setting.default.is_none() {
             property = json!({ "anyOf": [property, { "type": "null" }] });
         }
@@ -19,7 +19,8 @@ pub fn schema() -> Value {
         let section = sections.entry(section).or_insert_with(|| object(Map::new()));
         section["properties"][key] = property;
     }
-    let keys = CONNECTION_KEYS.into_iter().map(|(key, kind, _)| (key.to_owned(), of(kind)));
+
+    let keys = CONNECTION_KEYS.into_iter().map(|(key, kind, _)| (key.to_owned(), kind_schema(kind)));
     sections
         .insert("connections".to_owned(), json!({ "type": "object", "additionalProperties": object(keys.collect()) }));
     object(sections)
@@ -29,7 +30,7 @@ fn object(properties: Map<String, Value>) -> Value {
     json!({ "type": "object", "additionalProperties": false, "properties": properties })
 }
 
-fn of(kind: SettingKind) -> Value {
+fn kind_schema(kind: SettingKind) -> Value {
     let size = r"[1-9][0-9]*(KiB|MiB|GiB)?";
     let sizes = |words: &str| json!({ "type": ["string", "integer"], "pattern": format!("^({words}|{size})$") });
     match kind {
@@ -48,11 +49,17 @@ fn of(kind: SettingKind) -> Value {
         SettingKind::Duration(..) => json!({ "type": "string", "pattern": "^[0-9]" }),
         SettingKind::DurationOr(word, ..) => json!({ "type": "string", "pattern": format!("^({word}|[0-9].*)$") }),
         SettingKind::Switch => json!({ "type": "boolean" }),
-        // YAML reads `true` and `false` as booleans.
-        SettingKind::OneOf(words) => json!({ "enum": words.iter().flat_map(|word| {
-            let meant = serde_json::from_str(word).ok();
-            [Some(json!(word)), meant].into_iter().flatten()
-        }).collect::<Vec<Value>>() }),
+        SettingKind::OneOf(words) => {
+            let mut allowed = Vec::new();
+            for word in words {
+                allowed.push(json!(word));
+                // YAML reads `true` and `false` as booleans, so allow those too.
+                if let Ok(parsed) = serde_json::from_str::<Value>(word) {
+                    allowed.push(parsed);
+                }
+            }
+            json!({ "enum": allowed })
+        }
         SettingKind::SomeOf(words) => {
             json!({ "type": "string", "pattern": format!("^(({})(, ?|$))+$", words.join("|")) })
         }

@@ -1,4 +1,4 @@
-//! Converts the sections `sinks` and `connections`.
+//! Validates the configuration sections `sinks` and `connections`, and converts them to typed settings.
 
 use anyhow::Context as _;
 use featuregrid_base::http_client::HttpProxy;
@@ -32,6 +32,7 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
     let text = |key| effective.get(&setting(key)).map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
     let refused =
         |key, why: &str| ConfigError(vec![format!("{}: {}: {why}", effective.origin(&setting(key)), setting(key))]);
+
     let url = text("url").ok_or_else(|| ConfigError(vec![format!("{} is not set; set it", setting("url"))]))?;
     let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| SCHEMES.contains(scheme)) else {
         return Err(refused("url", &format!("write a URL that begins with one of {}://", SCHEMES.join("://, "))));
@@ -42,6 +43,7 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
     if let Some(key) = ["proxy", "headers"].into_iter().find(|key| text(key).is_some() && !scheme.starts_with("http")) {
         return Err(refused(key, "this is only for a URL with http:// or https://; remove it"));
     }
+
     let kafka = KafkaSettings::parse(text("settings").unwrap_or_default().lines());
     let secret = |key| {
         text(key).as_deref().map(ReloadedValue::line).transpose().map_err(|why| refused(key, &format!("{why:#}")))
@@ -60,17 +62,19 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
     })
 }
 
-/// An error has the number of the line, because any part of its text may be a secret.
+/// Parses one `NAME=VALUE` header per line. An error gives only the line number, because any part of the text may be a
+/// secret.
 fn headers(lines: &str) -> anyhow::Result<ConnectionHeaders> {
     let header = |line: &str| {
         let (name, value) = line.split_once('=').context("write NAME=VALUE")?;
-        let owned = name.trim().to_owned();
+        let header_name = name.trim().to_owned();
         let value = ReloadedValue::secret(value.trim(), move |value| {
-            HttpDestination::check_header(&owned, value).map_err(anyhow::Error::msg)?;
+            HttpDestination::check_header(&header_name, value).map_err(anyhow::Error::msg)?;
             Ok(value.parse::<HeaderValue>()?)
         })?;
         anyhow::Ok((name.trim().parse::<HeaderName>().context("it is too long")?, value))
     };
+
     let lines = (1..).zip(lines.lines()).filter(|(_, line)| !line.trim().is_empty());
     lines.map(|(number, line)| header(line).with_context(|| format!("line {number}"))).collect()
 }

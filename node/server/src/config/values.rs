@@ -11,7 +11,7 @@ use crate::health::SampleRate;
 pub enum SettingKind {
     /// Anything that is not empty.
     Text,
-    /// Several texts, one per line. Its flag may be repeated.
+    /// Several texts, one per line. The setting's flag may be repeated.
     Lines,
     /// `HOST:PORT`.
     Address,
@@ -21,20 +21,20 @@ pub enum SettingKind {
     Addresses,
     /// librdkafka's `NAME=VALUE`, one per line; each is a setting of its own.
     KafkaSettings,
-    /// Never printed.
+    /// A text that is never printed.
     Secret,
-    /// A power of two up to this.
+    /// A power of two up to the given maximum.
     PowerOfTwo(u32),
-    /// A whole number from the first to the second.
+    /// An integer within the given inclusive bounds.
     Count(u32, u32),
     Size,
     /// `half`, or a size.
     Budget,
-    /// The same, or `off`.
+    /// `half`, `off`, or a size.
     BudgetOrOff,
-    /// A duration from the first to the second.
+    /// A duration within the given inclusive bounds.
     Duration(Span, Span),
-    /// A word that means none, or a duration from the first to the second.
+    /// The given keyword, such as `off` or `forever`, or a duration within the given inclusive bounds.
     DurationOr(&'static str, Span, Span),
     /// `true` or `false`.
     Switch,
@@ -42,7 +42,7 @@ pub enum SettingKind {
     OneOf(&'static [&'static str]),
     /// The first of these words, or some of the others, separated by commas.
     SomeOf(&'static [&'static str]),
-    /// Above 0.
+    /// A finite number above 0.
     Number,
     /// `ROWS/s`, `all` or `off`.
     SampleRate,
@@ -53,7 +53,7 @@ pub enum SettingKind {
 }
 
 impl SettingKind {
-    /// What is wrong with `text`, and what to write instead.
+    /// Validates `text`. The error explains what is wrong and what to write instead.
     pub(super) fn check(self, text: &str) -> Result<(), String> {
         match self {
             Self::Text if text.trim().is_empty() => Err("is empty; write a value, or ~ to unset it".to_owned()),

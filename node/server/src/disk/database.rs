@@ -1,4 +1,4 @@
-//! Opens and commits the redb files of the data folder so that damage is never taken for data.
+//! Opens and commits the redb files of the data folder so that corrupt content is never mistaken for valid data.
 //!
 //! redb has a checksum for every page, but verifies them only on request. If its latest commit is damaged, it returns
 //! to the one before, because a crash during a commit looks the same. `replace` exchanges a file for its copy.
@@ -16,12 +16,12 @@ use redb::{Builder, Database, WriteTransaction};
 
 use self::replace::PendingRename;
 
-/// An opening verifies the whole file, so the pause before the next one is this many times as long.
+/// Opening verifies the whole file, so the pause before the next attempt is this multiple of the time that it took.
 const PAUSE_FACTOR: u32 = 4;
 const HELP: &str = "free space on its disk, or repair it; the next write then continues";
 const DAMAGE_HELP: &str = "stop the node, and restore the file from a backup";
 
-/// After an I/O error, redb refuses all work until its file is opened again. This does so before the next use.
+/// A redb database that reopens itself. After an I/O error, redb refuses all work until its file is opened again.
 #[derive(Debug)]
 pub(crate) struct DatabaseFile {
     path: PathBuf,
@@ -36,10 +36,11 @@ pub(crate) struct DatabaseFile {
 
 #[derive(Debug)]
 enum FileState {
-    /// With the time before which it is not opened again.
+    /// The database, and the earliest time at which it may be reopened after a failure.
     Open(Arc<Database>, Instant),
+    /// The error that closed the file, and the earliest time at which it may be reopened.
     Closed(String, Instant),
-    /// Final: the state of the node may not fit a file that takes its place.
+    /// The file is corrupt. This state is final, because the node's state may not match a replacement file.
     Damaged(String),
 }
 
@@ -47,12 +48,14 @@ impl DatabaseFile {
     /// Verifies the whole file, or creates it if there is none.
     pub(crate) fn open(path: &Path, cache_bytes: usize) -> Result<Self, redb::Error> {
         if !path.try_exists()? {
-            // The file gets its name when it is complete, so an empty one is a truncated one.
+            // The file is renamed only after its initialization, so an empty file at `path` always indicates
+            // truncation.
             let new = path.with_extension("new");
             std::fs::File::create(&new)?;
             drop(Builder::new().create(&new)?);
             std::fs::rename(new, path)?;
         }
+
         let state = Mutex::new(FileState::Open(Arc::new(open(path, cache_bytes)?), Instant::now()));
         Ok(Self {
             path: path.to_owned(),
@@ -64,7 +67,7 @@ impl DatabaseFile {
         })
     }
 
-    /// Runs transactions that need no space.
+    /// Runs transactions that need no disk space. An I/O error closes the file, so that a later call reopens it.
     pub(crate) fn read<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
         let database = self.database()?;
         let done = act(&database);
@@ -79,19 +82,23 @@ impl DatabaseFile {
         done
     }
 
-    /// Like [`Self::read`]. A success ends the obstacle.
+    /// Like [`Self::read`], for writes. A success clears the disk problem from the node's status.
     pub(crate) fn write<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
         let mut writing = self.writing.lock();
         writing.sync()?;
-        self.read(act).inspect(|_| self.obstacle.clear())
+        let value = self.read(act)?;
+        self.obstacle.clear();
+        Ok(value)
     }
 
-    /// Like [`Self::write`], for deletions. Waits for a running copy of the file, which follows only additions.
+    /// Like [`Self::write`], for deletions. Waits until a running copy of the file is finished, because the copy picks
+    /// up only additions.
     pub(crate) fn delete<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
         let _replacing = self.replacing.lock();
         self.write(act)
     }
 
+    /// Returns the open database, after reopening a closed file if that is due.
     fn database(&self) -> Result<Arc<Database>, redb::Error> {
         let mut state = self.state.lock();
         let began = Instant::now();
@@ -107,6 +114,7 @@ impl DatabaseFile {
                 Err(error) => self.closed(&error, due),
             };
         }
+
         match &*state {
             FileState::Open(database, _) => Ok(Arc::clone(database)),
             FileState::Closed(why, _) => Err(io::Error::other(why.clone()).into()),
@@ -114,6 +122,7 @@ impl DatabaseFile {
         }
     }
 
+    /// Reports `error` in the node's status, and returns the closed state.
     fn closed(&self, error: &redb::Error, due: Instant) -> FileState {
         let why = if let redb::Error::Io(error) = error { error.to_string() } else { error.to_string() };
         self.obstacle.report(format!("a write to {}: {why}", self.path.display()), HELP);
@@ -124,7 +133,7 @@ impl DatabaseFile {
 fn open(path: &Path, cache_bytes: usize) -> Result<Database, redb::Error> {
     let mut builder = Builder::new();
     builder.set_cache_size(cache_bytes);
-    // redb trusts some numbers of its header, which has no checksum.
+    // redb may panic here, because it trusts some numbers in its header, which has no checksum.
     let open = std::panic::AssertUnwindSafe(|| Ok(builder.set_check_integrity_on_open(true).open(path)?));
     std::panic::catch_unwind(open).unwrap_or_else(|_| Err(redb::Error::Corrupted("its header is not valid".to_owned())))
 }
@@ -133,14 +142,14 @@ fn open(path: &Path, cache_bytes: usize) -> Result<Database, redb::Error> {
 pub(crate) fn commit(database: &Database, transaction: WriteTransaction) -> Result<(), redb::Error> {
     transaction.commit()?;
     let repeat = || -> Result<(), redb::Error> { Ok(database.begin_write()?.commit()?) };
-    // The changes are durable, so this is no failure of theirs. The next transaction reports it.
+    // The changes are already durable, so a failure here does not fail the commit. The next transaction reports it.
     if let Err(error) = repeat() {
         tracing::warn!(%error, "cannot repeat a commit");
     }
     Ok(())
 }
 
-/// Whether the content of the file is the cause, and not the system.
+/// Whether the error is caused by the file's content rather than by the operating system.
 pub(crate) fn is_damage(error: &redb::Error) -> bool {
     match error {
         redb::Error::Io(error) => matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof),

@@ -1,6 +1,6 @@
 //! Stores the evicted entities of one shard in a temporary redb file.
 //!
-//! Its content can be rebuilt from snapshots and the log, so the file is unlinked, starts empty and is never synced.
+//! The content can be rebuilt from snapshots and the log, so the file is unlinked, starts empty and is never synced.
 //! Any error stops the shard, which restarts with a new file.
 
 mod blocks;
@@ -18,7 +18,8 @@ use redb::{Builder, StorageBackend};
 use self::blocks::RecordBlocks;
 use crate::telemetry::{NodeMetrics, PipelineStage};
 
-/// Largest size of redb's page cache for one shard. It has the inner pages, and the OS caches the rest.
+/// The maximum size of redb's page cache for one shard. The cache holds the inner B-tree pages, and the OS caches the
+/// rest.
 const CACHE_BYTES_MAX: usize = 2 << 20;
 /// Disk space that eviction leaves free for other writers.
 const FREE_BYTES_MIN: u64 = 1 << 30;
@@ -38,7 +39,8 @@ pub struct EvictionFolder {
 #[derive(Debug)]
 struct EvictionFile {
     blocks: RecordBlocks,
-    /// During a copy, the file before this one. It still has the records with the lowest numbers.
+    /// The previous file, while its records are being copied to a new one so that no erased data remains on disk. The
+    /// records with the lowest numbers are copied last.
     older: Option<RecordBlocks>,
     folder: EvictionFolder,
     metrics: Arc<NodeMetrics>,
@@ -86,7 +88,9 @@ impl EvictionStore for EvictionFile {
     }
 
     fn write(&mut self, records: &[(u64, Vec<u8>)], gone: &[u64]) -> io::Result<()> {
-        self.older.iter_mut().try_for_each(|older| older.write(&[], gone)).map_err(io::Error::other)?;
+        if let Some(older) = &mut self.older {
+            older.write(&[], gone).map_err(io::Error::other)?;
+        }
         self.blocks.write(records, gone).map_err(io::Error::other)
     }
 
@@ -94,21 +98,25 @@ impl EvictionStore for EvictionFile {
         let begin = clock::monotonic();
         let mut records = Vec::with_capacity(numbers.len());
         if let Some(older) = &mut self.older {
-            let own = &numbers[..numbers.partition_point(|number| older.holds(*number))];
-            records.extend(older.read(own).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?);
+            let in_older = &numbers[..numbers.partition_point(|number| older.holds(*number))];
+            records.extend(older.read(in_older).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?);
         }
         let rest = self.blocks.read(&numbers[records.len()..]).map_err(io::Error::other)?;
         records.extend(rest.ok_or(io::ErrorKind::NotFound)?);
+
         self.metrics.record_stage(PipelineStage::Activate, clock::monotonic() - begin);
         Ok(records)
     }
 
+    /// Moves some records to a new file, which the first call creates. Returns whether more remain.
     fn copy_slice(&mut self) -> io::Result<bool> {
         let mut older = match self.older.take() {
             Some(older) => older,
             None => std::mem::replace(&mut self.blocks, self.folder.blocks_in(self.folder.create()?)?),
         };
-        if self.blocks.take_from(&mut older).map_err(io::Error::other)? {
+
+        let has_more = self.blocks.take_from(&mut older).map_err(io::Error::other)?;
+        if has_more {
             self.older = Some(older);
         } else {
             // Closing frees all blocks of the file, which takes too long for a shard.

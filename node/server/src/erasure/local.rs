@@ -1,6 +1,7 @@
-//! Removes erased records from the data folder of this node (PROTOCOLS X R6).
+//! Removes erased records from this node's data folder (PROTOCOLS X R6): from the eviction files, the dead-letter file,
+//! the embedded log and the snapshot cache. A marker file records the last erasure that was completed here.
 //!
-//! `log` applies a plan to the embedded log, and `search` looks for keys in all that the node has.
+//! `log` applies the erasures to the embedded log, and `search` looks for keys in all of the node's data.
 
 mod log;
 mod search;
@@ -24,7 +25,7 @@ use crate::ingest::dead_letters::erasure::{DeadLetterEraser, ErasingLetters};
 use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::services::NodeServices;
 
-/// After this time, a shard that still waits for its switch or for a snapshot is reported.
+/// How long to wait for a shard that has not activated the erasure yet, or is taking a snapshot, before failing.
 const SHARD_WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
@@ -32,7 +33,7 @@ pub(crate) struct LocalData {
     pub(crate) services: Arc<NodeServices>,
     pub(crate) data: Arc<DataDir>,
     pub(crate) dead_letters: Arc<ErasingLetters>,
-    /// With a dead-letter topic, it may still have those of earlier starts.
+    /// The local dead-letter file. Even with a dead-letter topic, the file may contain records from earlier starts.
     pub(crate) dead_letter_file: Arc<DeadLetterFile>,
 }
 
@@ -41,25 +42,36 @@ impl LocalData {
     /// have passed it, because other entities need these records until then.
     pub(crate) async fn clean(&self, erasure: ControlIndex) -> Result<(), ClassifiedError> {
         let history = self.services.plans.wait_for(erasure).await;
-        let marked = std::fs::read_to_string(self.data.last_erasure()).unwrap_or_default();
-        if history.latest().plan.erasures.all().iter().any(|it| it.index >= erasure && mark(it) == marked) {
+        let stored_marker = std::fs::read_to_string(self.data.last_erasure()).unwrap_or_default();
+        if history
+            .latest()
+            .plan
+            .erasures
+            .all()
+            .iter()
+            .any(|later| later.index >= erasure && marker(later) == stored_marker)
+        {
             return Ok(());
         }
+
         let plan = history.plan(erasure).cloned();
         let plan = plan.ok_or_else(|| ClassifiedError::internal(format!("erasure {erasure} was not activated")))?;
         self.clean_shards(erasure).await?;
+
         let this = self.clone();
         let cleaned = background::run_cancellable(move |is_cancelled| this.clean_files(&plan, is_cancelled));
         cleaned.await.map_err(ClassifiedError::internal)?
     }
 
-    /// One at a time, because each needs disk space for a copy.
+    /// Cleans the shards' eviction files one at a time, because each needs disk space for a copy.
     async fn clean_shards(&self, erasure: ControlIndex) -> Result<(), ClassifiedError> {
         for shard in self.services.router.handles() {
             let mut backoff = RetryPolicy::TRANSITION.backoff();
             let mut deadline = None;
             while !shard.clean(erasure).await.map_err(ClassifiedError::unavailable)? {
-                if !backoff.pause_before(*deadline.get_or_insert_with(|| Instant::now() + SHARD_WAIT)).await {
+                let until = *deadline.get_or_insert_with(|| Instant::now() + SHARD_WAIT);
+                let can_retry = backoff.pause_before(until).await;
+                if !can_retry {
                     let why = "a shard has not reached the erasure, or is taking snapshots; see `featuregrid status`";
                     return Err(ClassifiedError::unavailable(why));
                 }
@@ -74,7 +86,8 @@ impl LocalData {
 
         self.dead_letters.await_write();
         let mut eraser = DeadLetterEraser::new(plan, &plans.history(), objects);
-        self.dead_letter_file.rewrite(|it| check(is_cancelled).and_then(|()| Ok(eraser.filter(it)?)))?;
+        self.dead_letter_file
+            .rewrite(|dead_letter| check(is_cancelled).and_then(|()| Ok(eraser.filter(dead_letter)?)))?;
 
         if let Some(log) = log.local() {
             LogEraser::new(&self.services, plan, is_cancelled)?.rewrite(log)?;
@@ -83,20 +96,22 @@ impl LocalData {
         let cache = self.data.parts();
         let cleared = match objects.snapshot_cache() {
             Some(open) => open.clear(erasure.index),
-            // An earlier start had other settings.
+            // The cache is disabled, but an earlier start with other settings has left its file.
             None if cache.exists() => std::fs::remove_file(&cache),
             None => Ok(()),
         };
-        // The removal must be durable before the mark is. A lost or torn mark only repeats the work.
+
+        // The removal must be durable before the marker is. A lost or torn marker only causes the work to be repeated.
         let synced = cleared.and_then(|()| std::fs::File::open(self.data.folder())?.sync_all());
         synced.map_err(|error| disk_error(&cache, &error))?;
         let path = self.data.last_erasure();
-        std::fs::write(&path, mark(erasure)).map_err(|error| disk_error(&path, &error))
+        std::fs::write(&path, marker(erasure)).map_err(|error| disk_error(&path, &error))
     }
 }
 
-/// In a restored store, another erasure may get the same index.
-fn mark(erasure: &Erasure) -> String {
+/// The content of the marker file. The time is included because another erasure may get the same index after the store
+/// is restored from a backup.
+fn marker(erasure: &Erasure) -> String {
     format!("{} {}\n", erasure.index.0, erasure.request.time.0)
 }
 

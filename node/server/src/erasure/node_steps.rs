@@ -1,4 +1,6 @@
-//! What every node does for an erasure: it catches up, takes snapshots, and cleans its data folder (PROTOCOLS X R6).
+//! The steps that every node takes for an erasure (PROTOCOLS X R6). The node waits until its replicas have *passed* the
+//! erasure (applied all records before its activation), takes new snapshots without the erased entities, and cleans its
+//! data folder. The node records its progress in the object store.
 
 use featuregrid_actors::erasure::{ErasureRetries, ErasureState};
 use featuregrid_actors::ports::ObjectKey;
@@ -14,32 +16,40 @@ use super::records;
 use crate::cluster::snapshots::offsets::durable;
 use crate::services::NodeServices;
 
+/// Takes the steps that are due whenever a newly polled state arrives. `progress` is this node's own progress.
 pub(super) async fn run(
     services: &NodeServices,
     local: &LocalData,
-    own: &mut NodeErasureProgress,
+    progress: &mut NodeErasureProgress,
     mut states: watch::Receiver<ErasureState>,
 ) {
     let key = ObjectKey::NodeErasure(services.me.node);
-    let mut stored = own.clone();
+    let mut stored = progress.clone();
     let mut retries = ErasureRetries::default();
+
     while states.changed().await.is_ok() {
         let state = states.borrow_and_update().clone();
-        own.passed = own.passed.max(passed(services).await.unwrap_or_default());
-        if own.passed > state.store.rebased && lacks_snapshots(services, own.passed) {
+        progress.passed = progress.passed.max(passed(services).await.unwrap_or_default());
+        // `rebased` is the latest erasure after which every range has written a new full snapshot.
+        if progress.passed > state.store.rebased && lacks_snapshots(services, progress.passed) {
             services.ownership.request_snapshots();
         }
+
         let began = clock::monotonic();
-        if let Some(index) = state.due_cleaning(own).filter(|due| retries.allows(*due, began)) {
-            own.problem = local.clean(index).await.err().map(|error| error.to_string());
-            match &own.problem {
-                None => own.cleaned = index,
+        if let Some(index) = state.due_cleaning(progress).filter(|due| retries.allows(*due, began)) {
+            progress.problem = local.clean(index).await.err().map(|error| error.to_string());
+            match &progress.problem {
+                None => progress.cleaned = index,
                 Some(error) => tracing::warn!(%index, error, "cannot erase records from the data folder"),
             }
             retries.note(index, began, clock::monotonic());
         }
-        if *own != stored && records::change(services, key.clone(), |record| *record = own.clone()).await {
-            stored.clone_from(own);
+
+        if *progress != stored {
+            let is_stored = records::change(services, key.clone(), |record| *record = progress.clone()).await;
+            if is_stored {
+                stored.clone_from(progress);
+            }
         }
     }
 }
@@ -55,10 +65,12 @@ async fn passed(services: &NodeServices) -> Option<ControlIndex> {
     if !view.is_restored() || is_restoring || positions.len() < fed.len() {
         return None;
     }
+
     let reached = progress.with_starts(offsets(&common(positions.values())));
     Some(if positions.is_empty() { plan.erasures.last_index() } else { plan.erasures.last_passed(&reached) })
 }
 
+/// Whether the snapshot of some owned range predates the erasure.
 fn lacks_snapshots(services: &NodeServices, erasure: ControlIndex) -> bool {
     let owned = services.ownership.owned().all();
     owned.values().any(|manifest| manifest.precedes_erasure(erasure))

@@ -1,4 +1,8 @@
-//! When the objects of the store can be rewritten, and the passes over them (PROTOCOLS X R5).
+//! Removes erased records from the objects in the store (PROTOCOLS X R5).
+//!
+//! The rewrite must wait until the event history and the sinks have processed all records before the erasure. Then a
+//! *pass* visits all objects in path order, and stores checkpoints from which it can resume. A pass is invalid if it
+//! overlaps a *fill*, the stage of a backfill that stores the lookups of past events.
 
 use std::sync::Arc;
 
@@ -27,13 +31,13 @@ pub(super) enum RewriteOutcome {
     Complete,
     /// Some objects could not be read. The next pass starts from the beginning.
     Incomplete(Vec<String>),
-    /// The next pass resumes at the checkpoint.
+    /// The pass stopped with this error. The next pass resumes at the checkpoint.
     Interrupted(String),
-    /// The next pass resumes at the last checkpoint from before the fill.
+    /// A fill is or was running. The next pass resumes at the last checkpoint from before the fill.
     AwaitsFill,
 }
 
-/// What may still write records from before the erasure.
+/// Describes what may still write records from before the erasure. Returns `None` if nothing does.
 pub(super) async fn obstacle(services: &NodeServices, erasure: &Erasure) -> Option<String> {
     let plan = services.plans.latest();
     let checks = async {
@@ -68,7 +72,8 @@ async fn check_history(services: &NodeServices, plan: &Plan, erasure: &Erasure) 
     Ok(())
 }
 
-/// For a source that the coverage no longer follows.
+/// Reads the end of a partition's history from its files, for a source that the stored `HistoryCoverage` no longer
+/// tracks.
 async fn chain_end(
     services: &NodeServices,
     source: &str,
@@ -86,6 +91,7 @@ async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) ->
     for listed in list(&*services.objects, ObjectPrefix::SinkPositions).await? {
         stored.merge(get_stored(&*services.objects, &listed.key).await?.unwrap_or_default());
     }
+
     // A sink that is behind reads segments again, also for the records of other entities.
     let is_concerned = |sink: &SinkPlan| {
         plan.has_segments(sink.source) || plan.sink_keys(sink).any(|key| plan.erasures.join_keys().contains(key.name))
@@ -97,9 +103,10 @@ async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) ->
             let cursor = table.get(range).and_then(|(_, position)| position.cursors.get(&partition));
             cursor.map_or(sink.start.offsets.get(partition), |cursor| cursor.next)
         };
+
         let ranges = || RangeId::split_evenly(services.router.ranges()).into_iter();
-        let mut own = ends(services, erasure).filter(|(partition, _)| partition.source() == sink.source);
-        if own.any(|(partition, end)| ranges().any(|range| delivered(range, partition) < end)) {
+        let mut source_ends = ends(services, erasure).filter(|(partition, _)| partition.source() == sink.source);
+        if source_ends.any(|(partition, end)| ranges().any(|range| delivered(range, partition) < end)) {
             let why = format!("waiting for sink `{}` to deliver earlier records; see `featuregrid sinks`", sink.name);
             return Err(ClassifiedError::unavailable(why));
         }
@@ -107,13 +114,14 @@ async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) ->
     Ok(())
 }
 
-/// Serves this erasure and all earlier ones. Dropping the future ends the pass.
+/// Runs a pass for this erasure and all earlier ones. Dropping the future ends the pass.
 pub(super) async fn rewrite(services: &Arc<NodeServices>, erasure: ControlIndex) -> RewriteOutcome {
     let history = services.plans.wait_for(erasure).await;
     let began = history.latest().index;
     if has_fill(&history, began) {
         return RewriteOutcome::AwaitsFill;
     }
+
     let node = Arc::clone(services);
     match run(services, history, move |pass| resume(&node, pass, erasure)).await {
         _ if has_fill(&services.plans.history(), began) => RewriteOutcome::AwaitsFill,
@@ -134,6 +142,7 @@ fn resume(services: &NodeServices, pass: &ObjectPass<'_>, erasure: ControlIndex)
         if has_fill(&services.plans.history(), pass.history.latest().index) {
             return Err(PastError::Cancelled);
         }
+        // The checkpoint is stored as a line of `problems`.
         let line = RewriteCheckpoint { erasure, path }.to_line();
         let replace = |stored: &mut ErasureProgress| stored.problems = vec![line.clone()];
         // If the write fails, the previous checkpoint is still valid.
@@ -144,10 +153,12 @@ fn resume(services: &NodeServices, pass: &ObjectPass<'_>, erasure: ControlIndex)
     pass.rewrite(plan, &PassCheckpoints { done: &done.unwrap_or_default(), save: &save, on_erased: &on_erased })
 }
 
-/// A fill copies entries into new blocks, which a running pass has not listed. The entries of the records before an
-/// earlier checkpoint were already empty then, so that checkpoint stays valid.
+/// Whether a fill has run at or after the control entry `since`. A fill copies looked-up values into new blocks, which
+/// a running pass has not listed. An earlier checkpoint stays valid, because the values of the records before it were
+/// already erased when they were copied.
 fn has_fill(history: &ActivationHistory, since: ControlIndex) -> bool {
-    history.iter().filter(|it| it.index >= since).filter_map(|it| it.plan.backfill()).any(|it| !it.fills.is_empty())
+    let activations = history.iter().filter(|activation| activation.index >= since);
+    activations.filter_map(|activation| activation.plan.backfill()).any(|backfill| !backfill.fills.is_empty())
 }
 
 pub(super) async fn search(services: &NodeServices, keys: &[ErasureKey]) -> ErasureFindings {

@@ -1,4 +1,5 @@
-//! Reads and writes the progress of erasures. A damaged record counts as no progress, and the next write replaces it.
+//! Reads and writes the records in the object store that track the progress of erasures. A damaged record is treated as
+//! no progress, and the next write replaces it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,17 +26,21 @@ pub(super) async fn read<T: StoredRecord>(services: &NodeServices, key: ObjectKe
     }
 }
 
-/// Returns whether the change is stored.
+/// Applies `change` to a stored record, provided that this node holds its lease. Returns whether the change was stored.
 pub(super) async fn change<T>(services: &NodeServices, key: ObjectKey, change: impl Fn(&mut T)) -> bool
 where
     T: StoredRecord + Clone + Default,
 {
+    if !services.ownership.is_leased() {
+        return false;
+    }
+
     let written = update::<T>(&*services.objects, &key, WRITE_TIMEOUT, |stored| {
         let mut record = stored.ok().flatten().unwrap_or_default();
         change(&mut record);
         Ok(Some(record))
     });
-    services.ownership.is_leased() && written.await.is_ok()
+    written.await.is_ok()
 }
 
 pub(super) async fn live_members(services: &NodeServices) -> Result<Vec<ErasureMember>, RecordError> {
@@ -47,7 +52,7 @@ pub(super) async fn live_members(services: &NodeServices) -> Result<Vec<ErasureM
     try_join_all(services.live_members().into_iter().map(read_member)).await
 }
 
-/// All other nodes that the cluster has had, sorted by name.
+/// The progress of all nodes that were ever members and are not live now, sorted by name.
 pub(super) async fn absent_members(services: &NodeServices) -> Result<Vec<ErasureMember>, ClassifiedError> {
     let live = BTreeSet::from_iter(live_incarnations(services).into_iter().map(|live| live.node));
     let names = list(&*services.objects, ObjectPrefix::NodeNames).await?;
@@ -55,6 +60,7 @@ pub(super) async fn absent_members(services: &NodeServices) -> Result<Vec<Erasur
         ObjectKey::NodeName(node) if !live.contains(&node) => Some(node),
         _ => None,
     }));
+
     let mut members = Vec::new();
     for nodes in absent.chunks(STORE_READS_MAX) {
         members.extend(try_join_all(nodes.iter().map(|node| absent_member(services, *node))).await?);

@@ -1,4 +1,5 @@
-//! The state of each erasure, from the store, so that all nodes answer alike.
+//! Reports the status of each erasure. The status is read from the object store, so that all nodes give the same
+//! answer.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use featuregrid_protocol::wire::v1;
 
 use super::{ErasureService, records};
 
-/// A status in which all is complete. It holds until the erasures or the live nodes change, and the console polls it.
+/// A cached status in which all erasures are complete, which saves store requests when the console polls. The cache is
+/// valid until the erasures or the live nodes change.
 #[derive(Clone, Default)]
 pub(super) struct SettledErasures {
     live: Vec<Incarnation>,
@@ -26,22 +28,30 @@ impl ErasureService {
         let join_keys = plan.erasable_keys().into_iter().map(String::from).collect();
         let mut warnings = self.tables.erasure_warnings().await;
         warnings.extend(plan.lost_join_keys().into_iter().map(lost_key_warning));
-        Ok(v1::GetErasuresResponse { complete: erasures.iter().all(|it| it.complete), erasures, warnings, join_keys })
+        Ok(v1::GetErasuresResponse {
+            complete: erasures.iter().all(|status| status.complete),
+            erasures,
+            warnings,
+            join_keys,
+        })
     }
 
     async fn statuses(&self, all: &SharedList<Arc<Erasure>>) -> Result<Vec<v1::ErasureStatus>, ClassifiedError> {
         let services = &self.services;
         let live = records::live_incarnations(services);
         let settled = self.settled.lock().clone();
-        if all.is_empty() || settled.live == live && settled.erasures.len() == all.len() {
+        let is_cache_valid = settled.live == live && settled.erasures.len() == all.len();
+        if all.is_empty() || is_cache_valid {
             return Ok(settled.erasures);
         }
+
         let store = records::read(services, ObjectKey::ErasureProgress).await?.unwrap_or_default();
         let state = ErasureState { store, live: records::live_members(services).await? };
         let absent = records::absent_members(services).await?;
         let erasures = Vec::from_iter(all.iter().map(|erasure| status_of(erasure, &state, &absent)));
-        // An absent node may come, confirm and go between two calls.
-        if erasures.iter().all(|it| it.complete && it.absent_nodes.is_empty()) {
+
+        // Do not cache a status with absent nodes: one may start, confirm the erasure and stop between two calls.
+        if erasures.iter().all(|status| status.complete && status.absent_nodes.is_empty()) {
             *self.settled.lock() = SettledErasures { live, erasures: erasures.clone() };
         }
         Ok(erasures)
@@ -51,7 +61,7 @@ impl ErasureService {
     pub(crate) async fn is_passed(&self, erasure: ControlIndex) -> bool {
         records::live_members(&self.services)
             .await
-            .is_ok_and(|live| live.iter().all(|it| it.progress.passed >= erasure))
+            .is_ok_and(|live| live.iter().all(|member| member.progress.passed >= erasure))
     }
 }
 
@@ -65,7 +75,11 @@ fn status_of(
         keys: request.digests.len() as u32,
         complete: state.complete() >= *index,
         pending: state.pending(*index).into_iter().map(String::from).collect(),
-        absent_nodes: absent.iter().filter(|it| it.progress.cleaned < *index).map(|it| it.name.clone()).collect(),
+        absent_nodes: absent
+            .iter()
+            .filter(|member| member.progress.cleaned < *index)
+            .map(|member| member.name.clone())
+            .collect(),
         time_micros: request.time.0,
         problems: state.problems(*index),
     }

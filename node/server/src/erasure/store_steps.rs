@@ -1,5 +1,13 @@
-//! What the owner of the first range does for erasures (PROTOCOLS X R3 and R5). Two nodes may overlap: every step
-//! can be repeated, and the stored indexes only rise.
+//! The steps that the coordinator (the owner of the first range) takes for erasures (PROTOCOLS X R3 and R5).
+//!
+//! For each step, `ErasureProgress` stores the control index of the latest erasure that has completed it:
+//!
+//! - `rebased`: every range has a snapshot from after the erasure.
+//! - `collected`: the older snapshot parts are deleted.
+//! - `archived`: snapshots, the event history and the sinks need no more log records from before the erasure.
+//! - `rewritten`: the erased records are removed from the other stored objects.
+//!
+//! Two coordinators may overlap, because every step is idempotent and the stored indexes only rise.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,22 +29,26 @@ use super::objects::RewriteOutcome;
 use super::{objects, records};
 use crate::services::NodeServices;
 
-/// Every node polls the record that has them.
+/// Limits the problems in the progress record, because every node polls that record.
 const PROBLEMS_MAX: usize = 20;
 
+/// Advances `rebased` and `collected`.
 pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch::Receiver<ErasureState>) {
     while let Some(ErasureState { store, .. }) = next_as_coordinator(services, &mut states).await {
         let mut rebased = store.rebased;
         if let Some(erasure) = last_durable(services).filter(|erasure| erasure.index > rebased) {
             rebased = rebased.max(passed_by_manifests(services, erasure.index).await.unwrap_or_default());
         }
-        // In this order: an owner whose base is new uploads no old part, which the listing could miss.
+
+        // List the parts only after checking the manifests. An owner with a new snapshot uploads no more old parts,
+        // which the listing could miss.
         let mut collected = store.collected;
         if collected < rebased
             && let Some(parts) = try_list(&*services.objects, ObjectPrefix::Parts).await
         {
             collected = passed_by_parts(parts.into_iter().map(|part| part.key).filter(|key| !is_trial(key)), rebased);
         }
+
         if rebased > store.rebased || collected > store.collected {
             let raise = |stored: &mut ErasureProgress| {
                 stored.rebased = stored.rebased.max(rebased);
@@ -47,6 +59,7 @@ pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch:
     }
 }
 
+/// Advances `archived` and `rewritten`.
 pub(super) async fn rewrite_objects(services: &Arc<NodeServices>, mut states: watch::Receiver<ErasureState>) {
     let mut steps = ObjectSteps::default();
     while let Some(state) = next_as_coordinator(services, &mut states).await {
@@ -55,11 +68,13 @@ pub(super) async fn rewrite_objects(services: &Arc<NodeServices>, mut states: wa
         match state.due_rewrite().filter(|due| *due > steps.rewritten) {
             Some(due) if steps.passes.allows(due, clock::monotonic()) => tokio::select! {
                 () = steps.rewrite(services, due) => {}
+                // Abandon the pass if this node stops being the coordinator.
                 _ = services.router.replicas().wait_until(|view| !view.owned.contains_hash(KeyHash(0))) => continue,
             },
             None if steps.rewritten >= steps.archived => steps.failures.clear(),
             _ => {}
         }
+
         steps.follow_archives(services).await;
         let mut changed = state.store.clone();
         steps.write_to(&mut changed);
@@ -69,21 +84,26 @@ pub(super) async fn rewrite_objects(services: &Arc<NodeServices>, mut states: wa
     }
 }
 
-/// What this node knows, so that a failed write or an outdated poll causes no second pass.
+/// This node's own copy of the progress, so that a failed write or an outdated poll does not cause a second pass.
 #[derive(Default)]
 struct ObjectSteps {
     archived: ControlIndex,
-    /// It stays until it is archived, because a sink may always be behind the latest erasure.
+    /// The erasure to archive next. A newer erasure does not replace it, because a sink may always lag behind the
+    /// latest one.
     awaited: Option<Arc<Erasure>>,
+    /// What the awaited erasure is waiting for.
     obstacle: Option<String>,
-    /// Each makes small files, and the obstacle may be a sink that is down for days.
+    /// The backoff for flushes of the event history. Each flush creates small files, and the obstacle may be a sink
+    /// that is down for days.
     flushes: ErasureRetries,
     rewritten: ControlIndex,
     failures: Vec<String>,
+    /// The backoff for passes over the objects.
     passes: ErasureRetries,
 }
 
 impl ObjectSteps {
+    /// Returns the awaited erasure. When that one is archived, moves on to `durable`.
     fn next_to_archive(&mut self, durable: Option<Arc<Erasure>>) -> Option<Arc<Erasure>> {
         self.awaited = self.awaited.take().into_iter().chain(durable).find(|erasure| erasure.index > self.archived);
         self.awaited.clone()
@@ -93,6 +113,7 @@ impl ObjectSteps {
         self.obstacle = None;
         let Some(erasure) = self.next_to_archive(last_durable(services)) else { return };
         self.obstacle = objects::obstacle(services, &erasure).await;
+
         let now = clock::monotonic();
         if self.obstacle.is_none() {
             self.archived = erasure.index;
@@ -139,6 +160,7 @@ impl ObjectSteps {
     fn write_to(&self, stored: &mut ErasureProgress) {
         stored.archived = stored.archived.max(self.archived);
         stored.rewritten = stored.rewritten.max(self.rewritten);
+
         let checkpoint = stored.checkpoint().map(|checkpoint| checkpoint.to_line());
         let failures = self.failures.iter().take(PROBLEMS_MAX);
         stored.problems = checkpoint.iter().chain(&self.obstacle).chain(failures).cloned().collect();
@@ -148,6 +170,7 @@ impl ObjectSteps {
     }
 }
 
+/// Waits for the next polled state that arrives while this node is the coordinator.
 async fn next_as_coordinator(
     services: &NodeServices,
     states: &mut watch::Receiver<ErasureState>,
@@ -166,7 +189,8 @@ fn last_durable(services: &NodeServices) -> Option<Arc<Erasure>> {
     services.plans.latest().erasures.all().iter().rfind(|erasure| durable.covers(&erasure.at)).cloned()
 }
 
-/// `None` unless every range has a readable manifest.
+/// The latest erasure, up to `limit`, that the snapshot parts of all ranges have passed. Returns `None` unless every
+/// range has a readable manifest.
 async fn passed_by_manifests(services: &NodeServices, limit: ControlIndex) -> Option<ControlIndex> {
     let keys = Vec::from_iter(RangeId::split_evenly(services.router.ranges()).into_iter().map(ObjectKey::Manifest));
     let stored = get_all(&*services.objects, keys.clone()).await.ok()?;

@@ -1,4 +1,6 @@
-//! The background task. While all erasures are complete, it only waits for the next control entry.
+//! The background task that drives erasures to completion. The task polls their progress in the object store, and
+//! passes each state to the steps of this node and of the coordinator. While all erasures are complete, it only waits
+//! for the next control entry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,17 +36,18 @@ impl ErasureService {
 
     async fn run(self: Arc<Self>) {
         let services = &self.services;
-        let mut own = NodeErasureProgress { boot: services.me.boot, ..NodeErasureProgress::default() };
+        let mut own_progress = NodeErasureProgress { boot: services.me.boot, ..NodeErasureProgress::default() };
         loop {
             let plan = services.plans.latest();
             if plan.erasures.last_index() <= self.last_complete() {
                 services.plans.wait_for_change(&plan).await;
                 continue;
             }
+
             let states = watch::Sender::default();
             tokio::select! {
                 () = self.poll_until_complete(&states) => {}
-                () = node_steps::run(services, &self.local, &mut own, states.subscribe()) => {}
+                () = node_steps::run(services, &self.local, &mut own_progress, states.subscribe()) => {}
                 () = store_steps::follow_snapshots(services, states.subscribe()) => {}
                 () = store_steps::rewrite_objects(services, states.subscribe()) => {}
             }
@@ -52,6 +55,7 @@ impl ErasureService {
         }
     }
 
+    /// Publishes the stored progress until all erasures are complete. Polls less often the longer no step advances.
     async fn poll_until_complete(&self, states: &watch::Sender<ErasureState>) {
         let mut known_steps = None;
         let mut last_step = clock::monotonic();
@@ -64,13 +68,16 @@ impl ErasureService {
                 if complete >= latest {
                     return;
                 }
+
                 let ErasureProgress { rebased, collected, archived, rewritten, .. } = state.store;
                 let steps = [latest, rebased, collected, archived, rewritten];
-                if known_steps.replace(steps) != Some(steps) {
+                if known_steps != Some(steps) {
+                    known_steps = Some(steps);
                     last_step = clock::monotonic();
                 }
                 states.send_replace(state);
             }
+
             let pause = Duration::from_micros(poll_pause(clock::monotonic() - last_step).0.unsigned_abs());
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
@@ -79,10 +86,12 @@ impl ErasureService {
         }
     }
 
-    /// The records of the nodes are read only if they decide something, because all nodes would read all of them.
+    /// Reads the stored progress. The per-node records are read only when they can affect a decision, because otherwise
+    /// every node would read all of them on each poll.
     async fn poll(&self) -> Result<ErasureState, RecordError> {
         let store = records::read(&self.services, ObjectKey::ErasureProgress).await?.unwrap_or_default();
         let mut state = ErasureState { store, live: Vec::new() };
+
         let may_rewrite = self.services.is_coordinator() && state.store.archived > state.store.rewritten;
         if may_rewrite || state.complete_in_store() > self.last_complete() {
             state.live = records::live_members(&self.services).await?;

@@ -1,4 +1,5 @@
-//! Searches the whole cluster for keys. It does not rely on the recorded progress.
+//! Verifies an erasure by searching the object store, all live nodes and the control log for its keys. The search does
+//! not rely on the recorded progress.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +16,9 @@ use futures_util::future::join_all;
 use super::{ErasureService, objects, records};
 use crate::services::LiveMember;
 
-/// For each list, so that the reply fits into a message.
+/// The maximum length of each list in the reply, so that the reply fits into a message.
 const LISTED_MAX: usize = 2_000;
+/// The places that an erasure does not cover, which the reply lists as a reminder.
 const NOT_CHANGED: [&str; 5] = [
     "Kafka topics, including those of sinks and dead letters",
     "Redis, and other destinations of sinks",
@@ -31,13 +33,17 @@ impl ErasureService {
         let nodes = join_all(self.services.live_members().into_iter().map(|member| self.search_node(member, &keys)));
         let (mut all, nodes, absent) =
             tokio::join!(objects::search(&self.services, &keys), nodes, records::absent_members(&self.services));
-        nodes.into_iter().for_each(|findings| all.merge(findings));
+
+        for findings in nodes {
+            all.merge(findings);
+        }
         all.merge(self.search_control_log(&keys));
         match absent.map(|absent| Vec::from_iter(absent.into_iter().map(|node| node.name)).join(", ")) {
             Ok(names) if names.is_empty() => {}
             Ok(names) => warnings.push(format!("the data folders of nodes that are down were not searched: {names}")),
             Err(error) => all.problems.push(format!("cannot list the nodes: {error}")),
         }
+
         all.problems.truncate(LISTED_MAX);
         v1::VerifyErasureResponse {
             found: places(all.found),
@@ -48,7 +54,8 @@ impl ErasureService {
         }
     }
 
-    /// It has no deadline of its own, because a data folder may be large. The connection to a dead node is closed.
+    /// Searches one node. There is no deadline, because a data folder may be large. If the node dies, keepalives close
+    /// the connection.
     async fn search_node(&self, LiveMember { name, peer }: LiveMember, keys: &[ErasureKey]) -> ErasureFindings {
         let Some(peer) = peer else { return self.local.search(keys).await };
         peer.search(keys).await.unwrap_or_else(|error| ErasureFindings {
@@ -57,7 +64,8 @@ impl ErasureService {
         })
     }
 
-    /// The failure of a backfill may quote rejected input, and an entry is never rewritten.
+    /// Looks for the keys in the error messages of failed backfills. Such a message may quote rejected input, and
+    /// control entries are never rewritten.
     fn search_control_log(&self, keys: &[ErasureKey]) -> ErasureFindings {
         let plans = &self.services.plans;
         let search = MentionSearch::new(keys);

@@ -1,4 +1,5 @@
-//! Reads the stretches of a scan. Everything here blocks.
+//! Reads past records and passes them to the replay that explains a feature value. The input is a list of *stretches*:
+//! runs of consecutive records in an import file, a history file or the log. All functions here do blocking I/O.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use super::{ScanBounds, ScanReport};
 use crate::past::{FetchedFiles, PastReader, PastRecord};
 use crate::services::NodeServices;
 
-/// What is damaged or gone becomes the gap of the report.
+/// Reads all stretches. Damaged or missing data is recorded as the report's gap instead of failing the scan.
 pub(super) fn read(
     services: &NodeServices,
     bounds: &ScanBounds,
@@ -36,6 +37,7 @@ pub(super) fn read(
         Ok(filled) => filled,
         Err(error) => return report.add_gap(error),
     };
+
     for of_partition in stretches.chunk_by(|one, other| one.partition == other.partition) {
         let mut files = past.fetch(of_partition.iter().filter_map(ScanStretch::history_file).collect());
         for stretch in of_partition {
@@ -55,7 +57,8 @@ pub(super) fn read(
     Ok(())
 }
 
-/// The node's schemas; or those of the object store, for records that it has not seen since its start.
+/// Resolves schemas from the node's catalog, or from the object store for those that the node has not seen since its
+/// start.
 pub(crate) fn schemas(services: &NodeServices) -> SharedSchemas {
     let catalog = Arc::clone(&services.schemas);
     let mut stored = OfflineSchemas::new(Some(Arc::clone(&services.objects)), None);
@@ -65,7 +68,8 @@ pub(crate) fn schemas(services: &NodeServices) -> SharedSchemas {
     })
 }
 
-/// Those that replace the lookups of past records; `None` unless the source has had a fill.
+/// Opens the recomputed lookups (the last fill) of a derived source, which replace those in its past records. Returns
+/// `None` if the source has had no fill.
 pub(crate) fn filled_lookups(services: &NodeServices, source: &SourcePlan) -> Result<Option<FilledLookups>, PastError> {
     let store = Arc::clone(&services.objects);
     let fills = StoredFills { store, runtime: services.runtime.clone(), source: source.name.clone() };
@@ -84,7 +88,7 @@ struct StretchReader<'a> {
 }
 
 impl StretchReader<'_> {
-    /// Breaks if the rest of the partition is not needed.
+    /// Reads the stretch. Returns `Break` if the rest of the partition is not needed.
     fn read(&mut self, past: &mut PastReader<'_>, files: &mut FetchedFiles<'_>) -> Result<ControlFlow<()>, PastError> {
         let source = self.bounds.source;
         match &self.stretch.content {
@@ -100,13 +104,17 @@ impl StretchReader<'_> {
         }
     }
 
-    /// Returns the offset from which other definitions are in force.
+    /// Starts a decoder for the definitions in force at `start`. Returns the offset at which the next definitions take
+    /// effect.
     fn start_decoder(&mut self, start: LogCursor, is_log: bool) -> Offset {
         let history = self.services.plans.history();
         let partition = self.stretch.partition;
         let root = self.bounds.plan.root_partition(partition);
         let in_force = history.plan_at(root, start.next);
-        self.report.has_other_plans |= in_force.index != self.bounds.plan.index;
+        if in_force.index != self.bounds.plan.index {
+            self.report.has_other_plans = true;
+        }
+
         self.replay.take(&mut self.decoder);
         self.decoder = match is_log {
             true => self.replay.decoder_of_log(&in_force.with_erasures_of(&history.latest().plan), partition, start),
@@ -126,10 +134,12 @@ impl StretchReader<'_> {
             let why = format!("{name} ends at offset {}, before the offset {end} of the value", retained.end);
             return Err(PastError::Unreadable(why));
         }
+
         let earliest = retained.earliest.max(self.bounds.source().past.derived.start_of(partition).next);
         let start = first.max(earliest).min(end);
-        let mut switch = self.start_decoder(LogCursor { next: start, ..cursors.start }, true);
-        // No event before `start` is newer. Those are at most `max_skew` ahead of the timestamp of the first record.
+        let mut next_switch_at = self.start_decoder(LogCursor { next: start, ..cursors.start }, true);
+        // An upper bound for the times of the events before `start`, which are at most `max_skew` ahead of the first
+        // record's timestamp.
         let mut newest_skipped = cursors.end.max;
         let mut is_first = true;
         let result = past.read_log(partition, start..end, &mut |record| {
@@ -137,15 +147,20 @@ impl StretchReader<'_> {
                 newest_skipped = newest_skipped.min(logged + self.bounds.source().max_skew);
             }
             is_first = false;
-            if record.offset >= switch {
-                switch = self.start_decoder(LogCursor { next: record.offset, max: self.decoder.position().max }, true);
+
+            if record.offset >= next_switch_at {
+                next_switch_at =
+                    self.start_decoder(LogCursor { next: record.offset, max: self.decoder.position().max }, true);
             }
-            // The parent has accepted each record of a derived log, by the rules of its time.
+            // Skip the time checks for a derived log: the parent source has already accepted each record, under the
+            // rules of its time.
             match record.raw().filter(|_| self.bounds.source().derived.is_some()) {
                 Some(raw) => self.take(&PastRecord::of_log(&RawRecord { admit: true, ..*raw })),
                 None => self.take(record),
             }
         });
+
+        // Report a gap if the skipped records may have affected the value.
         if start > cursors.start.next && newest_skipped >= self.bounds.skip_before() {
             self.report.gap = Some(match first > earliest {
                 true => limit_reason(self.bounds),
@@ -159,6 +174,7 @@ impl StretchReader<'_> {
         result
     }
 
+    /// Decodes one record for the replay. Returns `Break` at the first record beyond the bounds.
     fn take(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
         if record.offset >= self.stretch.cursors.end.next
             || record.visible_at.is_some_and(|time| time > self.bounds.known_at)
@@ -166,6 +182,7 @@ impl StretchReader<'_> {
         {
             return Ok(ControlFlow::Break(()));
         }
+
         if self.replay.must_take(&self.decoder) {
             self.replay.take(&mut self.decoder);
         }

@@ -1,4 +1,5 @@
-//! Selects the files and the intervals of the log that a scan reads: the newest that fit into its limit.
+//! Selects the import files, history files and log intervals that are read to explain a feature value. If they exceed
+//! the scan's record limit, the newest records are preferred.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::services::NodeServices;
 pub(super) enum StretchContent {
     Import(Arc<StoredImport>, ImportFile),
     History(ListedHistoryFile),
-    /// The limit has cut off the records before `first`.
+    /// An interval of the log. Reading begins at `first`, which the record limit may move past the start of the
+    /// stretch.
     Log {
         first: Offset,
     },
@@ -28,6 +30,7 @@ pub(super) enum StretchContent {
 /// Consecutive records of one partition.
 pub(super) struct ScanStretch {
     pub(super) partition: PartitionId,
+    /// The two ends of the stretch. Each is an offset (`next`) with the maximum event time before it (`max`).
     pub(super) cursors: Range<LogCursor>,
     pub(super) content: StretchContent,
 }
@@ -50,15 +53,22 @@ pub(super) fn limit_reason(bounds: &ScanBounds) -> String {
     format!("the scan has reached its limit of {} records; raise it with --scan", bounds.records_max)
 }
 
-/// In order of offset within each partition.
+/// Returns the stretches to read, in offset order within each partition.
 pub(super) async fn select(
     services: &NodeServices,
     bounds: &ScanBounds,
     report: &mut ScanReport,
 ) -> Result<Vec<ScanStretch>, PastError> {
     let history = services.history_of(&bounds.plan, &bounds.source().name).await?;
-    let imported = of_import(services, bounds).await.or_else(|error| report.add_gap(error).map(|()| Vec::new()));
-    let mut partitions = vec![imported?];
+    let imported = match of_import(services, bounds).await {
+        Ok(stretches) => stretches,
+        Err(error) => {
+            report.add_gap(error)?;
+            Vec::new()
+        }
+    };
+
+    let mut partitions = vec![imported];
     for (partition, end) in &bounds.ends {
         partitions
             .push(of_partition(services, bounds, *partition, *end, &history.partition(partition.number())).await?);
@@ -66,16 +76,17 @@ pub(super) async fn select(
     Ok(within_limit(partitions, bounds, report))
 }
 
-/// Keeps the newest records of each partition. Each gets an equal share of what the smaller ones have left.
+/// Trims each partition to its newest records. From the smallest partition to the largest, each gets an equal
+/// share of the remaining record budget.
 fn within_limit(
     mut partitions: Vec<Vec<ScanStretch>>,
     bounds: &ScanBounds,
     report: &mut ScanReport,
 ) -> Vec<ScanStretch> {
     partitions.sort_by_key(|stretches| stretches.iter().map(ScanStretch::records).sum::<u64>());
-    let mut left = bounds.records_max;
-    for (shares, stretches) in (1..=partitions.len() as u64).rev().zip(&mut partitions) {
-        let mut share = left / shares;
+    let mut budget = bounds.records_max;
+    for (partitions_left, stretches) in (1..=partitions.len() as u64).rev().zip(&mut partitions) {
+        let mut share = budget / partitions_left;
         let mut skipped = stretches.len();
         for stretch in stretches.iter_mut().rev() {
             let records = stretch.records();
@@ -84,13 +95,17 @@ fn within_limit(
                 StretchContent::Log { first } if share > 0 => *first = stretch.cursors.end.next - share,
                 _ => break,
             }
-            left -= records.min(share);
+            budget -= records.min(share);
             share -= records.min(share);
             skipped -= 1;
         }
-        if stretches.drain(..skipped).any(|it| it.partition.is_import() || it.cursors.end.max >= bounds.skip_before()) {
+
+        let is_needed =
+            |stretch: &ScanStretch| stretch.partition.is_import() || stretch.cursors.end.max >= bounds.skip_before();
+        if stretches[..skipped].iter().any(is_needed) {
             report.gap = Some(limit_reason(bounds));
         }
+        stretches.drain(..skipped);
     }
     partitions.into_iter().flatten().collect()
 }
@@ -104,17 +119,18 @@ async fn of_import(services: &NodeServices, bounds: &ScanBounds) -> Result<Vec<S
     let Some(stored) = open_import_from(&*services.objects, source, from).await?.map(Arc::new) else {
         return Ok(Vec::new());
     };
+
+    let mut stretches = Vec::new();
     let mut start = LogCursor::start(0);
-    let files = stored.index.files.iter().map(|file| {
+    for file in &stored.index.files {
         let end = LogCursor { next: file.first_row + file.rows, max: file.newest };
-        let content = StretchContent::Import(Arc::clone(&stored), *file);
-        ScanStretch {
-            partition: PartitionId::import(bounds.source),
-            cursors: std::mem::replace(&mut start, end)..end,
-            content,
+        if end.max >= from && start.max < bounds.to {
+            let content = StretchContent::Import(Arc::clone(&stored), *file);
+            stretches.push(ScanStretch { partition: PartitionId::import(bounds.source), cursors: start..end, content });
         }
-    });
-    Ok(files.filter(|it| it.cursors.end.max >= from && it.cursors.start.max < bounds.to).collect())
+        start = end;
+    }
+    Ok(stretches)
 }
 
 async fn of_partition(
@@ -138,21 +154,23 @@ async fn of_partition(
     Ok(walk.finish())
 }
 
-/// Goes back through the event history of a partition. The log takes the place of whatever that lacks.
+/// Collects stretches while going through a partition's history files from newest to oldest. Offsets that the history
+/// lacks are read from the log.
 struct BackwardWalk<'b> {
     bounds: &'b ScanBounds,
     partition: PartitionId,
     end: Offset,
     /// Everything from here on is covered, or not needed.
     later: LogCursor,
-    /// In the files that are needed.
+    /// The number of records in the files selected so far.
     records: u64,
-    /// Newest first.
+    /// The selected stretches, newest first.
     stretches: Vec<ScanStretch>,
 }
 
 impl<'b> BackwardWalk<'b> {
     fn new(bounds: &'b ScanBounds, partition: PartitionId, end: LogCursor) -> Self {
+        // An unknown maximum event time must not end the walk early.
         let later = LogCursor { max: if end.max == Timestamp::MIN { Timestamp::MAX } else { end.max }, ..end };
         Self { bounds, partition, end: end.next, later, records: 0, stretches: Vec::new() }
     }
@@ -167,9 +185,12 @@ impl<'b> BackwardWalk<'b> {
         let is_needed = |max, applied| max < bounds.stop_after() && applied <= bounds.known_at;
         let cursors =
             LogCursor { next: from.next, max: from.max }..LogCursor { next: to.next.min(self.end), max: to.max };
+
+        // The log covers any gap between this file and the later stretches.
         if to.next < self.later.next && is_needed(to.max, to.applied) {
             self.stretches.push(ScanStretch::log(partition, cursors.end..self.later));
         }
+
         self.later = cursors.start;
         if is_needed(from.max, from.applied) {
             self.records += cursors.end.next - from.next;
@@ -180,13 +201,13 @@ impl<'b> BackwardWalk<'b> {
         }
     }
 
-    /// Takes all that is older from the log, whose first offset for this cluster is `start`.
+    /// Finishes with a log stretch for all older records. `start` is the log's first offset for this cluster.
     fn finish_with_log(mut self, start: Offset) -> Vec<ScanStretch> {
         self.stretches.push(ScanStretch::log(self.partition, LogCursor::start(start)..self.later));
         self.finish()
     }
 
-    /// In order of offset.
+    /// Returns the non-empty stretches in offset order.
     fn finish(self) -> Vec<ScanStretch> {
         self.stretches.into_iter().rev().filter(|stretch| stretch.records() > 0).collect()
     }

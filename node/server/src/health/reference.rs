@@ -1,4 +1,5 @@
-//! Profiles a training set, as the reference for served values.
+//! Computes the distribution (profile) of each feature in a training set. Served values are compared with this
+//! reference to detect drift.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,7 +30,7 @@ struct KnownFeature<'d> {
     profile: FeatureProfile,
 }
 
-/// The places of a feature's value and status among the columns.
+/// The index of a feature, and the indexes of its value column and its status column.
 struct FeatureColumns {
     feature: usize,
     value: usize,
@@ -41,10 +42,10 @@ struct ReferenceBuilder<'d> {
     rows: u64,
 }
 
-/// Reads a file or a folder. `views` restricts the features, unless it is empty.
+/// Profiles a file or a folder. `views` restricts the features, unless it is empty.
 ///
 /// # Errors
-/// It cannot be read, has too few rows, or has no column of a feature.
+/// The input cannot be read, has too few rows, or has no feature column.
 pub fn profile(
     description: &Description,
     path: &Path,
@@ -60,18 +61,21 @@ pub fn profile(
             None => bail!("there is no view `{unknown}`; available: {}", names::listed(known())),
         }
     }
+
     let features =
         all.iter().filter(|(view, _)| views.is_empty() || views.contains(view)).flat_map(|(view, features)| {
-            features.iter().map(|it| KnownFeature {
+            features.iter().map(|feature| KnownFeature {
                 view,
-                name: &it.name,
-                measure: measure(it.r#type.unwrap_or_default()),
-                is_vector: it.r#type.is_some_and(|of| of.dimension > 0),
+                name: &feature.name,
+                measure: measure(feature.r#type.unwrap_or_default()),
+                is_vector: feature.r#type.is_some_and(|data_type| data_type.dimension > 0),
                 profile: FeatureProfile::default(),
             })
         });
     let mut builder = ReferenceBuilder { features: features.collect(), rows: 0 };
-    let known: Vec<String> = builder.features.iter().flat_map(|it| [it.name.to_owned(), it.full_name()]).collect();
+
+    let known: Vec<String> =
+        builder.features.iter().flat_map(|feature| [feature.name.to_owned(), feature.full_name()]).collect();
     let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
     for file in input::list_files(path)? {
         let path = &file.path;
@@ -80,33 +84,36 @@ pub fn profile(
             FileRows::Csv(mut table) => {
                 let columns = builder.columns(&table.names).with_context(|| path.display().to_string())?;
                 let numbers =
-                    columns.iter().filter(|it| builder.features[it.feature].measure == ProfileMeasure::Number);
-                table.rewrite(numbers.map(|it| (it.value, ColumnKind::Number)), notation);
-                table
-                    .try_for_each(|batch| builder.add_batch(&columns, &batch?, |line| RowLocation::Line(path, line)))?;
+                    columns.iter().filter(|column| builder.features[column.feature].measure == ProfileMeasure::Number);
+                table.rewrite(numbers.map(|column| (column.value, ColumnKind::Number)), notation);
+                for batch in table {
+                    builder.add_batch(&columns, &batch?, |line| RowLocation::Line(path, line))?;
+                }
             }
             FileRows::Parquet(table) => {
                 let names: Vec<String> = table.schema().fields().iter().map(|field| field.name().clone()).collect();
                 let columns = builder.columns(&names).with_context(|| path.display().to_string())?;
-                let mut batches = table.batches(path, (0..names.len()).collect())?;
-                batches
-                    .try_for_each(|batch| builder.add_batch(&columns, &batch?, |row| RowLocation::Row(path, row)))?;
+                for batch in table.batches(path, (0..names.len()).collect())? {
+                    builder.add_batch(&columns, &batch?, |row| RowLocation::Row(path, row))?;
+                }
             }
         }
     }
+
     let file = path.display();
     let ReferenceBuilder { features, rows } = builder;
     ensure!(rows >= SCORED_ROWS_MIN, "{file} has {rows} rows; a reference needs at least 1,000");
-    let found = features.into_iter().filter(|it| it.profile.sampled > 0);
-    let features: BTreeMap<_, _> =
-        found.map(|it| ((it.view.to_owned(), it.name.to_owned()), (it.measure, it.profile))).collect();
+    let found = features.into_iter().filter(|feature| feature.profile.sampled > 0);
+    let features: BTreeMap<_, _> = found
+        .map(|feature| ((feature.view.to_owned(), feature.name.to_owned()), (feature.measure, feature.profile)))
+        .collect();
     ensure!(!features.is_empty(), "{file} has no column of a feature; use the output of `featuregrid training-set`");
     let file = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
     Ok(ReferenceProfiles { file, rows, stored: clock::wall(), features })
 }
 
-fn measure(of: DataType) -> ProfileMeasure {
-    match (of.shape(), of.kind()) {
+fn measure(data_type: DataType) -> ProfileMeasure {
+    match (data_type.shape(), data_type.kind()) {
         (Shape::List | Shape::Counts, _) => ProfileMeasure::Length,
         (_, Kind::Text) => ProfileMeasure::Text,
         (_, Kind::Bool) => ProfileMeasure::Bool,
@@ -116,6 +123,7 @@ fn measure(of: DataType) -> ProfileMeasure {
 }
 
 impl ReferenceBuilder<'_> {
+    /// Matches the features to the columns named `VIEW__FEATURE` or `FEATURE`. Fails if a column is ambiguous.
     fn columns(&self, columns: &[String]) -> anyhow::Result<Vec<FeatureColumns>> {
         let mut found: Vec<FeatureColumns> = Vec::new();
         for (feature, known) in self.features.iter().enumerate() {
@@ -152,29 +160,37 @@ impl ReferenceBuilder<'_> {
         Ok(())
     }
 
-    /// Values and statuses are in the objects `features` and `status`, or are members of the row itself.
+    /// Adds JSON rows. Values and statuses are either in the objects `features` and `status`, or members of the row
+    /// itself.
     fn add_json(&mut self, path: &Path, rows: JsonRows) -> anyhow::Result<()> {
-        let mut layout: (Vec<String>, Vec<FeatureColumns>) = Default::default();
+        // The columns are matched again only when a row has other member names than the previous one.
+        let mut known_names: Vec<String> = Vec::new();
+        let mut columns: Vec<FeatureColumns> = Vec::new();
         for row in rows {
             let (line, text) = row?;
-            let mut add = || {
+            let mut add = || -> anyhow::Result<()> {
                 let mut members = input::members(text.trim_start_matches('\u{feff}'))?;
                 if let Some(values) = members.get("features") {
-                    let statuses = members.get("status").map(|it| input::members(it.get())).transpose()?;
+                    let statuses = members.get("status").map(|json| input::members(json.get())).transpose()?;
                     members = input::members(values.get())?;
                     members.extend(
                         statuses.into_iter().flatten().map(|(name, status)| (format!("{name}__status"), status)),
                     );
                 }
+
                 let (names, cells): (Vec<_>, Vec<_>) =
-                    members.into_iter().map(|(name, it)| (name, TableCell::of_json(it.get()))).unzip();
-                if names != layout.0 {
-                    layout = (names.clone(), self.columns(&names)?);
+                    members.into_iter().map(|(name, json)| (name, TableCell::of_json(json.get()))).unzip();
+                if names != known_names {
+                    columns = self.columns(&names)?;
+                    known_names = names;
                 }
+
                 self.rows += 1;
-                layout.1.iter().try_for_each(|it| {
-                    self.features[it.feature].add(cells[it.value].clone(), it.status.map(|at| cells[at].clone()))
-                })
+                for column in &columns {
+                    let status = column.status.map(|index| cells[index].clone());
+                    self.features[column.feature].add(cells[column.value].clone(), status)?;
+                }
+                Ok(())
             };
             add().with_context(|| RowLocation::Line(path, line).to_string())?;
         }
@@ -198,16 +214,18 @@ impl KnownFeature<'_> {
                 self.name
             )
         })?;
+
         let status = match status.map(TableCell::into_text) {
             None if !measured.is_missing() => ValueStatus::Present,
             None => ValueStatus::NullValue,
             // The row did not ask for this view.
             Some(name) if name.is_empty() => return Ok(()),
             Some(name) => {
-                let status = ValueStatus::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name.trim()));
+                let status = ValueStatus::ALL.into_iter().find(|known| known.name().eq_ignore_ascii_case(name.trim()));
                 status.with_context(|| format!("`{name}` is not a status of `{}`", self.name))?
             }
         };
+
         // In CSV, an empty text looks like null.
         let is_empty_text =
             self.measure == ProfileMeasure::Text && status == ValueStatus::Present && measured.is_missing();
@@ -216,10 +234,12 @@ impl KnownFeature<'_> {
         Ok(())
     }
 
+    /// Converts a cell to the quantity that is profiled. Returns `None` if the cell does not match the feature's type.
     fn measured(&self, value: TableCell<'_>) -> Option<MeasuredValue> {
         if value == TableCell::Null {
             return Some(MeasuredValue::MISSING);
         }
+
         let text = value.into_text();
         let number = match self.measure {
             ProfileMeasure::Text => return Some(MeasuredValue::of_text(&text)),
@@ -236,7 +256,7 @@ impl KnownFeature<'_> {
             ProfileMeasure::Presence => Some(0.0),
             ProfileMeasure::Length => match serde_json::from_str(&text).ok()? {
                 Json::Array(items) => Some(items.len() as f64),
-                // As a struct, a histogram also has the values of all other rows, without counts.
+                // A histogram that was stored as a struct also has the keys of all other rows, with null counts.
                 Json::Object(counts) => {
                     Some(counts.iter().filter(|(key, count)| *key != ValueCounts::OTHER && !count.is_null()).count()
                         as f64)

@@ -1,4 +1,6 @@
-//! Compares what the cluster has served with its reference.
+//! Builds the feature health report. The distribution (profile) of each feature's recently served values is compared
+//! with a reference: a stored training set, or else the previous day. Drift is measured by the population stability
+//! index (PSI).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,19 +24,20 @@ use super::store::{PROFILES_TOO_LARGE, StoredProfiles};
 
 const QUANTILES: [u32; 7] = [1, 5, 25, 50, 75, 95, 99];
 const TIMELINE_HOURS: u32 = 48;
-/// A page that refreshes itself does not read the store each time.
+/// How long profiles from the store are reused, so that an auto-refreshing page does not read the store each time.
 const STORED_AGE_MAX: Duration = Duration::from_secs(2);
 const STORE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What a summary was computed from: the time of the reference, and the bytes of the hour's objects.
 type SummaryBasis = (Option<Timestamp>, u64);
 
-/// The summaries of the hours that are no longer current.
+/// A cache of the summaries of past hours.
 #[derive(Default)]
 pub(super) struct PastHours(BTreeMap<HealthHour, (SummaryBasis, BTreeMap<HealthSeries, v1::HealthHour>)>);
 
 impl HealthMonitor {
-    /// Of one view or of all. With a result too, it has the details of that one.
+    /// Reports on one view, or on all views if `view` is `None`. If `result` selects one feature of the view, the
+    /// report also has its histogram and hourly timeline.
     pub async fn report(
         &self,
         plan: &Plan,
@@ -45,9 +48,12 @@ impl HealthMonitor {
         let mut report = self.recent_report(plan, view, result);
         if let Some((view, result)) = view.zip(result) {
             let (hours, is_whole) = self.timeline(plan, view, result).await;
-            is_recent &= is_whole;
-            report.features.first_mut().into_iter().for_each(|feature| feature.hours.clone_from(&hours));
+            is_recent = is_recent && is_whole;
+            if let Some(feature) = report.features.first_mut() {
+                feature.hours = hours;
+            }
         }
+
         if !self.is_stored() {
             report.warnings.push(
                 "this is only what one node has served since its start; for all nodes, run `featuregrid upgrade`"
@@ -61,7 +67,7 @@ impl HealthMonitor {
         report
     }
 
-    /// Like [`Self::report`], from what was last read of the object store, and without hours.
+    /// Like [`Self::report`], but uses the profiles last read from the object store, and omits the timeline.
     #[must_use]
     pub fn recent_report(
         &self,
@@ -73,23 +79,30 @@ impl HealthMonitor {
         let now = HealthHour::of(clock::wall());
         let stored = Arc::clone(&self.stored.lock());
         let all = self.series(plan.index).unwrap_or_default();
+
         let mut features = Vec::new();
-        // By what helps.
+        // The features whose profiles are too coarse to detect all drift, grouped by the advice for them.
         let mut coarse: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for (at, series) in all.iter().enumerate().filter(|(at, _)| view.is_none_or(|view| view == *at)) {
+        for (view_index, series) in
+            all.iter().enumerate().filter(|(view_index, _)| view.is_none_or(|view| view == *view_index))
+        {
             let Some((staleness, results)) = series.split_last() else { continue };
             let staleness = self.profile(&stored, &now.current(), staleness).values;
-            for (nth, series) in
-                results.iter().enumerate().filter(|(nth, _)| result.is_none_or(|result| result == *nth))
+            for (result_index, series) in results
+                .iter()
+                .enumerate()
+                .filter(|(result_index, _)| result.is_none_or(|result| result == *result_index))
             {
-                let result_type = plan.readable(at).result_type(nth);
+                let result_type = plan.readable(view_index).result_type(result_index);
                 let measure = ProfileMeasure::of(result_type);
                 let served = self.profile(&stored, &now.current(), series);
-                let (kind, reference) = match stored.reference.as_ref().and_then(|it| it.of(series, measure)) {
-                    Some(reference) => ("stored", reference.clone()),
-                    None => ("previous_day", self.profile(&stored, &now.previous_day(), series)),
-                };
+                let (kind, reference) =
+                    match stored.reference.as_ref().and_then(|profiles| profiles.of(series, measure)) {
+                        Some(reference) => ("stored", reference.clone()),
+                        None => ("previous_day", self.profile(&stored, &now.previous_day(), series)),
+                    };
                 let psi = stability_index(&served, &reference, measure);
+
                 let is_vector = matches!(result_type, ResultType::Vector(_));
                 if psi.is_some()
                     && (is_vector || measure == ProfileMeasure::Text)
@@ -103,10 +116,12 @@ impl HealthMonitor {
                     };
                     coarse.entry(advice).or_default().push(format!("{}:{}", series.view, series.feature));
                 }
+
                 let (shown, served, reference) = match served.of_norms().zip(reference.of_norms()) {
                     Some((served, reference)) if is_vector => ("norm", served, reference),
                     _ => (measure.name(), served, reference),
                 };
+                // Only the report of a single feature has a histogram.
                 let bars = result.iter().flat_map(|_| bars(&served, &reference));
                 features.push(v1::FeatureHealth {
                     view: series.view.clone(),
@@ -120,17 +135,18 @@ impl HealthMonitor {
                     staleness_micros_p50: staleness.quantile(50).map(|micros| micros as i64),
                     staleness_micros_p99: staleness.quantile(99).map(|micros| micros as i64),
                     bars: bars
-                        .map(|it| v1::HealthBar {
-                            from: it.from,
-                            to: it.to,
-                            share: it.share,
-                            reference_share: it.reference_share,
+                        .map(|bar| v1::HealthBar {
+                            from: bar.from,
+                            to: bar.to,
+                            share: bar.share,
+                            reference_share: bar.reference_share,
                         })
                         .collect(),
                     hours: Vec::new(),
                 });
             }
         }
+
         let is_oversized = stored.is_partial || HealthHour(self.oversized_hour.load(Relaxed)) >= now.earlier(1);
         let mut warnings = Vec::from_iter(is_oversized.then(|| PROFILES_TOO_LARGE.to_owned()));
         for (advice, features) in coarse {
@@ -139,46 +155,54 @@ impl HealthMonitor {
                 names::listed(features.iter())
             ));
         }
+
         v1::GetFeatureHealthResponse {
             features,
             since_micros: now.earlier(1).start().0,
             drift_threshold: self.settings.threshold,
-            reference: stored.reference.as_ref().map(|it| v1::HealthReference {
-                file: it.file.clone(),
-                rows: it.rows,
-                stored_micros: it.stored.0,
+            reference: stored.reference.as_ref().map(|profiles| v1::HealthReference {
+                file: profiles.file.clone(),
+                rows: profiles.rows,
+                stored_micros: profiles.stored.0,
             }),
             warnings,
         }
     }
 
-    /// Over all nodes.
+    /// Merges the profiles of a series over the given hours and all nodes.
     fn profile(&self, stored: &StoredProfiles, hours: &[HealthHour], series: &HealthSeries) -> FeatureProfile {
         let own = self.own.lock();
         let parts = hours.iter().flat_map(|hour| [stored.hours.get(hour), own.get(hour).map(|(own, _)| own)]);
         let mut sum = FeatureProfile::default();
-        parts.filter_map(|profiles| profiles?.0.get(series)).for_each(|part| sum.merge(part));
+        for part in parts.filter_map(|profiles| profiles?.0.get(series)) {
+            sum.merge(part);
+        }
         sum
     }
 
-    /// Also returns whether the store has supplied all hours in time. Those that it has are remembered for the next call.
+    /// Returns the hourly summaries of one feature, and whether the store supplied all hours in time. The hours that
+    /// were loaded are cached for the next call.
     async fn timeline(&self, plan: &Plan, view: usize, result: usize) -> (Vec<v1::HealthHour>, bool) {
         let now = HealthHour::of(clock::wall());
         let stored = Arc::clone(&self.stored.lock());
         let all = self.series(plan.index).unwrap_or_default();
         let Some(series) = all.get(view).and_then(|series| series.get(result)) else { return (Vec::new(), true) };
+
+        // The last series of each view is its staleness, which is skipped.
         let measures: BTreeMap<&HealthSeries, ProfileMeasure> = (all.iter().zip(plan.readable_views()))
             .flat_map(|(series, view)| {
                 series[..series.len() - 1]
                     .iter()
                     .zip(0..)
-                    .map(move |(it, nth)| (it, ProfileMeasure::of(view.result_type(nth))))
+                    .map(move |(feature, nth)| (feature, ProfileMeasure::of(view.result_type(nth))))
             })
             .collect();
+
         let summarize =
             |hour: HealthHour, series: &HealthSeries, served: &FeatureProfile, day_before: Option<&FeatureProfile>| {
                 let measure = *measures.get(series)?;
-                let reference = stored.reference.as_ref().and_then(|it| it.of(series, measure)).or(day_before);
+                let reference =
+                    stored.reference.as_ref().and_then(|profiles| profiles.of(series, measure)).or(day_before);
                 let psi = reference.and_then(|reference| stability_index(served, reference, measure));
                 Some(v1::HealthHour {
                     start_micros: hour.start().0,
@@ -187,18 +211,23 @@ impl HealthMonitor {
                     psi,
                 })
             };
+
         let mut past = self.timeline.lock().await;
         past.0.retain(|hour, _| *hour > now.earlier(TIMELINE_HOURS));
         let loading = async {
+            // The two latest hours are still changing, and are summarized below without the cache.
             for hour in (2..TIMELINE_HOURS).map(|ago| now.earlier(ago)) {
-                let objects =
-                    stored.listing.iter().filter(|it| matches!(it.key, ObjectKey::Health(of, _) if of == hour.0));
-                let version = (stored.reference.as_ref().map(|it| it.stored), objects.map(|it| it.bytes).sum());
+                let objects = stored
+                    .listing
+                    .iter()
+                    .filter(|listed| matches!(listed.key, ObjectKey::Health(of, _) if of == hour.0));
+                let reference_time = stored.reference.as_ref().map(|profiles| profiles.stored);
+                let version = (reference_time, objects.map(|listed| listed.bytes).sum());
                 if past.0.get(&hour).is_none_or(|(known, _)| *known != version) {
                     let served = self.whole_hour(&stored, hour).await?;
                     let before = self.whole_hour(&stored, hour.earlier(24)).await?;
-                    let summaries = served.0.iter().filter_map(|(series, it)| {
-                        Some((series.clone(), summarize(hour, series, it, before.0.get(series))?))
+                    let summaries = served.0.iter().filter_map(|(series, profile)| {
+                        Some((series.clone(), summarize(hour, series, profile, before.0.get(series))?))
                     });
                     past.0.insert(hour, (version, summaries.collect()));
                 }
@@ -206,6 +235,7 @@ impl HealthMonitor {
             Some(())
         };
         let is_whole = matches!(tokio::time::timeout(STORE_TIMEOUT, loading).await, Ok(Some(())));
+
         let current = now.current().into_iter().filter_map(|hour| {
             let [served, before] = [hour, hour.earlier(24)].map(|hour| self.profile(&stored, &[hour], series));
             summarize(hour, series, &served, Some(&before))
@@ -213,9 +243,12 @@ impl HealthMonitor {
         (past.0.values().filter_map(|(_, summaries)| summaries.get(series).copied()).chain(current).collect(), is_whole)
     }
 
+    /// Loads the profiles of an hour from the store, and merges this node's own into them.
     async fn whole_hour(&self, stored: &StoredProfiles, hour: HealthHour) -> Option<HourProfiles> {
         let mut profiles = self.load_hour(&stored.listing, hour).await?.profiles;
-        self.own.lock().get(&hour).into_iter().for_each(|(own, _)| profiles.merge(own));
+        if let Some((own, _)) = self.own.lock().get(&hour) {
+            profiles.merge(own);
+        }
         Some(profiles)
     }
 }

@@ -1,4 +1,5 @@
-//! Takes every n-th served row of each view, with the weight n.
+//! Samples served feature values for the health monitor. The sampler takes every n-th row of each view and gives it the
+//! weight n, where n adapts to the traffic so that the configured rows per second are sampled.
 
 use std::iter::StepBy;
 use std::ops::Range;
@@ -19,20 +20,20 @@ use crate::state::progress::IngestProgress;
 /// Views beyond this number share a counter.
 const COUNTERS: usize = 256;
 const QUEUE_BYTES_MAX: usize = 16 << 20;
-/// What a column takes besides its values.
+/// The memory overhead of a column, in addition to its values.
 const COLUMN_BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SampleRate {
     Off,
-    /// Rows of each view.
+    /// This many rows of each view per second.
     PerSecond(u32),
     All,
 }
 
 impl SampleRate {
     /// # Errors
-    /// What to write instead.
+    /// The text is not a valid rate. The message shows the accepted forms.
     pub fn parse(text: &str) -> Result<Self, String> {
         match (text, text.strip_suffix("/s").and_then(|rows| rows.trim().parse().ok())) {
             ("off", _) => Ok(Self::Off),
@@ -48,24 +49,24 @@ pub(super) struct SampleBatch {
     pub(super) index: ControlIndex,
     pub(super) view: usize,
     pub(super) weight: u64,
-    /// By result; `None` is the staleness of the view.
+    /// The sampled values with the index of their feature. The column with `None` holds the view's staleness.
     pub(super) columns: Vec<(Option<usize>, Vec<SampledValue>)>,
 }
 
 #[derive(Default)]
 struct ViewCounter {
-    /// In this second.
+    /// The rows served in the current second.
     rows: AtomicU64,
-    /// In the previous one.
+    /// The rows served in the previous second.
     rows_before: AtomicU64,
 }
 
 pub struct ReadSampler {
     rate: SampleRate,
     counters: Box<[ViewCounter]>,
-    /// Random for each second, so that requests of equal size do not always supply the same row.
+    /// A random offset that changes each second, so that requests of equal size do not always supply the same row.
     phase: AtomicU64,
-    /// With its bytes.
+    /// The queued batches and their total size in bytes.
     queue: Mutex<(Vec<SampleBatch>, usize)>,
     dropped: AtomicU64,
 }
@@ -87,11 +88,15 @@ impl ReadSampler {
     }
 
     pub(super) fn next_second(&self) {
-        self.counters.iter().for_each(|it| it.rows_before.store(it.rows.swap(0, Relaxed), Relaxed));
+        for counter in &self.counters {
+            let rows = counter.rows.swap(0, Relaxed);
+            counter.rows_before.store(rows, Relaxed);
+        }
         self.phase.store(entropy::number() >> 1, Relaxed);
     }
 
-    /// The sampled ones of `rows`, and their weight.
+    /// Counts `rows` served rows of a view. Returns the indexes of the rows to sample and their weight, or `None` if
+    /// there are none.
     fn pick(&self, view: usize, rows: usize) -> Option<(StepBy<Range<usize>>, u64)> {
         let (first, every) = match self.rate {
             SampleRate::Off => return None,
@@ -99,9 +104,11 @@ impl ReadSampler {
             SampleRate::PerSecond(rate) => {
                 let counter = &self.counters[view % COUNTERS];
                 let seen = counter.rows.fetch_add(rows as u64, Relaxed);
-                // A burst is thinned out before its second ends.
-                let every = counter.rows_before.load(Relaxed).max(seen + rows as u64).div_ceil(rate.into()).max(1);
-                ((every - (seen + self.phase.load(Relaxed)) % every) % every, every)
+                // Including the current second thins out a burst immediately.
+                let rows_per_second = counter.rows_before.load(Relaxed).max(seen + rows as u64);
+                let every = rows_per_second.div_ceil(rate.into()).max(1);
+                let since_last_sample = (seen + self.phase.load(Relaxed)) % every;
+                ((every - since_last_sample) % every, every)
             }
         };
         (first < rows as u64).then(|| ((first as usize..rows).step_by(every as usize), every))
@@ -110,16 +117,19 @@ impl ReadSampler {
     fn push(&self, batch: SampleBatch, rows: usize) {
         let heap_bytes = batch.columns.iter().flat_map(|(_, values)| values).map(|value| value.measured.heap_bytes());
         let bytes = batch.columns.len() * (COLUMN_BYTES + rows * size_of::<SampledValue>()) + heap_bytes.sum::<usize>();
+
         let mut queue = self.queue.lock();
-        if queue.1 + bytes > memory::share(64, QUEUE_BYTES_MAX) {
+        let (batches, queued_bytes) = &mut *queue;
+        if *queued_bytes + bytes > memory::share(64, QUEUE_BYTES_MAX) {
             self.dropped.fetch_add(rows as u64, Relaxed);
             return;
         }
-        queue.1 += bytes;
-        queue.0.push(batch);
+        *queued_bytes += bytes;
+        batches.push(batch);
     }
 
-    /// `answers` has a list for each of the `selections`. Of these, the caller receives only the `requested` results.
+    /// Samples a read. `answers` has one list for each of the `selections`. Only the `requested` results are sampled,
+    /// because the client does not receive the others.
     pub(crate) fn sample_read(
         &self,
         plan: &Plan,
@@ -131,11 +141,15 @@ impl ReadSampler {
         for (selection, answers) in selections.iter().zip(answers) {
             let view = selection.view;
             let is_requested = |result: Option<usize>| {
-                requested.iter().any(|it| it.view == view && result.is_none_or(|result| it.result == result))
+                requested
+                    .iter()
+                    .any(|wanted| wanted.view == view && result.is_none_or(|result| wanted.result == result))
             };
-            let Some((rows, weight)) = is_requested(None).then(|| self.pick(view, answers.len())).flatten() else {
+            if !is_requested(None) {
                 continue;
-            };
+            }
+            let Some((rows, weight)) = self.pick(view, answers.len()) else { continue };
+
             let sampled = || rows.clone().map(|row| &answers[row]);
             let column = |(place, result): (usize, &usize)| {
                 let values = sampled().map(|answer| {
@@ -147,28 +161,34 @@ impl ReadSampler {
             };
             let results = selection.results.iter().enumerate().filter(|(_, result)| is_requested(Some(**result)));
             let mut columns: Vec<_> = results.map(column).collect();
-            // The rows of a read share a few tokens, so the first stands for all.
+
+            // The rows of a read come from nearly the same offsets, so the first row's staleness is used for all.
             let staleness =
                 plan.views.get(view).and_then(|view| progress.staleness(view.source, sampled().next()?.token));
-            let staleness = staleness.map(|age| SampledValue {
-                measured: MeasuredValue::Number(age.0 as f64),
-                status: ValueStatus::Present,
-                flags: 0,
-            });
-            columns.extend(staleness.map(|staleness| (None, vec![staleness; rows.len()])));
+            if let Some(age) = staleness {
+                let value = SampledValue {
+                    measured: MeasuredValue::Number(age.0 as f64),
+                    status: ValueStatus::Present,
+                    flags: 0,
+                };
+                columns.push((None, vec![value; rows.len()]));
+            }
             self.push(SampleBatch { index: plan.index, view, weight, columns }, rows.len());
         }
     }
 
-    /// The features among the inputs of a sink's model. A record does not tell whether a value is a default.
+    /// Samples the features that a sink sends to its model. A sink record does not show whether a value is a default,
+    /// so the status is inferred from the value.
     pub(crate) fn sample_model_inputs(&self, plan: &Plan, batch: &SinkBatch) {
         let Some(model) = batch.sink.model.as_ref().filter(|_| plan.sinks.contains(&batch.sink)) else { return };
         for view in &batch.sink.views {
             let inputs =
                 || view.current.results.iter().zip(&view.current.slots).filter(|(_, slot)| model.inputs.contains(slot));
-            let Some((rows, weight)) = inputs().next().and_then(|_| self.pick(view.view, batch.records.len())) else {
+            if inputs().next().is_none() {
                 continue;
-            };
+            }
+            let Some((rows, weight)) = self.pick(view.view, batch.records.len()) else { continue };
+
             let sample = |value: &Value| SampledValue {
                 measured: MeasuredValue::of(value.compact()),
                 status: if *value == Value::Null { ValueStatus::NullValue } else { ValueStatus::Present },

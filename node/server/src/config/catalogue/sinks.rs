@@ -47,7 +47,7 @@ pub(super) const SETTINGS: &[SettingSpec] = &[
     },
 ];
 
-/// Key, kind and meaning.
+/// The settings of a connection, each as (key, kind, description).
 pub(in crate::config) const CONNECTION_KEYS: [(&str, SettingKind, &str); 9] = [
     (
         "url",

@@ -1,4 +1,7 @@
-//! Replaces a redb file by a copy while it is in use. Only that removes data from it, because redb keeps freed pages.
+//! Replaces a redb file by a copy while it is in use. This is the only way to physically erase data, because redb
+//! leaves the content of freed pages in the file.
+//!
+//! The copy is made in passes while writers continue. Only the last, short pass blocks them.
 
 use std::fs::File;
 use std::io;
@@ -12,33 +15,41 @@ use redb::{Builder, Database};
 use super::{DatabaseFile, FileState};
 use crate::disk::free_bytes;
 
-/// After a pass of fewer bytes, writers can wait for the next one.
+/// When a pass copies fewer bytes than this, the next one is short enough to block the writers.
 const SHORT_PASS_BYTES: usize = 1 << 20;
-/// Writers may be as fast as the copy.
+/// Limits the passes, because writers may add data as fast as it is copied.
 const PASSES_MAX: usize = 16;
 
-/// The folder of a rename that a power loss may still undo, with all later writes.
+/// The folder of a rename that has not been synced yet. Until it is, a power loss could undo the rename and thus lose
+/// all later writes.
 #[derive(Debug, Default)]
 pub(super) struct PendingRename(Option<File>);
 
 impl PendingRename {
     pub(super) fn sync(&mut self) -> io::Result<()> {
-        self.0.iter().try_for_each(File::sync_all)?;
+        if let Some(folder) = &self.0 {
+            folder.sync_all()?;
+        }
         self.0 = None;
         Ok(())
     }
 }
 
 impl DatabaseFile {
-    /// `copy` gets the old and the new database. It commits to the new one what has changed since its last call, and
-    /// returns the size of that. Writers wait during its last call. A crash leaves one of the two files, whole.
+    /// Replaces the file with a copy. `copy` receives the old and the new database, commits to the new one what has
+    /// changed since its last call, and returns the bytes copied. Writers are blocked during its last call. A crash
+    /// leaves either the old or the new file intact.
     pub(crate) fn replace(
         &self,
         copy: impl FnMut(&Database, &Database) -> Result<usize, redb::Error>,
     ) -> Result<(), redb::Error> {
         let _replacing = self.replacing.lock();
         let path = self.path.with_extension("new");
-        self.replace_through(&path, copy).inspect_err(|_| _ = std::fs::remove_file(&path))
+        let result = self.replace_through(&path, copy);
+        if result.is_err() {
+            _ = std::fs::remove_file(&path);
+        }
+        result
     }
 
     fn replace_through(
@@ -46,19 +57,22 @@ impl DatabaseFile {
         path: &Path,
         mut copy: impl FnMut(&Database, &Database) -> Result<usize, redb::Error>,
     ) -> Result<(), redb::Error> {
-        let own = std::fs::metadata(&self.path)?;
+        let original = std::fs::metadata(&self.path)?;
         // This also empties the copy that a crash has left.
-        File::create(path)?.set_permissions(own.permissions())?;
-        if free_bytes(path)? < own.len() {
-            return Err(io::Error::other(format!("its copy needs {} free bytes", own.len())).into());
+        File::create(path)?.set_permissions(original.permissions())?;
+        if free_bytes(path)? < original.len() {
+            return Err(io::Error::other(format!("its copy needs {} free bytes", original.len())).into());
         }
+
         let folder = File::open(path.with_file_name("."))?;
         let new = Builder::new().set_cache_size(self.cache_bytes).create(path)?;
         for _ in 0..PASSES_MAX {
-            if copy(&*self.database()?, &new)? < SHORT_PASS_BYTES {
+            let copied_bytes = copy(&*self.database()?, &new)?;
+            if copied_bytes < SHORT_PASS_BYTES {
                 break;
             }
         }
+
         let mut writing = self.writing.lock();
         let old = self.database()?;
         copy(&old, &new)?;
@@ -67,7 +81,8 @@ impl DatabaseFile {
         *self.state.lock() = FileState::Open(Arc::new(new), Instant::now());
         *writing = PendingRename(Some(folder));
         writing.sync()?;
-        // Before the old file is closed, which frees its blocks.
+
+        // Unblock the writers before `old` is dropped, because closing the old file frees its blocks, which takes time.
         drop(writing);
         Ok(())
     }

@@ -7,24 +7,27 @@ use std::collections::BTreeMap;
 
 use redb::{Database, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition};
 
-/// By the number of its first record. Each record has its length before it; a removed one may have the length 0.
+/// The blocks, keyed by the number of their first record. Each record has a length prefix. When a block is rewritten, a
+/// removed record remains as a length of 0.
 const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");
 /// Leaves room for the headers in a page of redb.
 const BLOCK_BYTES: usize = 4000;
-/// What is copied at a time, in about a millisecond.
+/// The bytes that one call of `take_from` copies, which takes about a millisecond.
 const SLICE_BYTES: usize = 128 << 10;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
-/// Bit `n` stands for record `n` of the block.
+/// Bit masks in which bit `n` represents record `n` of a block, so a block has at most 64 records.
 #[derive(Clone, Copy, Debug)]
 struct BlockRecords {
+    /// The records whose bytes are in the stored block.
     stored: u64,
+    /// The records that have not been removed.
     live: u64,
 }
 
 #[derive(Debug)]
 pub(super) struct RecordBlocks {
-    /// Stays open between two writes.
+    /// A read transaction that is reused until the next write.
     reading: Option<ReadOnlyTable<u64, &'static [u8]>>,
     database: Database,
     blocks: BTreeMap<u64, BlockRecords>,
@@ -46,15 +49,21 @@ impl RecordBlocks {
         self.reading = None;
         let writing = self.database.begin_write()?;
         let mut table = writing.open_table(BLOCKS)?;
+
         let mut records = records.iter().peekable();
         let mut block = Vec::new();
         while let Some(&&(first, _)) = records.peek() {
             block.clear();
-            let mut live = 0;
-            while let Some((number, record)) = records.next_if(|(number, record)| {
-                live == 0
-                    || number - first < u64::BITS.into() && block.len() + LENGTH_BYTES + record.len() <= BLOCK_BYTES
-            }) {
+            let mut live: u64 = 0;
+            while let Some(&(number, record)) = records.peek() {
+                let fits =
+                    number - first < u64::from(u64::BITS) && block.len() + LENGTH_BYTES + record.len() <= BLOCK_BYTES;
+                // The first record of a block is accepted whatever its size.
+                if live != 0 && !fits {
+                    break;
+                }
+
+                records.next();
                 append(&mut block, record);
                 live |= 1 << (number - first);
                 self.bytes += record.len() as u64;
@@ -62,7 +71,10 @@ impl RecordBlocks {
             table.insert(first, &*block)?;
             self.blocks.insert(first, BlockRecords { stored: live, live });
         }
-        removed.iter().try_for_each(|number| self.remove(&mut table, *number))?;
+
+        for number in removed {
+            self.remove(&mut table, *number)?;
+        }
         drop(table);
         Ok(writing.commit()?)
     }
@@ -74,6 +86,7 @@ impl RecordBlocks {
             self.blocks.insert(first, BlockRecords { live, ..records });
             return Ok(());
         }
+
         let mut smaller = Vec::new();
         if let Some(block) = table.get(first)? {
             smaller = only_live(block.value(), live);
@@ -94,30 +107,36 @@ impl RecordBlocks {
         if numbers.is_empty() {
             return Ok(Some(Vec::new()));
         }
+
+        // For each record, the key of its block and its index in the block.
         let located = numbers.iter().map(|number| self.find(*number).map(|(first, _)| (first, number - first)));
         let Some(located) = located.collect::<Option<Vec<_>>>() else { return Ok(None) };
         let table = match &mut self.reading {
             Some(table) => table,
             closed => closed.insert(self.database.begin_read()?.open_table(BLOCKS)?),
         };
+
         let mut records = Vec::with_capacity(numbers.len());
-        for neighbours in located.chunk_by(|one, other| one.0 == other.0) {
-            let Some(block) = table.get(neighbours[0].0)? else { return Ok(None) };
-            let mut stored = (0..).zip(split(block.value()));
-            let found = neighbours
-                .iter()
-                .filter_map(|(_, wanted)| stored.find_map(|(at, record)| (at == *wanted).then_some(record)));
-            records.extend(found.map(<[u8]>::to_vec));
+        for same_block in located.chunk_by(|one, other| one.0 == other.0) {
+            let Some(block) = table.get(same_block[0].0)? else { return Ok(None) };
+            let mut stored = (0_u64..).zip(split(block.value()));
+            for (_, wanted) in same_block {
+                if let Some((_, record)) = stored.find(|(index, _)| index == wanted) {
+                    records.push(record.to_vec());
+                }
+            }
         }
         Ok(Some(records).filter(|records| records.len() == numbers.len()))
     }
 
-    /// Takes over the last blocks of `older`, without their removed records. Returns whether it has more.
+    /// Moves the last blocks of `older` into this file, without their removed records. Returns whether `older` has more
+    /// blocks.
     pub(super) fn take_from(&mut self, older: &mut Self) -> Result<bool, redb::Error> {
         self.reading = None;
         let reading = older.database.begin_read()?;
         let writing = self.database.begin_write()?;
         let mut table = writing.open_table(BLOCKS)?;
+
         let mut bytes = 0;
         while bytes < SLICE_BYTES
             && let Some((first, BlockRecords { live, .. })) = older.blocks.pop_last()
@@ -131,6 +150,7 @@ impl RecordBlocks {
             older.bytes -= record_bytes(block.value());
             bytes += block.value().len();
         }
+
         drop(table);
         writing.commit()?;
         Ok(!older.blocks.is_empty())
@@ -140,7 +160,7 @@ impl RecordBlocks {
         self.find(number).is_some()
     }
 
-    /// The block of a record that is not removed.
+    /// The key and the masks of the block that contains a record, or `None` if the record is absent or removed.
     fn find(&self, number: u64) -> Option<(u64, BlockRecords)> {
         let (first, records) = self.blocks.range(..=number).next_back()?;
         let is_live = number - first < u64::BITS.into() && records.live >> (number - first) & 1 == 1;

@@ -1,4 +1,5 @@
-//! Applies the erasures of a plan to the records of the embedded log.
+//! Applies the erasures of a plan to the embedded log of a node without Kafka. Each erased record is replaced by its
+//! *remains*: its offset and times, without its content.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::check;
 use crate::services::NodeServices;
 
 pub(super) struct LogEraser<'a> {
-    /// By the source that has the partitions.
+    /// One eraser for each source under which the log stores records.
     topics: BTreeMap<SourceId, TopicEraser>,
     schemas: OfflineSchemas,
     is_cancelled: &'a AtomicBool,
@@ -25,6 +26,8 @@ pub(super) struct LogEraser<'a> {
 impl<'a> LogEraser<'a> {
     pub(super) fn new(services: &NodeServices, plan: &Plan, is_cancelled: &'a AtomicBool) -> Result<Self, LogError> {
         let plan = Arc::new(services.plans.history().with_earlier_formats(plan));
+
+        // Tables of one topic can share the records of one source, their holder. Group the tables by holder.
         let mut tables: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
         let mut topic = TopicId::default();
         for id in (0..plan.sources.len() as u16).map(SourceId) {
@@ -35,6 +38,7 @@ impl<'a> LogEraser<'a> {
                 tables.entry(holder).or_default().push(id);
             }
         }
+
         Ok(Self {
             topics: tables.iter().map(|(id, tables)| (*id, TopicEraser::new(&plan, topic, tables))).collect(),
             schemas: OfflineSchemas::new(Some(Arc::clone(&services.objects)), None),
@@ -42,7 +46,8 @@ impl<'a> LogEraser<'a> {
         })
     }
 
-    /// The eraser of a record, ready for it; `None` for a source that was added after the plan.
+    /// Returns the eraser for a record, after loading the schemas that the record needs. Returns `None` for a source
+    /// that was added after the plan.
     pub(super) fn prepare(
         &mut self,
         partition: PartitionId,
@@ -54,15 +59,20 @@ impl<'a> LogEraser<'a> {
         Ok(Some(topic))
     }
 
+    /// Runs the read-only passes (surveys) that the erasers need first, and then rewrites the log.
     pub(super) fn rewrite(mut self, log: &dyn LocalLog) -> Result<(), ClassifiedError> {
-        let surveys = self.topics.iter().flat_map(|(source, topic)| topic.surveys().iter().map(|it| (*source, *it)));
+        let surveys =
+            self.topics.iter().flat_map(|(source, topic)| topic.surveys().iter().map(|survey| (*source, *survey)));
         for (source, survey) in Vec::from_iter(surveys) {
             let surveyed = log.for_each(source, &mut |partition, record| {
-                self.prepare(partition, record)?.into_iter().for_each(|topic| topic.survey(survey, partition, record));
+                if let Some(topic) = self.prepare(partition, record)? {
+                    topic.survey(survey, partition, record);
+                }
                 Ok(())
             });
             surveyed.map_err(|error| ClassifiedError::of(&error))?;
         }
+
         Ok(log.rewrite(&mut |partition, record| {
             Ok(self.prepare(partition, record)?.and_then(|topic| topic.remains(partition, record)))
         })?)

@@ -1,4 +1,8 @@
-//! Looks for keys in the state, the dead-letter file, the embedded log and the snapshot cache of this node.
+//! Searches this node for keys, to verify an erasure: in the state, the dead-letter file, the embedded log and the
+//! snapshot cache.
+//!
+//! A record or an entity is *found* if it belongs to one of the keys. A *mention* is the text of a key in data that
+//! belongs to another key, which an erasure does not remove.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +39,7 @@ struct LocalSearch<'a> {
 }
 
 impl LocalData {
-    /// All that the keys have now, also from after an erasure.
+    /// Counts all data that the keys have on this node now, including data that arrived after an erasure.
     pub(crate) async fn search(&self, keys: &[ErasureKey]) -> ErasureFindings {
         let local = self.clone();
         let keys = keys.to_vec();
@@ -70,7 +74,9 @@ impl<'a> LocalSearch<'a> {
         let results =
             [("state", self.state()), (DEAD_LETTERS, self.dead_letters()), (LOG, self.log()), (CACHE, self.cache())];
         for (what, result) in results {
-            self.findings.problems.extend(result.err().map(|error| format!("{}: {error:#}", self.local.place(what))));
+            if let Err(error) = result {
+                self.findings.problems.push(format!("{}: {error:#}", self.local.place(what)));
+            }
         }
         self.findings
     }
@@ -83,6 +89,7 @@ impl<'a> LocalSearch<'a> {
         }
     }
 
+    /// Counts the findings among pages, which are the stored states of entities.
     fn count_pages<'p>(
         &mut self,
         what: &str,
@@ -102,6 +109,7 @@ impl<'a> LocalSearch<'a> {
     fn state(&mut self) -> anyhow::Result<()> {
         let services = &self.local.services;
         ensure!(services.router.replicas().view().is_restored(), "it is still being restored; try again");
+
         let plan = Arc::clone(&self.plan);
         let mut owners = PageOwners::new(&plan, self.keys);
         for shard in services.router.handles() {
@@ -109,9 +117,10 @@ impl<'a> LocalSearch<'a> {
                 let pages = services.runtime.block_on(shard.all_pages(range))?;
                 let is_known = |page: &SnapshotPage| plan.all_views().any(|view| view.id == page.view);
                 ensure!(pages.iter().all(is_known), "the definitions have changed during the search; try again");
+
                 for view in plan.all_views() {
-                    let own = pages.iter().filter(|page| page.view == view.id);
-                    self.count_pages(&format!("state of {}", view.name), &mut owners, range, own)?;
+                    let view_pages = pages.iter().filter(|page| page.view == view.id);
+                    self.count_pages(&format!("state of {}", view.name), &mut owners, range, view_pages)?;
                 }
             }
         }
@@ -127,6 +136,7 @@ impl<'a> LocalSearch<'a> {
             self.count(DEAD_LETTERS, is_found, |mentions| mentions.is_in_record(&dead_letter.as_record()));
             check(self.is_cancelled)
         };
+
         let mut counted = Ok(());
         dead_letter_file.for_each(&mut |dead_letter| {
             counted = count(dead_letter);
@@ -139,13 +149,16 @@ impl<'a> LocalSearch<'a> {
         let services = &self.local.services;
         let Some(log) = services.log.local() else { return Ok(()) };
         let mut eraser = LogEraser::new(services, &self.plan.searching(self.keys), self.is_cancelled)?;
-        (0..self.plan.sources.len() as u16).map(SourceId).try_for_each(|source| {
+
+        for source in (0..self.plan.sources.len() as u16).map(SourceId) {
             log.for_each(source, &mut |partition, record| {
-                let is_found = eraser.prepare(partition, record)?.is_some_and(|it| it.is_erased(partition, record));
+                let is_found =
+                    eraser.prepare(partition, record)?.is_some_and(|topic| topic.is_erased(partition, record));
                 self.count(LOG, is_found, |mentions| mentions.is_in_record(record));
                 Ok(())
-            })
-        })
+            })?;
+        }
+        Ok(())
     }
 
     fn cache(&mut self) -> anyhow::Result<()> {

@@ -1,22 +1,27 @@
-//! Decides who gets permits next. Unlike a semaphore, it has an order of precedence, reserves, and an overdraft.
+//! A pool of permits with a priority queue of waiters.
+//!
+//! Unlike a semaphore, the queue serves waiters by rank, lets a request leave a reserve for more important ones, and
+//! can be overdrawn.
 
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PermitRequest {
     pub(crate) amount: usize,
-    /// This many must remain free.
+    /// The number of permits that must remain free after the request is granted.
     pub(crate) leaves: usize,
 }
 
-/// Waiters `W` are served by ascending rank `R`, and then in the order of their arrival. None is overtaken by a later rank.
+/// Waiters `W` are served by ascending rank `R`, and then in the order of their arrival. None is overtaken by a later
+/// rank.
 #[derive(Debug)]
 pub(crate) struct PermitQueue<R, W> {
     size: usize,
-    /// It may exceed the size.
+    /// The permits in use. Exceeds `size` while the pool is overdrawn.
     pub(crate) taken: usize,
-    /// How many have had to wait so far.
+    /// The number of requests that have had to wait so far.
     pub(crate) arrivals: u64,
+    /// The waiters, by rank and arrival number.
     waiting: BTreeMap<(R, u64), (PermitRequest, W)>,
 }
 
@@ -25,11 +30,16 @@ impl<R: Ord, W> PermitQueue<R, W> {
         Self { size, taken: 0, arrivals: 0, waiting: BTreeMap::new() }
     }
 
+    /// Takes the permits if they are free and `rank` precedes all waiters. Returns whether they were taken.
     pub(crate) fn try_take(&mut self, rank: &R, request: PermitRequest) -> bool {
-        self.waiting.first_key_value().is_none_or(|((first, _), _)| rank < first) && self.take_if_free(request)
+        let precedes_waiters = self.waiting.first_key_value().is_none_or(|((first_rank, _), _)| rank < first_rank);
+        if !precedes_waiters {
+            return false;
+        }
+        self.take_if_free(request)
     }
 
-    /// Returns the number for [`Self::cancel`].
+    /// Enqueues a waiter, and returns its arrival number for [`Self::cancel`].
     pub(crate) fn wait(&mut self, rank: R, request: PermitRequest, waiter: W) -> u64 {
         self.arrivals += 1;
         self.waiting.insert((rank, self.arrivals), (request, waiter));
@@ -40,10 +50,14 @@ impl<R: Ord, W> PermitQueue<R, W> {
         self.waiting.remove(&(rank, number));
     }
 
-    /// The first waiter, if its request can be met. The permits are then taken.
+    /// If the first waiter's request can be met, takes the permits and dequeues that waiter.
     pub(crate) fn grant(&mut self) -> Option<(PermitRequest, W)> {
         let (request, _) = self.waiting.values().next()?;
-        self.take_if_free(*request).then(|| self.waiting.pop_first())?.map(|(_, granted)| granted)
+        let is_granted = self.take_if_free(*request);
+        if !is_granted {
+            return None;
+        }
+        self.waiting.pop_first().map(|(_, granted)| granted)
     }
 
     pub(crate) fn has_waiters(&self) -> bool {
@@ -52,7 +66,9 @@ impl<R: Ord, W> PermitQueue<R, W> {
 
     fn take_if_free(&mut self, PermitRequest { amount, leaves }: PermitRequest) -> bool {
         let is_free = self.taken + amount + leaves <= self.size;
-        self.taken += if is_free { amount } else { 0 };
+        if is_free {
+            self.taken += amount;
+        }
         is_free
     }
 }

@@ -1,4 +1,4 @@
-//! Why a read is refused, for its client and for the metric.
+//! The reasons why admission control refuses a read, with their gRPC statuses and metric labels.
 
 use featuregrid_protocol::wire::OVERLOADED_TRAILER;
 use thiserror::Error;
@@ -18,7 +18,7 @@ pub enum ReadRefusal {
     #[error("the reply would take more than {} MiB, the limit of this node for one reply; {}", .bytes_max >> 20, advice(*.fitting))]
     TooLarge {
         bytes_max: usize,
-        /// The entities that fit, whatever their values are.
+        /// The number of entities that always fit into one reply, whatever their values are.
         fitting: usize,
     },
     #[error("the node has dropped the reply, because the client did not receive it in time")]
@@ -38,7 +38,7 @@ fn advice(fitting: usize) -> String {
 impl ReadRefusal {
     pub const REASONS: [&str; 6] = ["full", "deadline", "memory", "too_large", "slow_client", "expired"];
 
-    /// Its index in [`Self::REASONS`].
+    /// The index of this refusal's metric label in [`Self::REASONS`].
     pub(crate) fn reason(self) -> usize {
         match self {
             Self::Full => 0,
@@ -50,7 +50,8 @@ impl ReadRefusal {
         }
     }
 
-    /// Clients of all releases try another node after this status, and the trailer makes newer ones keep to their budget.
+    /// The status of an overloaded node. Clients of all releases retry `UNAVAILABLE` on another node, and the trailer
+    /// tells newer clients to stay within their retry budget.
     #[must_use]
     pub fn overloaded(message: String, reason: &'static str) -> Status {
         let mut status = Status::unavailable(message);

@@ -1,4 +1,8 @@
-//! The way of one read through admission.
+//! Tracks the resources that one read holds while it passes through admission control.
+//!
+//! A read needs three kinds of permits: *slots*, which bound the reads in flight, a *turn* to execute, and *memory* for
+//! its reply. The size of the reply only becomes known while the read runs. An attempt that runs out of memory
+//! therefore releases what it has, waits until enough is available, and starts over.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,9 +20,9 @@ const OVERTAKEN_MAX: Duration = Duration::from_secs(1);
 /// The bytes that one entity adds to a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplySize {
-    /// Those that follow from the definitions.
+    /// The bytes that are known from the definitions alone.
     pub fixed: usize,
-    /// An upper bound of the others, which texts and lists take.
+    /// An upper bound on the additional bytes of texts and lists.
     pub variable_max: usize,
 }
 
@@ -26,7 +30,7 @@ pub struct ReplySize {
 pub struct ReadTicket {
     admission: Arc<ReadAdmission>,
     rank: WaiterRank,
-    /// The rest of the timeout is for the work, or for another node.
+    /// The latest time to begin. The rest of the timeout is reserved for the work, or for a retry on another node.
     start_by: Instant,
     expires: Instant,
     state: Mutex<TicketState>,
@@ -40,14 +44,14 @@ struct TicketState {
     request_bytes: usize,
     rows: usize,
     size: ReplySize,
-    /// The sum of the charges that exist now.
+    /// The bytes that were charged through `AnswerMeter` and not yet refunded.
     charged: usize,
-    /// The bytes for the next attempt, if this one has lacked memory.
+    /// The bytes to reserve for the next attempt, if the current attempt has run out of memory.
     wanted: Option<usize>,
 }
 
 impl ReadAdmission {
-    /// The ticket of a read that arrives now. It holds nothing yet.
+    /// Creates the ticket of a read that arrives now. The ticket holds no permits yet.
     #[must_use]
     pub fn ticket(self: &Arc<Self>, class: ReadClass, timeout: Duration) -> Arc<ReadTicket> {
         let now = Instant::now();
@@ -78,10 +82,10 @@ impl ReadTicket {
         self.expires
     }
 
-    /// Takes the slots for further bytes of the request.
+    /// Accounts for further received bytes of the request, and takes the additional slots that they need.
     ///
     /// # Errors
-    /// [`ReadRefusal::Full`]. It holds none then.
+    /// [`ReadRefusal::Full`] if too few slots are free. The ticket then releases all its slots.
     pub fn receive(&self, bytes: usize) -> Result<(), ReadRefusal> {
         let mut state = self.state.lock();
         state.request_bytes += bytes;
@@ -93,7 +97,7 @@ impl ReadTicket {
         Err(self.admission.count(ReadRefusal::Full))
     }
 
-    /// Waits for a turn and makes an `attempt`. One that fails for lack of memory is repeated when there is enough.
+    /// Waits for a turn and runs `attempt`. An attempt that runs out of memory is repeated when enough is available.
     ///
     /// # Errors
     /// A refusal, or another error of the attempt.
@@ -105,6 +109,7 @@ impl ReadTicket {
         loop {
             self.begin(wanted).await.map_err(|refusal| self.admission.count(refusal))?;
             let result = attempt().await;
+
             let mut state = self.state.lock();
             state.turn = None;
             wanted = state.wanted.take();
@@ -115,20 +120,23 @@ impl ReadTicket {
         }
     }
 
+    /// Waits for the `wanted` bytes of memory, if any, and then for a turn.
     async fn begin(&self, wanted: Option<usize>) -> Result<(), ReadRefusal> {
         let ReadAdmission { limits, turns, memory, .. } = &*self.admission;
         if let Some(bytes) = wanted {
             if bytes > limits.reply_bytes {
                 let TicketState { rows, size, .. } = *self.state.lock();
                 let fitting = limits.reply_bytes / (size.fixed + size.variable_max).max(1);
-                // Numbers beyond 64 bits are not in the bound.
+                // The size bound ignores numbers wider than 64 bits, so it may wrongly suggest that all rows fit.
                 let fitting = if fitting < rows { fitting } else { rows / 4 };
                 return Err(ReadRefusal::TooLarge { bytes_max: limits.reply_bytes, fitting });
             }
+
             let rank = self.rank_for(bytes);
             let held = memory.take(rank, limits.memory(rank.class, bytes), self.start_by).await;
             self.state.lock().memory = held.ok_or(ReadRefusal::Memory)?;
         }
+
         let rank = WaiterRank { class: self.rank.class.min(ReadClass::Client), ..self.rank };
         let request = limits.turn(self.state.lock().request_bytes);
         let turn = turns.take(rank, request, self.start_by).await.ok_or(ReadRefusal::Deadline)?;
@@ -139,22 +147,22 @@ impl ReadTicket {
         Ok(())
     }
 
-    /// For a read that now waits for another node.
+    /// Releases the turn, because the read now waits for another node.
     pub fn end_turn(&self) {
         self.state.lock().turn = None;
     }
 
-    /// For a read that may wait long. It also returns the memory of the answers that it does not have yet.
+    /// Releases the turn before a long wait, along with the memory reserved for answers that have not arrived yet.
     pub fn suspend(&self) {
         let TicketState { turn, memory, charged, .. } = &mut *self.state.lock();
         *turn = None;
         memory.set(*charged);
     }
 
-    /// Takes the memory that is known before the read.
+    /// Reserves memory for the fixed-size part of the reply, which is known before the read.
     ///
     /// # Errors
-    /// The attempt must fail; [`Self::run`] decides what follows.
+    /// Too little memory is free. The attempt must then fail, and [`Self::run`] decides whether to repeat it.
     pub fn reserve(&self, rows: usize, size: ReplySize) -> Result<(), ReadRefusal> {
         let mut state = self.state.lock();
         state.rows = rows;
@@ -162,7 +170,7 @@ impl ReadTicket {
         self.hold(&mut state, rows * size.fixed, 1)
     }
 
-    /// Takes the memory for a reply whose texts and lists have these bytes. It may repeat those of the answers.
+    /// Reserves memory for a reply whose texts and lists take `bytes`. A reply may repeat the values of the answers.
     ///
     /// # Errors
     /// As [`Self::reserve`].
@@ -172,23 +180,29 @@ impl ReadTicket {
         self.hold(&mut state, whole, 1)
     }
 
-    /// If that fails, the next attempt gets `factor` times as much.
+    /// Raises the held memory to `bytes`. On failure, the next attempt reserves `factor` times as much.
     fn hold(&self, state: &mut TicketState, bytes: usize, factor: usize) -> Result<(), ReadRefusal> {
         let limits = &self.admission.limits;
         let rank = self.rank_for(bytes);
-        if bytes <= limits.reply_bytes && state.memory.try_raise(rank, limits.memory(rank.class, bytes)) {
-            return Ok(());
+        if bytes <= limits.reply_bytes {
+            let is_held = state.memory.try_raise(rank, limits.memory(rank.class, bytes));
+            if is_held {
+                return Ok(());
+            }
         }
-        state.wanted = state.wanted.max(Some((factor * bytes).min(limits.reply_bytes).max(bytes)));
+
+        let next_attempt_bytes = (factor * bytes).min(limits.reply_bytes).max(bytes);
+        state.wanted = state.wanted.max(Some(next_attempt_bytes));
         Err(ReadRefusal::Memory)
     }
 
+    /// The rank for a memory request. A client's read is demoted to the bulk class if its reply is large.
     fn rank_for(&self, bytes: usize) -> WaiterRank {
         let is_bulk = self.rank.class == ReadClass::Client && bytes > SMALL_REPLY_BYTES;
         WaiterRank { class: if is_bulk { ReadClass::Bulk } else { self.rank.class }, ..self.rank }
     }
 
-    /// Returns the slots, and hands over the memory for a reply of this size.
+    /// Releases the slots, and hands over the memory for a reply of this size.
     pub(crate) fn finish(&self, bytes: usize) -> HeldPermits {
         let mut state = self.state.lock();
         state.slots.set(0);
@@ -201,7 +215,11 @@ impl AnswerMeter for ReadTicket {
     fn charge(&self, bytes: usize) -> bool {
         let mut state = self.state.lock();
         let charged = state.charged + bytes;
-        self.hold(&mut state, charged, 2).inspect(|()| state.charged = charged).is_ok()
+        let is_held = self.hold(&mut state, charged, 2).is_ok();
+        if is_held {
+            state.charged = charged;
+        }
+        is_held
     }
 
     fn refund(&self, bytes: usize) {

@@ -3,9 +3,12 @@
 //! A [`SourceHistory`] shows the files that existed when it was opened. It finds the end of each partition before it
 //! lists anything, so days that are listed at different times still fit together.
 //!
+//! Three kinds of small records say which files must exist. The *bookmark* of a partition points to a recent end of its
+//! chain of files, the *coverage* says how far the history is complete, and the *starts* say where it begins.
+//!
 //! `records` reads where partitions begin and end, and `extent` detects gaps with that. `days` caches the listings,
-//! `cursor` walks through them, and `partition` offers the searches. [`folders`] divides the whole store into parts that
-//! fit into memory, and [`starts`] records where partitions begin.
+//! `cursor` walks through them, and `partition` offers the searches. [`folders`] divides the whole store into parts
+//! that fit into memory, and [`starts`] records where partitions begin.
 
 mod cursor;
 mod days;
@@ -38,22 +41,22 @@ pub use self::extent::{MissingRecords, PartitionExtent};
 pub use self::partition::{NewestFiles, PartitionHistory};
 use self::records::{bookmark, chain_end, record};
 
-/// Small objects and footers that are requested at a time. Their latency dominates, and not their size.
+/// The maximum number of concurrent requests for small objects and footers, whose cost is latency rather than size.
 pub const REQUESTS_MAX: usize = 64;
-/// Folders that are listed at a time. A busy day has several pages.
+/// The maximum number of folders that are listed concurrently. The listing of a busy day has several pages.
 pub const LISTINGS_MAX: usize = 16;
 
 #[derive(Debug)]
 pub struct SourceHistory {
     store: Arc<dyn ObjectStore>,
     name: String,
-    /// By partition number. A partition without events has no files.
+    /// The partitions by number. A partition without events has no files.
     partitions: BTreeMap<u32, PartitionHistory>,
-    /// The records that were left out. Without them, a lost file may go unnoticed.
+    /// The records that could not be decoded and were ignored. Without them, a lost file may go unnoticed.
     pub damaged: Vec<DamagedObject>,
 }
 
-/// What the bookmark of a partition leads to. Damage leaves either field unknown.
+/// The bookmark of a partition, and the end of the chain of files that follows it. Damage can leave either unknown.
 #[derive(Clone, Copy, Default)]
 struct MarkedEnd {
     bookmark: Option<HistoryLink>,
@@ -61,8 +64,9 @@ struct MarkedEnd {
 }
 
 impl SourceHistory {
-    /// `served` is a plan of the cluster that wrote the history, which numbers the bookmarks. A copy of the history may
-    /// lack the control log.
+    /// Opens the history of the source `name`. `served` is a plan of the cluster that wrote the history, and supplies
+    /// the source id under which bookmarks are stored. The plan is optional because a copy of the history may lack the
+    /// control log.
     pub async fn open(
         store: &Arc<dyn ObjectStore>,
         name: &str,
@@ -111,7 +115,8 @@ impl SourceHistory {
         Ok(history)
     }
 
-    /// Like [`Self::open`]. A derived source that `plan` declares also gets the files of its parent from before its start.
+    /// Like [`Self::open`]. A derived source that `plan` declares also gets the files of its parent from before its
+    /// start.
     pub async fn open_with_parent(
         store: &Arc<dyn ObjectStore>,
         name: &str,
@@ -137,7 +142,7 @@ impl SourceHistory {
         Ok(history)
     }
 
-    /// In order of their numbers.
+    /// The partitions in ascending order of their numbers.
     pub fn partitions(&self) -> impl ExactSizeIterator<Item = &PartitionHistory> {
         self.partitions.values()
     }

@@ -60,7 +60,7 @@ impl<'f> StoredChecksums<'f> {
 /// Checks a whole file, and returns its metadata.
 ///
 /// # Errors
-/// It is damaged, or no history file.
+/// The file is damaged, or is not a history file.
 pub fn check_file(file: &Bytes) -> Result<HistoryFileMetadata, String> {
     if StoredChecksums::find(file).is_some_and(|stored| xxh3_64(stored.row_groups) != stored.of_row_groups) {
         return Err(MISMATCH.to_owned());
@@ -74,11 +74,13 @@ pub fn check_footer(tail: &Bytes) -> Result<HistoryFileMetadata, String> {
     if stored.as_ref().is_some_and(|stored| xxh3_64(stored.end) != stored.of_end) {
         return Err(MISMATCH.to_owned());
     }
+
     let metadata = ParquetMetaDataReader::new().parse_and_finish(tail).map_err(|error| error.to_string())?;
     let metadata = metadata.file_metadata();
     if stored.is_none() && metadata.created_by() == Some(WRITER) {
         return Err("its checksums are missing".to_owned());
     }
+
     let pairs = metadata.key_value_metadata().into_iter().flatten();
     let json = pairs.filter(|pair| pair.key == METADATA_KEY).find_map(|pair| pair.value.as_deref());
     let json = json.ok_or("its offsets are missing; it was not written by featuregrid")?;

@@ -6,13 +6,13 @@ use thiserror::Error;
 
 use featuregrid_files::stored::DamagedObject;
 
-/// Reading changes nothing that is stored.
+/// A failure to read past records. A failed read leaves all stored data unchanged.
 #[derive(Debug, Error)]
 pub enum PastError {
-    /// Another attempt may succeed.
+    /// A transient failure of the object store.
     #[error(transparent)]
     StoreUnavailable(#[from] StoreTimeoutError),
-    /// Another attempt may succeed.
+    /// A transient failure of the event log.
     #[error(transparent)]
     LogUnavailable(LogError),
     #[error(transparent)]
@@ -20,7 +20,7 @@ pub enum PastError {
     /// The log no longer has the records.
     #[error("{0}")]
     Unreadable(String),
-    /// Such as a record that cannot be decoded, or a panic.
+    /// Any other failure, such as a record that cannot be decoded, or a panic.
     #[error(transparent)]
     Other(#[from] ClassifiedError),
     #[error("the caller has stopped the reading")]
@@ -28,7 +28,7 @@ pub enum PastError {
 }
 
 impl PastError {
-    /// Files of events, imports and schemas report their errors with `anyhow`. This recovers the kind.
+    /// Recovers the variant from an `anyhow` error, which the readers of event files, imports and schemas return.
     pub fn of(error: anyhow::Error) -> Self {
         let other = Self::Other(ClassifiedError::of(&error));
         let known = error.downcast::<Self>();

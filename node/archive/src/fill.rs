@@ -1,4 +1,8 @@
 //! Reads and writes the lookups that fills have computed (PROTOCOLS L R12).
+//!
+//! A derived source adds looked-up values to the events of its parent. A *fill* computes these values for past events.
+//! The results are stored in content-addressed blocks, each for an interval of records. An index lists the blocks. The
+//! index is written last, and is named after the control log entry that began the fill.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +23,10 @@ use crate::PastError;
 use featuregrid_files::import::put_file;
 use featuregrid_files::stored::DamagedObject;
 
-/// The records of the open blocks, one for each partition, from which all are closed.
+/// One block per partition stays open. All are closed when a new partition finds more records than this in them.
 const OPEN_RECORDS_MAX: usize = 1 << 20;
 
-/// Its methods block.
+/// Storage for lookup blocks. The methods block the calling thread.
 pub trait BlockStore: Send + Sync {
     fn get(&self, id: BlockId) -> Result<LookupBlock, PastError>;
     fn put(&self, id: BlockId, encoded: Vec<u8>) -> Result<(), PastError>;
@@ -37,7 +41,7 @@ pub struct StoredFills {
 }
 
 impl StoredFills {
-    /// `None` if the fill of this entry has not ended.
+    /// Reads the index of the fill that `entry` began; `None` if the fill has not finished.
     pub async fn find(
         store: &dyn ObjectStore,
         source: &str,
@@ -46,7 +50,7 @@ impl StoredFills {
         read(store, &ObjectKey::FillIndex(source.to_owned(), entry), codec::decode).await
     }
 
-    /// That of a fill that has ended.
+    /// Reads the index of a fill that is known to have finished. A missing index is reported as damage.
     pub async fn index(store: &dyn ObjectStore, source: &str, entry: ControlIndex) -> Result<FillIndex, PastError> {
         let gone = || damaged(store, &ObjectKey::FillIndex(source.to_owned(), entry), "is gone".to_owned());
         Self::find(store, source, entry).await?.ok_or_else(gone)
@@ -58,13 +62,14 @@ impl StoredFills {
         found.ok_or_else(|| damaged(store, key, "is gone".to_owned()))
     }
 
-    /// The lookups that count after the fill of this entry, or none without one. Blocks.
+    /// Opens the lookups that are valid after the fill of `entry`, or an empty set without an entry. Blocks the thread.
     pub fn open(self, entry: Option<ControlIndex>) -> Result<FilledLookups, PastError> {
         let index = entry.map(|entry| self.runtime.block_on(Self::index(&*self.store, &self.source, entry)));
         Ok(FilledLookups::new(index.transpose()?.unwrap_or_default(), Arc::new(self)))
     }
 
-    /// Ends a fill, unless another node has. Then that one counts (trace L14). Blocks.
+    /// Completes a fill by storing its index. If another node was first, that node's index wins (trace L14). Blocks the
+    /// thread.
     pub fn publish(&self, entry: ControlIndex, index: &FillIndex) -> Result<(), PastError> {
         let encoded = codec::encode(index).map_err(ClassifiedError::internal)?;
         Ok(self.runtime.block_on(put_file(&*self.store, ObjectKey::FillIndex(self.source.clone(), entry), encoded))?)
@@ -95,14 +100,15 @@ fn damaged(store: &dyn ObjectStore, key: &ObjectKey, problem: String) -> PastErr
     DamagedObject::new(store, key, problem, remedy).into()
 }
 
-/// Encoded lookups by the place of their record. It is fast if the records of each partition come in their order.
+/// A map from records to their encoded lookups. Access is fast if each partition is visited in offset order.
 #[derive(Clone)]
 pub struct FilledLookups {
-    /// It lacks the changes since the last [`Self::flush`].
+    /// The stored blocks, without the changes since the last [`Self::flush`].
     pub index: FillIndex,
     blocks: Arc<dyn BlockStore>,
     open: BTreeMap<RecordSequence, OpenBlock>,
-    /// Only a new one closes the blocks of the others, because the partitions of a file may take turns.
+    /// The sequences that were opened before. Only a new sequence may close the blocks of the others, because a file
+    /// may interleave its partitions.
     seen: BTreeSet<RecordSequence>,
 }
 
@@ -119,7 +125,8 @@ impl FilledLookups {
         Self { index, blocks, open: BTreeMap::new(), seen: BTreeSet::new() }
     }
 
-    /// Gives a decoder the lookups of its next record, unless those count that the record has itself.
+    /// Passes the filled lookups of the record at `offset` to the decoder. If there are none, the decoder uses the
+    /// lookups stored in the record itself.
     pub fn prepare(&mut self, decoder: &mut RecordDecoder, offset: Offset) -> Result<(), PastError> {
         let (place, offset) = BlockPlace::of(decoder.source_plan(), decoder.partition(), offset);
         decoder.set_filled_lookups(self.open(place)?.block.0.get(&offset).map(Vec::as_slice));
@@ -145,16 +152,23 @@ impl FilledLookups {
         std::mem::take(&mut self.open).into_values().try_for_each(|open| self.close(&open))
     }
 
+    /// Returns the block at `place`. Loads the block if necessary, after closing the previous block of its sequence.
     fn open(&mut self, place: BlockPlace) -> Result<&mut OpenBlock, PastError> {
-        match self.open.get(&place.sequence).map(|open| open.place == place) {
-            Some(true) => {}
-            Some(false) => self.open.remove(&place.sequence).map_or(Ok(()), |open| self.close(&open))?,
-            None if !self.seen.insert(place.sequence) => {}
-            None if self.open.values().map(|open| open.block.0.len()).sum::<usize>() > OPEN_RECORDS_MAX => {
-                self.flush()?
+        match self.open.get(&place.sequence) {
+            Some(current) if current.place == place => {}
+            Some(_) => {
+                if let Some(previous) = self.open.remove(&place.sequence) {
+                    self.close(&previous)?;
+                }
             }
-            None => {}
+            None => {
+                let is_new_sequence = self.seen.insert(place.sequence);
+                if is_new_sequence && self.open_records() > OPEN_RECORDS_MAX {
+                    self.flush()?;
+                }
+            }
         }
+
         Ok(match self.open.entry(place.sequence) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(closed) => {
@@ -165,6 +179,11 @@ impl FilledLookups {
         })
     }
 
+    fn open_records(&self) -> usize {
+        self.open.values().map(|open| open.block.0.len()).sum()
+    }
+
+    /// Stores a block and adds it to the index, if it has changed.
     fn close(&mut self, open: &OpenBlock) -> Result<(), PastError> {
         if open.has_changed {
             let encoded = open.block.encode_at(open.place).map_err(ClassifiedError::internal)?;

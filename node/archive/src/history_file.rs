@@ -17,7 +17,7 @@ use featuregrid_files::event_files::{EventFeed, EventFile, InputPiece, RecordBlo
 use featuregrid_files::input::{InputFile, TableNotation};
 use featuregrid_files::stored::DamagedObject;
 
-/// Holds the footer of all but very wide files.
+/// The bytes fetched from the end of a file. Enough for the footer unless the file has very many columns.
 const TAIL_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,14 +28,14 @@ pub struct ListedHistoryFile {
 
 #[derive(Debug, Clone)]
 pub struct CheckedHistoryFile {
-    /// For messages.
+    /// The full location of the file, for error messages.
     pub location: String,
     pub content: Bytes,
     pub footer: HistoryFileMetadata,
 }
 
 impl ListedHistoryFile {
-    /// `None` for another kind of object.
+    /// Returns `None` if the object is not a history file.
     pub(crate) fn of(listed: ListedObject) -> Option<Self> {
         let ObjectKey::History(name) = listed.key else { return None };
         Some(Self { name, bytes: listed.bytes })
@@ -70,7 +70,8 @@ impl ListedHistoryFile {
         Ok(CheckedHistoryFile { location: format!("{}/{key}", store.location()), content, footer })
     }
 
-    /// Fetches only the end of the file, unless that does not suffice, or an erasure has changed its size.
+    /// Reads the footer from the end of the file. Falls back to the whole file if the footer is longer, or if an
+    /// erasure has changed the file's size.
     pub async fn footer(&self, store: &dyn ObjectStore) -> Result<HistoryFileMetadata, PastError> {
         if self.bytes > TAIL_BYTES
             && let Some(tail) = get(store, &self.key(), Some(self.bytes - TAIL_BYTES..self.bytes)).await?
@@ -96,7 +97,7 @@ pub(crate) fn gone(store: &dyn ObjectStore, object: impl ToString) -> DamagedObj
 }
 
 impl CheckedHistoryFile {
-    /// Like [`Self::send`], for a caller that reads each block at once, and loads the schemas of its records.
+    /// Like [`Self::send`], but calls `read` for each block. The caller must load the schemas of the records itself.
     pub fn for_each_block(
         self,
         plan: &Plan,
@@ -115,7 +116,7 @@ impl CheckedHistoryFile {
         self.send(source, feed)
     }
 
-    /// Splits its records into blocks.
+    /// Splits the file's records into blocks, and sends them to `feed`.
     pub fn send(self, source: SourceId, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
         if self.footer.events == 0 {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What the writer of history files shares with the erasure, which writes them again.
+//! The Parquet settings of history files, shared by the history writer and by erasures, which rewrite the files.
 
 use arrow_schema::{DataType, Field, Fields};
 use featuregrid_base::memory;
@@ -22,12 +22,14 @@ pub fn properties() -> Result<WriterProperties, ParquetError> {
         .set_max_row_group_row_count(Some(GROUP_ROWS))
         .set_max_row_group_bytes(Some(memory::share(64, GROUP_BYTES_MAX)))
         .set_statistics_enabled(EnabledStatistics::Chunk);
+
     for name in DELTA_COLUMNS {
         let column = ColumnPath::from(name);
         properties = properties
             .set_column_dictionary_enabled(column.clone(), false)
             .set_column_encoding(column, Encoding::DELTA_BINARY_PACKED);
     }
+
     // Payloads are unique, so neither a dictionary nor min/max statistics help.
     for column in ["payload", "payload_bytes"].map(ColumnPath::from) {
         properties = properties
@@ -37,7 +39,7 @@ pub fn properties() -> Result<WriterProperties, ParquetError> {
     Ok(properties.build())
 }
 
-/// Those of an item of the column `headers`.
+/// The struct fields of one item in the `headers` column.
 #[must_use]
 pub fn header_members() -> Fields {
     vec![Field::new("name", DataType::Utf8, false), Field::new("value", DataType::Binary, true)].into()

@@ -23,7 +23,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 pub use self::retention::{RetentionRule, SweepKind};
 
-/// How long objects stay. `None` means forever.
+/// The retention period of each kind of object. `None` means forever.
 #[derive(Clone, Copy, Debug)]
 pub struct RetentionSettings {
     pub history: Option<Span>,
@@ -35,7 +35,7 @@ pub struct RetentionSettings {
 /// Why a sweep has ended early. The next round continues it.
 #[derive(Debug)]
 pub enum SweepError {
-    /// The facts of the round are outdated.
+    /// The cluster state on which the round was based is outdated.
     Superseded,
     Failed(ClassifiedError),
 }
@@ -46,7 +46,7 @@ impl<E: Into<ClassifiedError>> From<E> for SweepError {
     }
 }
 
-/// One round of one sweep, with the facts that it decides on.
+/// One round of one sweep, with the cluster state on which it bases its decisions.
 pub struct JanitorSweep<'a> {
     pub kind: SweepKind,
     pub store: &'a Arc<dyn ObjectStore>,
@@ -82,10 +82,12 @@ impl JanitorSweep<'_> {
         if (self.is_current)() { Ok(()) } else { Err(SweepError::Superseded) }
     }
 
-    /// The only place where the janitor deletes. A failed batch is not retried, because its facts would grow old.
+    /// The only place where the janitor deletes. A failed batch is not retried, because the decision could become
+    /// outdated.
     async fn delete(&self, keys: &[ObjectKey]) -> Result<(), SweepError> {
         let rule = RetentionRule::Swept(self.kind);
         assert!(keys.iter().all(|key| RetentionRule::of(key) == rule), "a sweep deletes only its own kinds of objects");
+
         for batch in keys.chunks(DELETE_BATCH_MAX) {
             self.require_current()?;
             if !try_delete_batch(&**self.store, batch).await {
@@ -115,6 +117,7 @@ impl JanitorSweep<'_> {
             self.delete(&due).await?;
 
             token = page.next;
+            // A single remaining object proves nothing, because `count_due` may need its successor to decide.
             if token.is_none() || due.is_empty() && remaining.len() > 1 {
                 return Ok(());
             }

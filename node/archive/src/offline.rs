@@ -26,10 +26,10 @@ use featuregrid_files::stored::control_log::read_control_log;
 pub struct HistoryReader {
     store: Arc<dyn ObjectStore>,
     runtime: Handle,
-    /// `None` inside a node.
+    /// Keeps the runtime alive; `None` inside a node, whose runtime is used instead.
     _own_runtime: Option<Runtime>,
     activations: OnceLock<Option<ActivationHistory>>,
-    /// Whether the reading continues without files that are gone.
+    /// Whether missing files are skipped instead of failing the read.
     pub allow_gap: bool,
 }
 
@@ -46,7 +46,7 @@ impl HistoryReader {
         })
     }
 
-    /// For a fill inside a node. It takes `plan` for the one in force.
+    /// Creates a reader for a fill that runs inside a node. `plan` is treated as the active plan.
     #[must_use]
     pub fn under(plan: Arc<Plan>, store: Arc<dyn ObjectStore>, runtime: Handle, allow_gap: bool) -> Self {
         Self { store, runtime, _own_runtime: None, activations: Some(ActivationHistory::new(plan)).into(), allow_gap }
@@ -69,7 +69,7 @@ impl HistoryReader {
         (&self.store, &self.runtime)
     }
 
-    /// Opens the history of a source for reading, with all records that show a lost file.
+    /// Opens the history of a source. Unless gaps are allowed, the records needed to detect lost files must be intact.
     pub fn catalog(&self, plan: &Plan, source: &str) -> anyhow::Result<SourceHistory> {
         let history =
             self.runtime.block_on(SourceHistory::open_with_parent(&self.store, source, plan, self.served_plan()?))?;
@@ -77,6 +77,7 @@ impl HistoryReader {
         Ok(history)
     }
 
+    /// Returns the damage as an error, unless gaps are allowed.
     pub fn tolerate(&self, damaged: &DamagedObject) -> Result<(), DamagedObject> {
         if self.allow_gap { Ok(()) } else { Err(damaged.clone()) }
     }
@@ -114,7 +115,8 @@ impl HistoryReader {
         Ok(self.record(ObjectKey::HistoryCoverage)?.unwrap_or_default())
     }
 
-    /// Empty if the topics had no records before the first start, or if an earlier release began the cluster.
+    /// The backlog that the topics had at the cluster's first start. Empty if there was none, or if an earlier release
+    /// created the cluster.
     pub fn first_backlog(&self) -> Result<FirstBacklog, PastError> {
         Ok(self.record(ObjectKey::FirstBacklog)?.unwrap_or_default())
     }
@@ -124,8 +126,8 @@ impl HistoryReader {
         self.record(ObjectKey::Control(index))
     }
 
-    /// The plans of that cluster; `None` if the store has no control log. Later calls return the same, so that all parts
-    /// of a training set have one past.
+    /// The plans of the cluster that wrote the history; `None` if the store has no control log. The result is cached,
+    /// so that all parts of a training set see the same past.
     pub fn activations(&self) -> anyhow::Result<Option<&ActivationHistory>> {
         if let Some(known) = self.activations.get() {
             return Ok(known.as_ref());

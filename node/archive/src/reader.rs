@@ -99,7 +99,7 @@ impl<'a, T: SizedObject> ReadAhead<'a, T> {
 
     pub async fn fetch_next(&mut self) -> Option<(T, FetchResult)> {
         if self.fetched.is_empty() {
-            // Without a result, the caller would take the remaining objects for the end of the sequence.
+            // A cancelled task must yield errors, or the caller would mistake it for the end of the sequence.
             let results = self.request.join_next().await?.unwrap_or_else(|error| match error.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),
                 Err(_) => self.requested.iter().map(|object| Err(self.interrupted(object))).collect(),
@@ -115,6 +115,7 @@ impl<'a, T: SizedObject> ReadAhead<'a, T> {
         if self.requested.is_empty() {
             return;
         }
+
         let keys: Vec<ObjectKey> = self.requested.iter().map(T::key).collect();
         let store = Arc::clone(&self.store);
         let fetch = async move { join_all(keys.iter().map(|key| get(&*store, key, None))).await };

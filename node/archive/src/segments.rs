@@ -1,5 +1,9 @@
-//! What a node knows of a table log in the object store: the names of its segments and the head of the last one.
-//! Each partition of a derived source has such a log too.
+//! A node's view of a segment log in the object store. Each table has such a log, and so does each partition of a
+//! derived source.
+//!
+//! A loader appends immutable segments, each named after its first offset. A segment's *head* holds its offset range
+//! and the loader's state. The node lists the names occasionally. In between, it discovers new segments by requesting
+//! the name at which the last known segment ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +22,8 @@ use featuregrid_protocol::table_log::{SegmentHead, StagedLoad, TableSegment};
 use futures_util::future::{join, join_all};
 use parking_lot::{Condvar, Mutex, RwLock};
 
-/// Far below the age at which segments are deleted, so that a node never waits for a name that is gone.
+/// How often the segments are listed. Far below the age at which they are deleted, so that a node never waits for a
+/// deleted segment.
 const LISTING_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a caller waits for the next page of the first listing.
 const LISTING_STALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,31 +39,34 @@ pub type FirstLoads = RwLock<BTreeMap<SourceId, Offset>>;
 pub struct TableLog {
     pub partition: PartitionId,
     is_derived: bool,
-    /// For a derived log, the end of its parent.
+    /// The end offset of the parent partition. Only used for derived logs.
     pub expected_end: AtomicU64,
     /// Set by a reader that has reached the known end.
     pub is_awaited: AtomicBool,
     store: Arc<dyn ObjectStore>,
     first_loads: Arc<FirstLoads>,
     known: Mutex<KnownSegments>,
+    /// Notified whenever a listing makes progress.
     listed: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct KnownSegments {
+    /// The first offset of each segment.
     names: BTreeSet<Offset>,
     last: SegmentHead,
     /// The newest small segments, which a reader is about to ask for.
     recent: BTreeMap<Offset, Arc<[u8]>>,
-    /// `None` before the first listing.
+    /// The time of the last complete listing, if any.
     listed_at: Option<Instant>,
+    /// The error of the last poll.
     failure: Option<ClassifiedError>,
     /// Why the last segment that was fetched does not decode.
     damage: Option<ClassifiedError>,
 }
 
 impl TableLog {
-    /// It is empty until [`Self::refresh`].
+    /// Creates the view of a table's log, which is empty until [`Self::refresh`].
     pub fn new(store: Arc<dyn ObjectStore>, source: SourceId) -> Self {
         Self { is_derived: false, ..Self::derived(store, PartitionId::of_table(source)) }
     }
@@ -97,7 +105,7 @@ impl TableLog {
         }
     }
 
-    /// Saves the readers of a derived log a request for a segment that exists.
+    /// Caches a small stored segment of a derived log, which saves its reader a request.
     pub fn remember(&self, first: Offset, encoded: &Arc<[u8]>) {
         if self.is_derived && (encoded.len() as u64) < SegmentHead::USUAL_BYTES {
             let recent = &mut self.known.lock().recent;
@@ -108,7 +116,7 @@ impl TableLog {
         }
     }
 
-    /// Makes it note the end of the first load in `first_loads`.
+    /// Makes the log record the end of its table's first load in `first_loads`.
     #[must_use]
     pub fn noting(self, first_loads: Arc<FirstLoads>) -> Self {
         Self { first_loads, ..self }
@@ -120,7 +128,7 @@ impl TableLog {
         self.known.lock().failure = failure.map(ClassifiedError::from);
     }
 
-    /// Returns the head of the segment that is the last one now, or the default if there is none.
+    /// Looks for new segments, and returns the head of the last one, or the default head if the log is empty.
     ///
     /// # Errors
     /// The store does not answer, or a segment is damaged.
@@ -132,6 +140,7 @@ impl TableLog {
         if self.known.lock().listed_at.is_none_or(|at| at.elapsed() >= LISTING_INTERVAL) {
             self.list().await?;
         }
+
         loop {
             let end = self.known.lock().last.end;
             match self.head(end).await? {
@@ -152,13 +161,16 @@ impl TableLog {
             token = Some(next);
             self.listed.notify_all();
         }
+
         // Not every server lists in order.
         if let Some(last) = names.iter().max() {
             self.add(self.head(*last).await?.ok_or_else(|| self.outage())?);
             let mut known = self.known.lock();
+            // Forget deleted segments, but keep those that were added during the listing.
             known.names = known.names.split_off(last);
             known.names.extend(&names);
         }
+
         self.known.lock().listed_at = Some(Instant::now());
         self.listed.notify_all();
         Ok(())
@@ -168,9 +180,13 @@ impl TableLog {
     pub fn add(&self, head: SegmentHead) {
         let mut known = self.known.lock();
         known.names.insert(head.first);
-        // Below format level 4, only the head that the loader adds has a ledger.
-        if head.end > known.last.end || head.end == known.last.end && head.cursor.ledger.report.is_some() {
-            self.first_loads.write().extend(head.cursor.first_load.map(|load| (self.partition.source(), load.end)));
+
+        // Below format level 4, only the head that the loader adds has a ledger (its record of loads and files).
+        let adds_ledger = head.end == known.last.end && head.cursor.ledger.report.is_some();
+        if head.end > known.last.end || adds_ledger {
+            if let Some(load) = head.cursor.first_load {
+                self.first_loads.write().insert(self.partition.source(), load.end);
+            }
             known.last = head;
         }
     }
@@ -183,7 +199,7 @@ impl TableLog {
         self.known.lock().last.end
     }
 
-    /// The last load, if it was one for the backfill of entry `index`.
+    /// The last load, if it was staged for the backfill of the control log entry `index`.
     pub fn stage(&self, index: ControlIndex) -> Option<StagedLoad> {
         self.known.lock().last.cursor.ledger.stage.filter(|stage| stage.index == index)
     }
@@ -204,12 +220,14 @@ impl TableLog {
                 break;
             }
         }
+
         known.bounds().ok_or_else(|| {
             self.unavailable(known.failure.as_ref().map_or_else(|| "no answer".to_owned(), ToString::to_string))
         })
     }
 
-    /// The segment with an offset below the known end; `None` if it has been deleted.
+    /// Fetches the segment that contains `offset`, which must be below the known end. Returns `None` if the segment was
+    /// deleted.
     pub async fn segment_with(&self, offset: Offset) -> Result<Option<TableSegment>, LogError> {
         let Some(first) = self.known.lock().names.range(..=offset).next_back().copied() else { return Ok(None) };
         let key = self.key(first);
@@ -217,7 +235,12 @@ impl TableLog {
         if bytes.is_none() {
             bytes = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?.map(|object| object.bytes);
         }
-        let Some(bytes) = bytes else { return self.list().await.map(|()| None) };
+        let Some(bytes) = bytes else {
+            // The segment was deleted, so the known names are outdated.
+            self.list().await?;
+            return Ok(None);
+        };
+
         let segment = TableSegment::decode(&bytes).map_err(|error| self.damaged(&key, &error));
         self.known.lock().damage = segment.as_ref().err().map(ClassifiedError::damaged);
         Ok(Some(segment?).filter(|segment| offset < segment.head.end))
@@ -239,7 +262,8 @@ impl TableLog {
         Ok(segments)
     }
 
-    /// `None` if the segment is large or cannot be read. The reader then requests it again when it gets there.
+    /// Prefetches a segment. Returns `None` if it is large or unreadable, and the reader then requests it again when it
+    /// gets there.
     async fn small_segment(&self, first: Offset) -> Option<TableSegment> {
         let recent = self.known.lock().recent.remove(&first);
         let bytes = match recent {
@@ -262,8 +286,8 @@ impl TableLog {
         known.damage.clone().or_else(|| known.failure.clone())
     }
 
-    /// The error for a reader that needs `wanted`, while the next segment begins at `earliest`. `name` is that of the
-    /// table or of its log.
+    /// The error for a reader that needs `wanted`, while the next segment begins at `earliest`. `name` is the name of
+    /// the table or of its log.
     pub fn lost_segment(&self, name: &str, wanted: Offset, earliest: Offset) -> LogError {
         LogError::LostSegment {
             table: name.trim_start_matches("table:").to_owned(),
@@ -274,6 +298,7 @@ impl TableLog {
         }
     }
 
+    /// Fetches the head of the segment that begins at `first`; `None` if there is no such segment.
     async fn head(&self, first: Offset) -> Result<Option<SegmentHead>, LogError> {
         let key = self.key(first);
         let mut start =
@@ -281,8 +306,10 @@ impl TableLog {
         if start.as_ref().is_some_and(|start| SegmentHead::exceeds(&start.bytes)) {
             start = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?;
         }
-        start.iter().for_each(|start| self.remember(first, &start.bytes));
-        start.map(|start| SegmentHead::decode(&start.bytes)).transpose().map_err(|error| self.damaged(&key, &error))
+        let Some(start) = start else { return Ok(None) };
+
+        self.remember(first, &start.bytes);
+        SegmentHead::decode(&start.bytes).map(Some).map_err(|error| self.damaged(&key, &error))
     }
 
     fn outage(&self) -> LogError {

@@ -19,7 +19,7 @@ use crate::{PastError, StoredFills};
 use featuregrid_files::import::damaged_imports;
 use featuregrid_files::stored::DamagedObject;
 
-/// Blocks of a fill that are fetched at a time. Their index does not record their sizes.
+/// The number of lookup blocks that are fetched concurrently. A fill's index has no sizes, so bytes cannot be limited.
 const BLOCKS_MAX: usize = 8;
 
 /// The files that an earlier verification has passed, and that are not read again.
@@ -52,12 +52,14 @@ pub async fn verify_past(
             check.history(partition, ends.map_or(0, |ends| ends.end(partition.extent.number))).await?;
         }
     }
+
     let prepared = plan.backfill().map_or(&[][..], |backfill| &backfill.target.sources);
     for source in plan.sources.iter().chain(prepared) {
         if source.derived.is_none() {
             check.import(source).await?;
         }
     }
+
     for source in &plan.sources {
         check.fill(source).await?;
     }
@@ -80,12 +82,15 @@ impl PastCheck<'_> {
         let store = &**self.store;
         let recorded = history.extent.recorded;
         let mut listed = history.files(from.saturating_sub(1)..Offset::MAX).await?.peekable();
+
         // The last verified file is read again only to describe a gap after it.
         let last_verified = listed.next_if(|file| file.name.from < from);
         let is_continued = match listed.peek() {
             Some(next) => next.name.from == from,
             None => recorded.end <= from && recorded.bookmark.is_none_or(|bookmark| bookmark.next <= from),
         };
+
+        // Whether `before` is reliable, so that a gap can be detected.
         // False after a file that was skipped or is damaged.
         let mut is_end_known = last_verified.is_none() || !is_continued;
         let listed = last_verified.filter(|_| !is_continued).into_iter().chain(listed);
@@ -115,8 +120,8 @@ impl PastCheck<'_> {
         let store = &**self.store;
         let folder = format!("import/source={}", source.name);
         let Some(import) = &self.note(&folder, open_import(store, source).await)?.flatten() else { return Ok(()) };
-        let ids =
-            source.past.import.iter().flat_map(ImportedPast::intervals).filter(|it| it.rows() > 0).map(|it| it.id);
+        let intervals = source.past.import.iter().flat_map(ImportedPast::intervals);
+        let ids = intervals.filter(|interval| interval.rows() > 0).map(|interval| interval.id);
         self.checked.extend(ids.map(|id| ObjectKey::Import(source.name.clone(), id, None)));
 
         let mut unchecked = Vec::new();
@@ -132,10 +137,12 @@ impl PastCheck<'_> {
         Ok(())
     }
 
+    /// Checks the lookups that a fill has stored for the past events of a derived source.
     async fn fill(&mut self, SourcePlan { name, past, .. }: &SourcePlan) -> Result<(), StoreTimeoutError> {
         let store = &**self.store;
         let Some(entry) = past.derived.fill.filter(|_| !past.is_pending) else { return Ok(()) };
         let index = self.note("lookups", StoredFills::index(store, name, entry).await)?;
+
         let mut blocks: Vec<_> = index.unwrap_or_default().blocks.into_values().collect();
         blocks.retain(|id| !self.checked.contains(&ObjectKey::LookupBlock(name.clone(), *id)));
         for batch in blocks.chunks(BLOCKS_MAX) {
@@ -146,7 +153,8 @@ impl PastCheck<'_> {
         Ok(())
     }
 
-    /// Returns `None` after damage. `folder` stands for an object that the error does not name.
+    /// Returns the value of `result`, or reports its damage and returns `None`. If the error names no object, the
+    /// report names `folder`.
     fn note<T>(&mut self, folder: &str, result: Result<T, PastError>) -> Result<Option<T>, StoreTimeoutError> {
         let damaged = match result {
             Ok(read) => return Ok(Some(read)),

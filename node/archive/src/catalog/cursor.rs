@@ -20,7 +20,7 @@ pub(super) enum WalkOrder {
 
 pub struct FileCursor<'a> {
     order: WalkOrder,
-    /// The remaining files of the current day, and the remaining days, both in that order.
+    /// The remaining files of the current day. Like `days`, they are sorted by `order`.
     files: VecDeque<ListedHistoryFile>,
     days: VecDeque<RunDay<'a>>,
     passed_days: usize,
@@ -73,7 +73,7 @@ impl<'a> FileCursor<'a> {
         }
     }
 
-    /// The remaining files up to the end of the day `last`, for a forward walk.
+    /// Returns the remaining files up to the end of the day `last`. The cursor must be walking forward.
     pub async fn take_through(&mut self, last: UtcDay) -> Result<Vec<ListedHistoryFile>, StoreTimeoutError> {
         while let Some(next) = self.days.front().copied().filter(|next| next.day <= last) {
             if !next.is_listed() {
@@ -85,7 +85,7 @@ impl<'a> FileCursor<'a> {
         Ok(std::mem::take(&mut self.files).into())
     }
 
-    /// The next file, if finding it takes no request.
+    /// Returns the next file, unless that would require listing another day.
     pub(super) fn next_listed(&mut self) -> Option<ListedHistoryFile> {
         while self.files.is_empty() && self.days.front()?.is_listed() {
             self.enter_next_day();
@@ -93,6 +93,7 @@ impl<'a> FileCursor<'a> {
         self.files.pop_front()
     }
 
+    /// Queues the files of the next day, which must be listed, and skips the days that cannot have further files.
     fn enter_next_day(&mut self) {
         let Some(day) = self.days.pop_front() else { return };
         self.passed_days += 1;

@@ -1,4 +1,4 @@
-//! The listings of the days of one source, each requested at most once and shared by all partitions.
+//! Caches the listings of a source's daily history folders. Each day is listed at most once, for all partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -36,14 +36,14 @@ pub(crate) async fn list_day(
         .collect())
 }
 
-/// A file without the parts of its name that repeat. A year of a busy topic has millions of files.
+/// A file without its source, day and partition. This saves memory: a year of a busy topic has millions of files.
 #[derive(Debug)]
 struct FileEntry {
     from: Offset,
     bytes: u64,
 }
 
-/// By partition number.
+/// The files of one day, by partition number.
 type DayFiles = BTreeMap<u32, Vec<FileEntry>>;
 
 #[derive(Debug)]
@@ -77,7 +77,9 @@ impl DayListings {
             for ListedHistoryFile { name, bytes } in list_day(&*self.store, &self.source, day).await? {
                 files.entry(name.partition).or_default().push(FileEntry { from: name.from, bytes });
             }
-            files.values_mut().for_each(Vec::shrink_to_fit);
+            for entries in files.values_mut() {
+                entries.shrink_to_fit();
+            }
             Ok(files)
         };
         self.days[&day].get_or_try_init(request).await
@@ -107,9 +109,10 @@ impl FileRun {
             listings,
             partition,
             offsets: 0..Offset::MAX,
-            // Files before a later start may still exist, or may have been restored.
+            // Only a start at offset 0 bounds the days. Files before a later start may still exist, or may have been
+            // restored.
             first_day: extent.start.filter(|start| start.from == 0).map(|start| start.day),
-            // A chain that ends before the coverage has lost a file, and may continue after it.
+            // If the chain of files ends before the recorded end, a file is lost, and more files may follow the gap.
             end: end.filter(|end| end.from >= extent.end),
         }
     }
@@ -141,11 +144,12 @@ impl<'a> RunDay<'a> {
         self.run.listings.days[&self.day].initialized()
     }
 
-    /// Oldest first. The day must be listed.
+    /// The files of this day, oldest first. The day must already be listed.
     pub(super) fn files(self) -> impl DoubleEndedIterator<Item = ListedHistoryFile> + 'a {
         let Self { run, day } = self;
-        let own = self.entries().iter().filter(move |entry| run.includes(HistoryFileStart { from: entry.from, day }));
-        own.map(move |&FileEntry { from, bytes }| {
+        let included =
+            self.entries().iter().filter(move |entry| run.includes(HistoryFileStart { from: entry.from, day }));
+        included.map(move |&FileEntry { from, bytes }| {
             let name = HistoryFileName { source: run.listings.source.clone(), day, partition: run.partition, from };
             ListedHistoryFile { name, bytes }
         })

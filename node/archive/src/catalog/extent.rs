@@ -12,23 +12,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::history_file::gone;
 
-/// Which files a partition must have. It can be sent to a process that reads only some of them.
+/// Describes which files a partition must have. Serializable, so that a process that reads only some files can check
+/// them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PartitionExtent {
     source: String,
     pub number: u32,
     pub(crate) recorded: HistoryExtent,
-    /// For a derived source: the name of its parent, which has the files before this offset.
+    /// The name of a derived source's parent, and the offset before which the parent's files are used.
     inherited: Option<(String, Offset)>,
 }
 
 /// Records that the history lacks.
 pub struct MissingRecords {
-    /// None of their events is newer.
+    /// An upper bound on the event times of the missing records.
     pub newest_event: Timestamp,
-    /// The offset that follows them.
+    /// The first offset after the gap.
     pub end: Offset,
-    /// `None` if the history began after them, or was trimmed.
+    /// The lost file; `None` if the records precede the start of the history or were deleted by retention.
     pub lost: Option<DamagedObject>,
 }
 
@@ -42,7 +43,7 @@ impl PartitionExtent {
         self.inherited = Some((parent.source, start.next));
     }
 
-    /// Where the files end, or ended some time ago; `None` if the history has not begun.
+    /// A recent end of the partition's chain of files; `None` if the history has not begun.
     #[must_use]
     pub fn bookmark(&self) -> Option<HistoryLink> {
         self.recorded.bookmark
@@ -53,8 +54,8 @@ impl PartitionExtent {
         self.recorded.replayed
     }
 
-    /// What is missing between the end of a file and the start of the next one. `before` is `None` for the oldest file,
-    /// and `after` for the newest.
+    /// Returns the records missing between the end of one file and the start of the next. `before` is `None` when
+    /// checking the oldest file, and `after` is `None` when checking the newest.
     pub fn missing_between(
         &self,
         store: &dyn ObjectStore,
@@ -69,7 +70,8 @@ impl PartitionExtent {
         })
     }
 
-    /// The error for an offset that was in the history, and that no file has now. `before` ends the file before it.
+    /// The error for an offset that was in the history, but is in no file now. `before` is the end of the preceding
+    /// file.
     pub fn lost_at(&self, store: &dyn ObjectStore, before: Option<&HistoryLink>, offset: Offset) -> DamagedObject {
         let known = self.recorded.file_after(before).filter(|file| file.from <= offset);
         self.lost(store, known.unwrap_or(LostHistoryFile { from: offset, day: None }))
@@ -77,8 +79,10 @@ impl PartitionExtent {
 
     fn lost(&self, store: &dyn ObjectStore, file: LostHistoryFile) -> DamagedObject {
         let day = file.day.map_or("*".to_owned(), |day| day.to_string());
-        let source =
-            self.inherited.as_ref().filter(|(_, end)| file.from < *end).map_or(&self.source, |(parent, _)| parent);
+        let source = match &self.inherited {
+            Some((parent, end)) if file.from < *end => parent,
+            _ => &self.source,
+        };
         gone(store, format!("history/{}", HistoryFileName::format(source, day, self.number, file.from)))
     }
 }

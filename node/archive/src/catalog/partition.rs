@@ -16,22 +16,23 @@ use super::days::{FileRun, RunDay};
 use super::{FileCursor, FooterCursor, PartitionExtent};
 use crate::{ListedHistoryFile, PastError};
 
-/// Clones share their listings.
+/// The history files of one partition. Clones share the cached listings.
 #[derive(Clone, Debug)]
 pub struct PartitionHistory {
     pub store: Arc<dyn ObjectStore>,
     pub extent: PartitionExtent,
     /// The files of the parent from before the start of a derived partition.
     inherited: Option<FileRun>,
+    /// The files in the source's own folder; `None` if the partition has never had events.
     own: Option<FileRun>,
 }
 
 /// The newest files of a partition that follow each other without a gap.
 #[derive(Default)]
 pub struct NewestFiles {
-    /// Oldest first.
+    /// The footers of the files, oldest first.
     pub footers: Vec<HistoryFileMetadata>,
-    /// A file before or after them that is needed too.
+    /// A damaged or lost file, directly before or after these files, that would also be needed.
     pub damaged: Option<DamagedObject>,
 }
 
@@ -42,23 +43,24 @@ impl PartitionHistory {
 
     /// Replaces the files before the `start` of a derived partition by those of the parent, one of which ends there.
     pub(super) fn inherit(&mut self, parent: Self, start: LogCursor) {
-        if self.extent.recorded.start.is_some_and(|own| own.from > start.next) {
+        if self.extent.recorded.start.is_some_and(|recorded| recorded.from > start.next) {
             return;
         }
+
         self.extent.inherit(parent.extent, start);
         self.inherited = parent.own;
         if let Some(inherited) = &mut self.inherited {
             inherited.offsets.end = start.next;
         }
-        if let Some(own) = &mut self.own {
-            own.offsets.start = start.next;
+        if let Some(run) = &mut self.own {
+            run.offsets.start = start.next;
         }
     }
 
-    /// Whether a file in the source's own folder is from before the catalog was opened.
+    /// Whether a file in the source's own folder already existed when the catalog was opened.
     #[must_use]
     pub fn includes(&self, file: HistoryFileStart) -> bool {
-        self.own.as_ref().is_some_and(|own| own.includes(file))
+        self.own.as_ref().is_some_and(|run| run.includes(file))
     }
 
     fn days(&self) -> Vec<RunDay<'_>> {
@@ -81,16 +83,16 @@ impl PartitionHistory {
         Ok(Box::new(files.take_while(move |file| file.name.from < offsets.end)))
     }
 
-    /// Divides the files before the first one of `day` or a later day. Returns a backward walk through the older files,
-    /// and a forward walk through the others.
+    /// Splits the files at the first one dated `day` or later. Returns a backward cursor over the files before it, and
+    /// a forward cursor over the rest.
     pub async fn split_at(&self, day: UtcDay) -> Result<(FileCursor<'_>, FileCursor<'_>), StoreTimeoutError> {
         let mut older = self.days();
-        let (inherited, own) = older.split_at(self.inherited.as_ref().map_or(0, |run| run.days().len()));
+        let (inherited, own_days) = older.split_at(self.inherited.as_ref().map_or(0, |run| run.days().len()));
 
-        // Days ascend only within a run.
+        // Days ascend only within a run, so the inherited run is searched first, and then the source's own.
         let mut first = inherited.partition_point(|older| older.day < day);
         if FileCursor::new(inherited[first..].to_vec(), WalkOrder::OldestFirst).next().await?.is_none() {
-            first = inherited.len() + own.partition_point(|older| older.day < day);
+            first = inherited.len() + own_days.partition_point(|older| older.day < day);
         }
 
         let newer = older.split_off(first);
@@ -103,10 +105,12 @@ impl PartitionHistory {
         FooterCursor::new(&*self.store, self.newest_first(), end)
     }
 
-    /// Goes back until all earlier events lie before `skip_before`, or else as far as possible.
+    /// Collects footers from the newest file backward, until all earlier events are older than `skip_before`, or until
+    /// a gap or the oldest file is reached.
     pub async fn newest_files(&self, skip_before: Timestamp) -> Result<NewestFiles, PastError> {
         let mut newest = NewestFiles::default();
         let mut older = self.footers_before(Offset::MAX);
+        // The start of the oldest file collected so far.
         let mut later: Option<HistoryLink> = None;
         while later.is_none_or(|later| later.max >= skip_before) {
             let previous = match older.next().await? {
@@ -118,6 +122,7 @@ impl PartitionHistory {
                 Some((_, Err(error))) => return Err(error),
                 None => None,
             };
+
             let missing =
                 self.extent.missing_between(&*self.store, previous.as_ref().map(|footer| &footer.to), later.as_ref());
             let is_interrupted = missing.is_some() && later.is_some();
@@ -126,6 +131,7 @@ impl PartitionHistory {
             newest.footers.push(footer);
             later = Some(footer.from);
         }
+
         newest.footers.reverse();
         Ok(newest)
     }

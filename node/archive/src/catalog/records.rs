@@ -12,7 +12,8 @@ use featuregrid_protocol::ids::PartitionId;
 
 use crate::checksums::check_footer;
 
-/// A record, `None` if it does not exist, or its damage.
+/// The result of reading a record. The outer error is an outage, the inner error is damage, and `None` means that the
+/// record does not exist.
 pub(crate) type RecordRead<T> = Result<Result<Option<T>, DamagedObject>, StoreTimeoutError>;
 
 pub(crate) async fn record<T: StoredRecord>(store: &dyn ObjectStore, key: ObjectKey) -> RecordRead<T> {
@@ -24,6 +25,7 @@ pub(crate) async fn record<T: StoredRecord>(store: &dyn ObjectStore, key: Object
     Ok(decoded.map_err(|error| DamagedObject::new(store, key, format!("cannot be read: {error}"), remedy)))
 }
 
+/// Reads a partition's bookmark, which points to a recent end of its chain of history files.
 pub(crate) async fn bookmark(store: &dyn ObjectStore, partition: PartitionId) -> RecordRead<HistoryLink> {
     let found = record::<HistoryBookmark>(store, ObjectKey::Bookmark(partition)).await?;
     Ok(found.map(|found| found.map(|bookmark| bookmark.link)))

@@ -14,17 +14,18 @@ use super::folders::list_folders;
 use super::{LISTINGS_MAX, days_of};
 use crate::ListedHistoryFile;
 
-/// Enough for a few conflicts with other nodes. The rest is left to the caller's next round.
+/// Long enough to retry a few write conflicts with other nodes. After that, the caller's next round tries again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Makes sure that the start of a partition is recorded before `next` is appended to it. A history from below format
-/// level 4 begins with the oldest file that it has.
+/// Ensures that the start of a partition is recorded before the file `next` is appended. For a history that was begun
+/// below format level 4, the oldest existing file becomes the start.
 pub async fn record(store: &dyn ObjectStore, next: &HistoryFileName) -> Result<(), ClassifiedError> {
     let stored = try_get(store, &ObjectKey::HistoryStarts, None).await?;
     let stored: Option<HistoryStarts> = stored.and_then(|object| codec::decode(&object.bytes).ok());
     if stored.is_some_and(|starts| starts.get(&next.source, next.partition).is_some()) {
         return Ok(());
     }
+
     let oldest = oldest_file(store, next).await?;
     Ok(update(store, |starts| _ = starts.begin_with(&oldest)).await?)
 }
@@ -33,11 +34,13 @@ pub(crate) async fn update(store: &dyn ObjectStore, change: impl Fn(&mut History
     amend(store, &ObjectKey::HistoryStarts, WRITE_TIMEOUT, change).await
 }
 
+/// The oldest stored file in the partition of `next`, or `next` itself if there is none.
 async fn oldest_file(store: &dyn ObjectStore, next: &HistoryFileName) -> Result<HistoryFileName, StoreTimeoutError> {
     let mut days = if next.from == 0 { Vec::new() } else { days_of(store, &next.source).await? };
     days.retain(|day| *day <= next.day);
     let folders: Vec<_> =
         days.into_iter().map(|day| ObjectPrefix::history_partition(&next.source, day, next.partition)).collect();
+
     for batch in folders.chunks(LISTINGS_MAX) {
         if let Some(oldest) = list_folders(store, batch).await?.into_iter().find_map(ListedHistoryFile::of) {
             return Ok(oldest.name);

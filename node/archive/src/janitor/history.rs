@@ -19,7 +19,7 @@ pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
     let Some(retention) = sweep.settings.history else { return Ok(()) };
     let plan = &sweep.activations.latest().plan;
     for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
-        // The only record of a row may be of any age (trace T15).
+        // Tables are never trimmed, because the only record of a current row may be of any age (trace T15).
         if !plan.is_table(id) {
             trim(sweep, id, &source.name, UtcDay::of(sweep.now - retention)).await?;
         }
@@ -27,6 +27,7 @@ pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
     Ok(())
 }
 
+/// Deletes the history files of a source that are dated before `first_day`.
 async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: UtcDay) -> Result<(), SweepError> {
     let store = &**sweep.store;
     let plan = &sweep.activations.latest().plan;
@@ -41,7 +42,7 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
         let mut files = list_day(store, source, day).await?;
         files.retain(|file| new_starts.get(&file.name.partition).is_some_and(|start| file.name.start() < *start));
 
-        // Readers must learn that the files are given up before they miss them.
+        // Record the new starts first, or readers would report the deleted files as lost.
         if sweep.level >= FormatLevel::FOUR && !files.is_empty() {
             let has_import = plan.imported_until(id) > Timestamp::MIN;
             let replays = if has_import { replayed_events(store, &files).await? } else { Vec::new() };
@@ -57,6 +58,7 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
             sweep.require_current()?;
             starts::update(store, raise).await?;
         }
+
         let keys: Vec<_> = files.iter().map(ListedHistoryFile::key).collect();
         sweep.delete(&keys).await?;
     }

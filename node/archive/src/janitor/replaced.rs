@@ -1,5 +1,5 @@
-//! Deletes the imports and the fills that no plan has used for a day. The store's own clock measures that day, by the
-//! age of the control log's decisions.
+//! Deletes the imports and the fills (stored lookups of past events) that no plan has used for a day. The day is
+//! measured on the store's clock, using the age of the control log's decision objects.
 
 use std::collections::BTreeSet;
 
@@ -34,13 +34,15 @@ pub(super) async fn sweep_imports(sweep: &JanitorSweep<'_>) -> Result<(), SweepE
     sweep.delete(&indexes).await
 }
 
+/// The non-empty imports that a plan or its running backfill refers to.
 fn imports_of(plan: &Plan) -> BTreeSet<ImportId> {
     let sources = plan.sources.iter().chain(plan.backfill().into_iter().flat_map(|backfill| &backfill.target.sources));
     let intervals = sources.filter_map(|source| source.past.import.as_ref()).flat_map(ImportedPast::intervals);
     intervals.filter(|interval| interval.rows() > 0).map(|interval| interval.id).collect()
 }
 
-/// An import stays as a whole while one of its objects is young, because a repeated upload skips what is stored.
+/// The objects of the imports that can be deleted. An import stays as a whole while any of its objects is recent,
+/// because a repeated upload skips the objects that are already stored.
 fn unused_imports(listed: &[ListedObject], used: &BTreeSet<ImportId>) -> Vec<ObjectKey> {
     let id = |listed: &ListedObject| if let ObjectKey::Import(_, id, _) = listed.key { Some(id) } else { None };
     let young: BTreeSet<ImportId> = listed.iter().filter(|listed| listed.age < UNUSED_MAX).filter_map(id).collect();
@@ -55,6 +57,7 @@ pub(super) async fn sweep_fills(sweep: &JanitorSweep<'_>) -> Result<(), SweepErr
     if served.sources.iter().all(|source| source.derived.is_none()) {
         return Ok(());
     }
+
     let listed = list(store, ObjectPrefix::Lookups).await?;
     let mut unused: BTreeSet<ObjectKey> =
         listed.into_iter().filter(|listed| listed.age >= UNUSED_MAX).map(|listed| listed.key).collect();
@@ -95,8 +98,8 @@ async fn recent_plans<'a>(sweep: &JanitorSweep<'a>) -> Result<Vec<&'a Plan>, Sto
 /// The last control entry that was decided more than a day ago, or 0. Lists only the end of the control log.
 async fn last_old_decision(sweep: &JanitorSweep<'_>) -> Result<ControlIndex, StoreTimeoutError> {
     for hundred in (0..=sweep.activations.latest().index.0 / 100).rev() {
-        for listed in list(&**sweep.store, ObjectPrefix::control_near(ControlIndex(hundred * 100))).await?.iter().rev()
-        {
+        let prefix = ObjectPrefix::control_near(ControlIndex(hundred * 100));
+        for listed in list(&**sweep.store, prefix).await?.iter().rev() {
             if let ObjectKey::Decision(index) = listed.key
                 && listed.age >= UNUSED_MAX
             {

@@ -4,31 +4,33 @@ use featuregrid_actors::ports::ObjectKey;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetentionRule {
-    /// The janitor deletes it.
+    /// The janitor deletes the object.
     Swept(SweepKind),
-    /// The ownership engine deletes it, because only that knows what manifests refer to (protocol C).
+    /// The ownership engine deletes the object, because only the engine knows what manifests refer to (protocol C).
     ByOwnership,
-    /// There is one for the cluster, or for each range, partition, topic, sink or node name. Time adds none.
+    /// There is one object per cluster, range, partition, topic, sink or node name, so their number does not grow over
+    /// time.
     FixedNumber,
-    /// Past records cannot be interpreted without it, so it stays. Only a change by a user or a repair adds one.
+    /// The object is never deleted, because past records cannot be interpreted without it. Only a user's change or a
+    /// repair adds such objects.
     Permanent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SweepKind {
-    /// After `history.keep`.
+    /// History files are deleted after `history.keep`.
     History,
-    /// An hour after they were written, once the history and all snapshots have passed them.
+    /// Log segments are deleted an hour after they were written, if the history and all snapshots have passed them.
     Segments,
-    /// A day after they were replaced.
+    /// Imports are deleted a day after they were replaced.
     Imports,
-    /// A day after they were replaced.
+    /// The stored lookups of past events are deleted a day after they were replaced.
     Fills,
-    /// After `health.keep`.
+    /// Health profiles are deleted after `health.keep`.
     Health,
-    /// After `sinks.keep_files`.
+    /// Sink files are deleted after `sinks.keep_files`.
     SinkFiles,
-    /// After `sinks.keep_dead_letters`.
+    /// The dead letters of sinks are deleted after `sinks.keep_dead_letters`.
     SinkDeadLetters,
 }
 

@@ -1,4 +1,5 @@
-//! Deletes the segments that the event history and all snapshots have passed (PROTOCOLS T R5).
+//! Deletes the log segments of tables and derived sources whose records are already in the event history and in all
+//! snapshots (PROTOCOLS T R5).
 
 use featuregrid_actors::ports::{ListedObject, ObjectPrefix};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -10,7 +11,7 @@ use super::{JanitorSweep, SweepError};
 use crate::catalog::records::bookmark;
 use crate::segments::segment_start;
 
-/// The logs that are swept at a time. Each has one request under way, which deletes up to 1,000 segments.
+/// The number of logs that are swept concurrently. Each has one request in flight, which deletes up to 1,000 segments.
 const LOGS_MAX: usize = 4;
 
 pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
@@ -37,13 +38,15 @@ async fn sweep_log(sweep: &JanitorSweep<'_>, partition: PartitionId, durable: Of
         Some(_) => ObjectPrefix::DerivedSegments(partition),
         None => ObjectPrefix::Segments(partition.source()),
     };
+
     // A sink that is behind reads the log again, as far as `slack` reaches.
     let slack = plan.sinks.iter().filter(|sink| sink.source == partition.source()).map(|sink| sink.slack).max();
     let age = GARBAGE_AGE + slack.unwrap_or_default();
     sweep.delete_oldest(&folder, |segments| count_unneeded(segments, durable.min(archived.next), age)).await
 }
 
-/// The last segment always stays. The age is that of the next one, which a node may still be looking for.
+/// Counts the leading segments that can be deleted. The last segment always stays. A segment's successor must have
+/// reached `age`, because a node may still be looking for the successor.
 fn count_unneeded(segments: &[ListedObject], needed_from: Offset, age: Span) -> usize {
     let is_unneeded = |pair: &&[ListedObject]| {
         let ends_in_time = segment_start(&pair[1].key).is_some_and(|(_, end)| end <= needed_from);

@@ -1,4 +1,4 @@
-//! Reads the history files with some offsets of a partition, and reports each gap between them.
+//! Reads the history files that cover an offset range of a partition, and reports each gap between them.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ use crate::{CheckedHistoryFile, ListedHistoryFile, PastError};
 pub enum ScanLength {
     /// All requested offsets.
     Whole,
-    /// As many as one batch of requests covers, for a caller that takes turns between partitions.
+    /// The offsets that one batch of requests covers, for a caller that alternates between partitions.
     OneBatch,
 }
 
@@ -27,7 +27,7 @@ pub enum HistoryPiece {
 }
 
 impl HistoryPiece {
-    /// For a caller that cannot continue after a gap.
+    /// Returns the file, or an error for a gap.
     pub fn require_file(self) -> Result<CheckedHistoryFile, DamagedObject> {
         match self {
             Self::File(file) => Ok(*file),
@@ -66,6 +66,8 @@ impl<'a> HistoryScan<'a> {
     fn next_piece(&mut self) -> Result<HistoryPiece, PastError> {
         let store = &*self.history.store;
         let first = self.unread.start;
+
+        // Find the next readable file that reaches beyond `first`.
         let mut damage = None;
         let mut file = self.after_gap.take();
         while file.is_none() {

@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 use super::SizedObject;
 use crate::PastError;
 
-/// `None` if the source has no import.
+/// Opens all indexes of a source's import; `None` if the source has no import.
 pub async fn open_import(store: &dyn ObjectStore, source: &SourcePlan) -> Result<Option<StoredImport>, PastError> {
     let Some(import) = &source.past.import else { return Ok(None) };
     StoredImport::open(store, source.import_name(), import).await.map(Some).map_err(PastError::of)
@@ -28,6 +28,7 @@ pub async fn open_import_from(
     let mut intervals: Vec<_> = import.intervals().collect();
     let earlier = intervals.iter().take_while(|interval| interval.rows() == 0 || interval.newest < from).count();
     let first = intervals[..earlier].iter().rposition(|interval| interval.rows() > 0).unwrap_or(0);
+
     let opened = StoredImport::open_intervals(store, source.import_name(), intervals.split_off(first), None).await;
     opened.map(Some).map_err(PastError::of)
 }

@@ -11,11 +11,11 @@ use tokio::sync::oneshot;
 
 /// A tenth of the scheduling weight of other threads, so the work still progresses on a saturated machine.
 const NICENESS: i32 = 10;
-/// When an unused thread for blocking work ends. They take turns, so with tokio's ten seconds a trickle of work would
-/// keep all threads of a burst, and the memory that the allocator has for each.
+/// How long an idle blocking thread is retained. The threads are used in turn, so with tokio's default of ten seconds,
+/// a trickle of work would keep all threads of a burst alive, along with the allocator's memory for each.
 pub const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-/// One per process, never shut down: it drives connections that other runtimes use too.
+/// The process's background runtime. Never shut down, because it drives connections that other runtimes use too.
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     LazyLock::force(&LOW_NICENESS);
     Builder::new_multi_thread()
@@ -26,10 +26,11 @@ static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         .build()
 });
 
-/// On Linux, niceness is per thread and inherited, so it is computed once, before any thread has it.
-static LOW_NICENESS: LazyLock<rustix::io::Result<i32>> = LazyLock::new(|| nice(0).map(|own| own + NICENESS));
+/// The niceness of background threads. On Linux, niceness is per thread and inherited, so the value is computed before
+/// any thread lowers its priority.
+static LOW_NICENESS: LazyLock<rustix::io::Result<i32>> = LazyLock::new(|| nice(0).map(|current| current + NICENESS));
 
-/// If a call fails, the work runs at normal priority.
+/// Lowers the priority of the calling thread. If a system call fails, the work runs at normal priority.
 fn lower_priority() {
     let _ = LOW_NICENESS.and_then(|wanted| nice(wanted - nice(0)?));
 }
@@ -54,7 +55,7 @@ pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     handle().spawn_blocking(work).await.map_err(io::Error::other)
 }
 
-/// Like [`run`], for long work. Dropping the future sets the argument, at which the work must look from time to time.
+/// Like [`run`], for long work. Dropping the future sets the flag passed to `work`, which must check it periodically.
 ///
 /// # Errors
 /// When the work panicked.
@@ -81,8 +82,8 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Like [`run`], but the work and the threads that it starts give way to any other thread at once, and hardly progress
-/// on a saturated machine. It must not hold a lock for which reads wait.
+/// Like [`run`], but the work and the threads that it starts yield to any other thread immediately, and hardly progress
+/// on a saturated machine. The work must not hold a lock that reads wait for.
 ///
 /// # Errors
 /// When the work panicked, or no thread can be spawned.
@@ -91,7 +92,7 @@ pub async fn run_on_idle_cores<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     let (sender, result) = oneshot::channel();
-    // Not a thread of the pool, because it needs privileges to get its priority back.
+    // A pool thread cannot be used, because restoring its priority afterwards would need privileges.
     #[expect(clippy::disallowed_methods, reason = "the caller awaits the result")]
     std::thread::Builder::new().name(name.to_owned()).spawn(move || {
         set_idle_policy();
@@ -100,8 +101,8 @@ pub async fn run_on_idle_cores<T: Send + 'static>(
     result.await.map_err(|_| io::Error::other(format!("the thread `{name}` panicked")))
 }
 
-/// A thread that is only nice keeps its core for a time slice, in which reads wait. If the call fails, or on another
-/// system, the thread keeps the priority of its parent.
+/// Switches the calling thread to `SCHED_IDLE`. With niceness alone, it would keep its core for a whole time slice
+/// while reads wait. If the call fails, or on another system, the thread keeps the priority of its parent.
 fn set_idle_policy() {
     #[cfg(target_os = "linux")]
     #[expect(unsafe_code, reason = "scheduling policies have no safe binding")]

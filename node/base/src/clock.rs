@@ -18,7 +18,8 @@ pub fn wall() -> Timestamp {
     Timestamp(micros)
 }
 
-/// Counts the time for which the machine is suspended, as other nodes do while they wait for its lease to end.
+/// This clock keeps running while the machine is suspended, like the clocks of the nodes that wait for its lease to
+/// end.
 #[cfg(target_os = "linux")]
 const MONOTONIC: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]

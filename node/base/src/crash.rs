@@ -1,5 +1,5 @@
 //! Crash points for durability tests: on request, the process aborts (like `kill -9`) or suspends itself at a known
-//! instruction. Builds without mutations ignore the request.
+//! instruction. Only test builds with mutations (deliberate bugs) honour the request.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ const FREEZE_AT: &str = "FEATUREGRID_FREEZE_AT";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CrashPoint {
-    /// A part is being uploaded.
+    /// A snapshot part is being uploaded.
     InUpload,
     /// A part is uploaded, but its manifest is not written.
     UploadToCas,
@@ -147,14 +147,19 @@ pub fn at(point: CrashPoint) {
 /// Counts a hit of `point` and returns whether to call [`die`].
 #[must_use]
 pub fn is_due(point: CrashPoint) -> bool {
-    STOPPED.get().is_none()
-        && request().is_some_and(|it| it.point == point && HITS.fetch_add(1, Ordering::Relaxed) + 1 >= it.nth)
+    if STOPPED.get().is_some() {
+        return false;
+    }
+    let Some(requested) = request().filter(|requested| requested.point == point) else { return false };
+
+    let hits = HITS.fetch_add(1, Ordering::Relaxed) + 1;
+    hits >= requested.nth
 }
 
 /// Aborts without running destructors or flushing, like a power failure. In freeze mode, suspends the process and
 /// returns when it is resumed.
 pub fn die(point: CrashPoint) {
-    if request().is_some_and(|it| it.freezes) {
+    if request().is_some_and(|requested| requested.freezes) {
         // If two threads get here concurrently, the first time is kept.
         let _ = STOPPED.set(Instant::now());
         eprintln!("stopped at {}, as requested", point.name());
@@ -166,6 +171,7 @@ pub fn die(point: CrashPoint) {
         }
         return;
     }
+
     eprintln!("{}", point.crash_message());
     std::process::abort();
 }

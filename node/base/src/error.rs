@@ -1,5 +1,5 @@
-//! The four kinds of errors, and [`ClassifiedError`], which takes a kind from where it is known to the caller of a
-//! request. A kind is decided where the error arises. Code above only adds context, and never reads a message.
+//! The four kinds of errors, and [`ClassifiedError`], which carries the kind to the caller of a request. The kind is
+//! chosen where the error arises. Higher layers only add context, and never inspect the message.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use crate::log::LogError;
 pub enum ErrorKind {
     /// Something does not answer, or is not ready. The same request may succeed later.
     Unavailable,
-    /// The request is wrong, or not possible in this state. It fails again until one of them changes.
+    /// The request is invalid, or not possible in the current state. Retries fail until the request or the state
+    /// changes.
     Refused,
     /// Stored data is damaged or gone. The request fails again until that is restored.
     Damaged,
@@ -25,7 +26,8 @@ pub enum ErrorKind {
     Internal,
 }
 
-/// A message with its kind. It holds a code of gRPC, because clients tell several codes of one kind apart.
+/// An error message with its kind. The kind is stored as a gRPC code, because clients distinguish several codes of one
+/// kind.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{message}")]
 pub struct ClassifiedError {
@@ -75,8 +77,8 @@ impl ClassifiedError {
         Self::new(Code::Internal, message)
     }
 
-    /// The whole chain as a message, with the kind of its outermost cause that has one. Without any, it is internal.
-    /// An error type of a higher crate has a kind here only if it was converted before it entered the chain.
+    /// Converts an error chain, using the kind of the outermost classified cause, or `Internal` if there is none. The
+    /// error types of higher crates are recognized only if they were converted before they entered the chain.
     #[must_use]
     pub fn of(error: &anyhow::Error) -> Self {
         let code = error.chain().find_map(|cause| {
@@ -117,13 +119,13 @@ impl ClassifiedError {
         matches!(self.kind(), ErrorKind::Refused | ErrorKind::Damaged)
     }
 
-    /// The same kind, with `context` and a colon before the message.
+    /// Prefixes the message with `context` and a colon.
     #[must_use]
     pub fn context(self, context: impl Display) -> Self {
         self.map_message(|message| format!("{context}: {message}"))
     }
 
-    /// The same kind, with a message that is built around this one.
+    /// Rewrites the message, and keeps the kind.
     #[must_use]
     pub fn map_message(self, build: impl FnOnce(&str) -> String) -> Self {
         Self { code: self.code, message: build(&self.message) }

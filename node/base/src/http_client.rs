@@ -24,7 +24,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 pub use self::proxy::HttpProxy;
 use self::proxy::ProxyConnector;
 
-/// Web application firewalls block requests without one.
+/// The `User-Agent` header. Web application firewalls block requests that have none.
 pub const AGENT: &str = concat!("featuregrid/", env!("CARGO_PKG_VERSION"));
 
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +60,7 @@ impl HttpClient {
                 tls.clone().with_native_roots().unwrap_or_else(|_| tls.with_root_certificates(RootCertStore::empty()))
             }
         };
+
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls.with_no_client_auth());
         let connector = connector.https_or_http().enable_http1().wrap_connector(ProxyConnector(proxy.clone()));
         Ok(Self { client: Client::builder(TokioExecutor::new()).build(connector), proxy })
@@ -73,10 +74,13 @@ impl HttpClient {
         max_bytes: usize,
     ) -> Result<Response<Bytes>, HttpError> {
         request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
-        // In a tunnel, the header would reach the host.
-        if let Some(proxy) = self.proxy.as_ref().filter(|_| proxy::is_plain(request.uri())) {
-            request.headers_mut().extend(proxy.authorization.clone().map(|value| (PROXY_AUTHORIZATION, value)));
+        // Only plain HTTP carries the proxy's credentials. Inside a tunnel, the header would reach the target host.
+        if let Some(HttpProxy { authorization: Some(credentials), .. }) = &self.proxy
+            && proxy::is_plain(request.uri())
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
         }
+
         let exchange = async {
             let response =
                 self.client.request(request.map(Full::new)).await.map_err(|error| connection_error(&error))?;

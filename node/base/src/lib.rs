@@ -1,4 +1,4 @@
-//! What the crates below `node` share.
+//! Infrastructure shared by the crates in the `node` folder.
 //!
 //! | module | content |
 //! |---|---|
@@ -12,7 +12,7 @@
 //! | [`background`] | blocking work at low priority, and its cancellation |
 //! | [`crash`] | crash points for durability tests |
 //! | [`output_file`] | files that appear complete or not at all |
-//! | [`text_file`], [`reload`] | small text files; values that follow one, such as secrets |
+//! | [`text_file`], [`reload`] | small text files; values that are reloaded when their file changes, such as secrets |
 //! | [`convert`] | values as JSON and protobuf |
 //! | [`terminal`] | standard output of commands |
 //! | [`clock`], [`entropy`] | time and random bytes |

@@ -49,9 +49,9 @@ pub struct NewRecord {
     pub source: SourceId,
     /// Decides the partition, as Kafka's own producers do (murmur2); without a key, the payload does.
     pub key: Option<Vec<u8>>,
-    /// CreateTime.
+    /// The record's `CreateTime` in Kafka.
     pub timestamp: Timestamp,
-    /// Whether it bypasses the lateness check, as a replayed dead letter does.
+    /// Whether the record bypasses the lateness check, as a replayed dead letter does.
     pub admit: bool,
     /// `None` is a tombstone.
     pub payload: Option<Vec<u8>>,
@@ -61,12 +61,12 @@ pub struct NewRecord {
 }
 
 impl NewRecord {
-    /// The number of its partition among `partitions`.
+    /// Chooses the record's partition in a topic with this many `partitions`.
     #[must_use]
     pub fn partition(&self, partitions: u32) -> u32 {
-        let decides = self.key.as_deref().or(self.payload.as_deref());
+        let hashed_bytes = self.key.as_deref().or(self.payload.as_deref());
         let fixed = self.partition.filter(|number| *number < partitions);
-        fixed.unwrap_or_else(|| partitioner::partition(decides.unwrap_or_default(), partitions))
+        fixed.unwrap_or_else(|| partitioner::partition(hashed_bytes.unwrap_or_default(), partitions))
     }
 }
 
@@ -77,23 +77,23 @@ pub struct TopicIdentity {
     pub name: String,
     /// Changes when the topic is re-created.
     pub id: TopicId,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: usize,
 }
 
 /// The topics of a project's sources, or an embedded substitute.
 pub trait EventLog: Send + Sync {
-    /// Whether it is a file that only this node appends to.
+    /// Whether the log is a file that only this node appends to.
     fn is_embedded(&self) -> bool {
         false
     }
 
-    /// Its file, if it is embedded.
+    /// Direct access to the log file, if the log is embedded.
     fn local(&self) -> Option<&dyn LocalLog> {
         None
     }
 
-    /// Adds the sources of `plan` that it lacks.
+    /// Adds the sources of `plan` that the log does not have yet.
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
@@ -103,8 +103,10 @@ pub trait EventLog: Send + Sync {
 
     /// The name of a partition's topic or log file.
     fn name(&self, partition: PartitionId) -> &str;
+
     /// The id of a partition's topic; the default id if it is unknown.
     fn topic(&self, partition: PartitionId) -> TopicId;
+
     /// The current ids of all topics, if the log supports ids.
     ///
     /// # Errors
@@ -112,20 +114,24 @@ pub trait EventLog: Send + Sync {
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
         Ok(Vec::new())
     }
+
     /// Every partition of every source, ascending.
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError>;
+
     /// Which offsets a partition holds.
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError>;
+
     /// The error for a reader that needs `wanted`, although the partition begins at `earliest`.
     fn expired(&self, partition: PartitionId, wanted: Offset, earliest: Offset) -> LogError {
         LogError::Retention { topic: self.name(partition).to_owned(), partition, wanted, earliest }
     }
+
     /// Where these partitions end now.
     ///
     /// # Errors
@@ -134,6 +140,7 @@ pub trait EventLog: Send + Sync {
         let end = |partition: &PartitionId| Ok((*partition, self.bounds(*partition)?.end));
         partitions.iter().map(end).collect::<Result<_, LogError>>().map(OffsetVector)
     }
+
     /// Like [`Self::ends`], including open transactions and the records after them. Empty if the log has no
     /// transactions.
     ///
@@ -142,6 +149,7 @@ pub trait EventLog: Send + Sync {
     fn uncommitted_ends(&self, _partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
         Ok(OffsetVector::default())
     }
+
     /// Publishes the snapshotted offsets for tools that monitor consumer lag. No state depends on them.
     ///
     /// # Errors
@@ -150,11 +158,13 @@ pub trait EventLog: Send + Sync {
         let _ = next;
         Ok(())
     }
+
     /// Reads these partitions from these offsets on, each in order of offset.
     ///
     /// # Errors
     /// Any [`LogError`].
     fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError>;
+
     /// Appends records, waits until all are durable, and returns their positions in input order.
     ///
     /// # Errors
@@ -162,16 +172,16 @@ pub trait EventLog: Send + Sync {
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError>;
 }
 
-/// Gets the records of each partition in order. An error ends the visit.
+/// A callback that receives the records of each partition in order. An error ends the iteration.
 pub type VisitRecord<'a, T> = dyn FnMut(PartitionId, &RawRecord<'_>) -> anyhow::Result<T> + 'a;
 
-/// A log in the data folder. Unlike a topic, it can lose the content of a record.
+/// A log in the node's data folder. Unlike in a topic, the content of a record can be erased.
 pub trait LocalLog {
     /// Visits the records that the partitions of a source have now.
     fn for_each(&self, source: SourceId, visit: &mut VisitRecord<'_, ()>) -> anyhow::Result<()>;
 
-    /// Gives each record the content that `replace` returns, if any, and leaves no byte of the old one. Offsets and
-    /// timestamps stay. Appends continue, but for a short pause.
+    /// Replaces the content of each record for which `replace` returns one, and leaves no byte of the old content.
+    /// Offsets and timestamps are preserved. Appends pause only briefly.
     fn rewrite(&self, replace: &mut VisitRecord<'_, Option<TableRecord>>) -> Result<(), LogError>;
 
     /// Deletes one batch of a partition's first records, as far as they precede both `needed_from` and `cutoff`.
@@ -198,29 +208,34 @@ pub trait LogConsumer: Send {
     /// # Errors
     /// Any [`LogError`]; the call must be retried.
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError>;
+
     /// Like [`Self::assign`]. A log that can lose its end first compares the last record before each offset, and halts
     /// the partition if it differs.
     ///
     /// # Errors
-    /// Those of [`Self::assign`].
+    /// The same as for [`Self::assign`].
     fn assign_after(&mut self, from: &[(PartitionId, Offset)], _last: &LastRecords) -> Result<(), LogError> {
         self.assign(from)
     }
-    /// How many of those comparisons have found the record removed since the last call.
+
+    /// How often, since the last call, `assign_after` could not compare a record because the log had removed it.
     fn take_unverified(&mut self) -> u64 {
         0
     }
-    /// Delivers up to [`POLL_RECORDS_MAX`] available records; waits at most `wait` for the first. It may return earlier
-    /// without any: on Kafka, unparking the thread ends the wait.
+
+    /// Delivers up to [`POLL_RECORDS_MAX`] available records; waits at most `wait` for the first. The call may return
+    /// earlier without records: on Kafka, unparking the thread ends the wait.
     ///
     /// # Errors
     /// An error that names a partition halts it; the consumer continues with the other partitions.
     fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError>;
+
     /// Stops or resumes fetching, without losing what was fetched.
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
     fn pause(&mut self, paused: bool) -> Result<(), LogError>;
+
     /// Whether a partition has made no progress since its error. The consumer retries it while it is polled for the
     /// others.
     fn is_retrying(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The memory limit of this process, and how much of it is in use.
 //!
-//! Entity state has a budget of its own. Every other queue, buffer or cache takes a [`share`] of the limit as its bound.
+//! Entity state has a budget of its own. Every other queue, buffer or cache takes a [`share`] of the limit as its
+//! bound.
 
 use std::path::Path;
 use std::sync::OnceLock;
@@ -14,12 +15,12 @@ const LIMIT_UNKNOWN: usize = 8 << 30;
 static LIMIT: OnceLock<usize> = OnceLock::new();
 static USED: AtomicUsize = AtomicUsize::new(0);
 
-/// Replaces the limit of the container or machine. It has no effect after the first call of [`limit`].
+/// Overrides the limit of the container or machine. Has no effect after the first call of [`limit`].
 pub fn set_limit(bytes: usize) {
     LIMIT.get_or_init(|| bytes);
 }
 
-/// In bytes: the limit that was set, or else that of the container or machine.
+/// The memory limit in bytes: the configured limit, or else the limit of the container or machine.
 #[must_use]
 pub fn limit() -> usize {
     let of_system = || {
@@ -34,11 +35,14 @@ pub fn limit() -> usize {
 /// The lowest limit of the process's cgroup and its parents. Unlike `sysinfo`, it passes over groups without the file:
 /// in v2 a parent need not delegate the controller, and in v1 a container sees its own group as the root.
 fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    // Each line has the form `ID:CONTROLLERS:/GROUP`. The controllers are empty in cgroup v2.
     let of_hierarchy = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
         let (root, file) = match controllers {
             "" => ("/sys/fs/cgroup", "memory.max"),
-            _ if controllers.split(',').any(|it| it == "memory") => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            }
             _ => return None,
         };
         let limit = |group| read(&Path::new(root).join(group).join(file))?.trim().parse::<u64>().ok();
@@ -53,7 +57,7 @@ pub fn share(divisor: usize, most: usize) -> usize {
     (limit().max(LIMIT_MIN) / divisor).min(most)
 }
 
-/// Measures the resident bytes of the process without mapped files, which the kernel can reclaim. It is 0 on systems
+/// Measures the resident bytes of the process without mapped files, which the kernel can reclaim. Returns 0 on systems
 /// other than Linux.
 pub fn measure() -> usize {
     let bytes = status_bytes("RssAnon:");
@@ -61,7 +65,7 @@ pub fn measure() -> usize {
     bytes
 }
 
-/// The most bytes that the process has had resident, with mapped files. It is 0 on systems other than Linux.
+/// The peak resident bytes of the process, including mapped files. Returns 0 on systems other than Linux.
 #[must_use]
 pub fn resident_peak() -> usize {
     status_bytes("VmHWM:")
@@ -85,10 +89,10 @@ pub fn is_above(percent: usize) -> bool {
     used() >= limit() / 100 * percent
 }
 
-/// `8GiB`, `512MiB`, or a number of bytes.
+/// Parses a size such as `8GiB`, `512MiB`, or a number of bytes.
 ///
 /// # Errors
-/// What to write instead.
+/// The text is not a positive size. The message shows valid examples.
 pub fn parse_size(text: &str) -> Result<usize, String> {
     let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("", 1)];
     let parsed = units.into_iter().find_map(|(unit, size)| Some((text.strip_suffix(unit)?.trim(), size)));

@@ -1,7 +1,7 @@
-//! The obstacles of this process: what it waits for, since when, and what helps. `status`, `/readyz` and the metric
-//! `featuregrid_obstacle` show them.
+//! The list of obstacles. An obstacle is something that the process waits for and retries, such as unreachable brokers,
+//! together with advice for the operator. `status`, `/readyz` and the metric `featuregrid_obstacle` show the list.
 //!
-//! The list belongs to the process, like its log, because a node also waits before it has started.
+//! The list is global to the process, like its log, because a node can also be waiting before it has started.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +16,7 @@ use crate::clock;
 
 static ACTIVE: Mutex<BTreeMap<u64, ActiveObstacle>> = Mutex::new(BTreeMap::new());
 
+/// Locks the list, and removes its expired entries.
 fn listed() -> MutexGuard<'static, BTreeMap<u64, ActiveObstacle>> {
     let mut all = ACTIVE.lock();
     all.retain(|_, obstacle| obstacle.expires.is_none_or(|at| clock::monotonic() < at));
@@ -79,14 +80,14 @@ impl ObstacleCause {
 pub struct ActiveObstacle {
     pub cause: ObstacleCause,
     pub since: Timestamp,
-    /// The awaited thing and the latest error. It completes "waiting for ...".
+    /// The awaited resource and the latest error, worded to complete "waiting for ...".
     pub waiting_for: QuotingMessage,
     /// What an operator can do.
     pub help: String,
     expires: Option<MonotonicTime>,
 }
 
-/// The line of `status` and `/readyz`.
+/// Formats an obstacle as a line for `status` and `/readyz`.
 #[must_use]
 pub fn describe(obstacle: &v1::Obstacle) -> String {
     let since = Timestamp(obstacle.since_micros - obstacle.since_micros % 1_000_000);
@@ -101,7 +102,7 @@ pub fn active() -> Vec<ActiveObstacle> {
     all
 }
 
-/// [`active`], for a reply.
+/// The [`active`] obstacles as protobuf messages. `policy` decides whether they may quote record contents.
 #[must_use]
 pub fn visible(policy: QuotationPolicy) -> Vec<v1::Obstacle> {
     let convert = |ActiveObstacle { cause, since, waiting_for, help, .. }| v1::Obstacle {
@@ -131,17 +132,21 @@ impl ObstacleReporter {
     pub fn report(&self, waiting_for: impl Into<QuotingMessage>, help: impl Into<String>) {
         let waiting_for = waiting_for.into();
         let help = help.into();
+
         let earlier = listed().get(&self.id).map(|obstacle| obstacle.since);
         if earlier.is_none() {
             tracing::warn!(cause = self.cause.name(), help, "waiting for {waiting_for}");
         }
+
         let since = earlier.unwrap_or_else(clock::wall);
         listed().insert(self.id, ActiveObstacle { cause: self.cause, since, waiting_for, help, expires: None });
     }
 
-    /// Ends the outage after this time without another report. For one whose end no attempt would show.
+    /// Ends the outage after `lifetime` without another report. Used where no successful attempt marks the end.
     pub fn expire_after(&self, lifetime: Span) {
-        listed().entry(self.id).and_modify(|obstacle| obstacle.expires = Some(clock::monotonic() + lifetime));
+        if let Some(obstacle) = listed().get_mut(&self.id) {
+            obstacle.expires = Some(clock::monotonic() + lifetime);
+        }
     }
 
     /// Ends the outage, if there is one. Takes a lock: call it per attempt, not per record.

@@ -12,22 +12,28 @@ pub fn write(path: &Path, fill: impl FnOnce(&File) -> anyhow::Result<()>) -> any
 
 fn replace(path: &Path, fill: impl FnOnce(&File) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let earlier = fs::metadata(path).ok();
-    // These names stand for an open file, which a new one would not replace.
+    // These paths refer to an open file descriptor, which a rename would not replace.
     let is_descriptor = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"].iter().any(|name| path.starts_with(name));
     if is_descriptor || earlier.as_ref().is_some_and(|earlier| !earlier.is_file()) {
         return fill(&File::create(path)?);
     }
-    // A link keeps pointing to the file.
+
+    // Resolve symbolic links, so that the rename replaces the target and not the link.
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let part = path.with_file_name(format!(".featuregrid-{:016x}.part", crate::entropy::number()));
     let file = File::create_new(&part)?;
     let written = (|| {
-        earlier.map_or(Ok(()), |earlier| file.set_permissions(earlier.permissions()))?;
+        if let Some(earlier) = earlier {
+            file.set_permissions(earlier.permissions())?;
+        }
         fill(&file)?;
         file.sync_all()?;
         Ok(fs::rename(&part, &path)?)
     })();
-    written.inspect_err(|_| _ = fs::remove_file(&part))
+    if written.is_err() {
+        let _ = fs::remove_file(&part);
+    }
+    written
 }
 
 #[cfg(test)]

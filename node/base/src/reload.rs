@@ -1,4 +1,4 @@
-//! Values that follow a file, such as secrets. One thread reads all these files each second.
+//! Values that are reloaded when their file changes, such as secrets. One thread polls all these files every second.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::tasks::{self, TaskKind, ThreadCancellation, ThreadHandle};
 use crate::text_file;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A changed file is read again after this time, because half of a file may be valid too.
+/// A changed file must stay the same for this long before it is loaded, because a half-written file may also parse.
 const SETTLING_TIME: Duration = Duration::from_millis(100);
 /// Marks a secret setting whose value is in a file.
 const FILE_PREFIX: &str = "file:";
@@ -23,18 +23,18 @@ const SECRET_MESSAGES: ReloadMessages = ReloadMessages {
     refused: "cannot load the changed secret; the previous one stays in use",
 };
 
-/// Each returns whether its value is still in use.
+/// Reloads one file if it has changed, and returns whether its value is still in use.
 type FileCheck = Box<dyn FnMut() -> bool + Send>;
 
 static CHECKS: Mutex<Vec<FileCheck>> = Mutex::new(Vec::new());
 
-/// One per process; it starts with the first file and never ends.
+/// The polling thread, which starts with the first watched file and never ends.
 static THREAD: LazyLock<std::io::Result<ThreadHandle>> =
     LazyLock::new(|| tasks::spawn_thread_once(TaskKind::Reload, run));
 
 fn run(cancellation: &ThreadCancellation) {
     while cancellation.pause(INTERVAL) {
-        // Not under the lock: a file may name further files.
+        // The checks run outside the lock, because parsing a file may register further files.
         let mut checks = std::mem::take(&mut *CHECKS.lock());
         checks.retain_mut(|check| check());
         CHECKS.lock().append(&mut checks);
@@ -61,6 +61,8 @@ impl<T: Send + Sync + 'static> ReloadedValue<T> {
         Self(Arc::new(CurrentValue { value: ArcSwap::from_pointee(value), is_valid: AtomicBool::new(true) }))
     }
 
+    /// Loads a file, and reloads it after each change.
+    ///
     /// # Errors
     /// The file cannot be read, or `parse` refuses it. Later errors are logged.
     pub fn watch(
@@ -70,6 +72,7 @@ impl<T: Send + Sync + 'static> ReloadedValue<T> {
     ) -> anyhow::Result<Self> {
         let text = text_file::read(path)?;
         let value = Self::fixed(parse(&text)?);
+
         THREAD.as_ref().map_err(|error| anyhow::anyhow!("cannot start a thread: {error}"))?;
         let mut file =
             WatchedFile { path: path.to_owned(), messages, seen: Ok(text), current: Arc::downgrade(&value.0) };
@@ -77,7 +80,7 @@ impl<T: Send + Sync + 'static> ReloadedValue<T> {
         Ok(value)
     }
 
-    /// The value of a secret setting: its text, or for `file:PATH` that of the file, without final line breaks.
+    /// Parses a secret setting. For `file:PATH`, the value is the watched file's content without trailing line breaks.
     ///
     /// # Errors
     /// As [`Self::watch`]; an empty file is refused too.
@@ -97,7 +100,7 @@ impl<T: Send + Sync + 'static> ReloadedValue<T> {
         self.0.value.load_full()
     }
 
-    /// Whether the value is that of the file as it is now.
+    /// Whether the latest content of the file was loaded successfully.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         self.0.is_valid.load(Ordering::Relaxed)
@@ -147,6 +150,7 @@ struct WatchedFile<T> {
 }
 
 impl<T> WatchedFile<T> {
+    /// Reloads the file if it has changed. Returns `false` when the value has been dropped and watching can stop.
     fn check(&mut self, parse: impl Fn(&str) -> anyhow::Result<T>) -> bool {
         let Some(current) = self.current.upgrade() else { return false };
         let read = || text_file::read(&self.path).map_err(|error| format!("{error:#}"));
@@ -154,13 +158,22 @@ impl<T> WatchedFile<T> {
         if text == self.seen {
             return true;
         }
+
         std::thread::park_timeout(SETTLING_TIME);
         if read() != text {
             return true;
         }
+
         let parsed = text.clone().and_then(|text| parse(&text).map_err(|error| format!("{error:#}")));
-        let loaded = parsed.map(|value| current.value.store(Arc::new(value)));
+        let loaded = match parsed {
+            Ok(value) => {
+                current.value.store(Arc::new(value));
+                Ok(())
+            }
+            Err(error) => Err(error),
+        };
         current.is_valid.store(loaded.is_ok(), Ordering::Relaxed);
+
         let path = self.path.display();
         match loaded {
             Ok(()) => tracing::info!(%path, "{}", self.messages.reloaded),

@@ -1,7 +1,7 @@
 //! How long to pause before the next attempt. Every loop that repeats a request or polls a condition takes its pauses
 //! from here, unless a constant beside it says why it cannot.
 //!
-//! The decisions of `featuregrid_actors` count time themselves, with the spans in `featuregrid_protocol::limits`.
+//! The state machines in `featuregrid_actors` do their own timing, with the spans in `featuregrid_protocol::limits`.
 
 use std::time::{Duration, Instant};
 
@@ -13,9 +13,9 @@ pub struct RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// Something has failed, and may stay so for hours. Its return is noticed within five seconds.
+    /// The policy for a failure that may last for hours. Recovery is noticed within five seconds.
     pub const OUTAGE: Self = Self { first: Duration::from_millis(100), max: Duration::from_secs(5) };
-    /// Something is under way that usually takes moments, such as a range that moves. A caller waits for it.
+    /// The policy for a caller that waits for a brief transition, such as the move of a range.
     pub const TRANSITION: Self = Self { first: Duration::from_millis(2), max: Duration::from_millis(100) };
 
     #[must_use]
@@ -37,7 +37,7 @@ impl RetryBackoff {
         self.last
     }
 
-    /// After a success.
+    /// Starts again from the shortest pause. Call this after a success.
     pub fn reset(&mut self) {
         self.last = Duration::ZERO;
     }
@@ -55,7 +55,7 @@ impl RetryBackoff {
         next < deadline
     }
 
-    /// For a thread of its own. Unparking it ends the pause.
+    /// Blocks a dedicated thread for the next pause. Unparking the thread ends the pause early.
     pub fn pause_thread(&mut self) {
         std::thread::park_timeout(self.next_delay());
     }

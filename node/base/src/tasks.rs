@@ -6,8 +6,8 @@
 //! let handle = tasks::spawn(TaskKind::Memory, 1 << 30, measure); // runs until the handle is dropped
 //! ```
 //!
-//! Work that returns is done. What its panic or error means is declared by its `kind`, and decided in `failures`: a
-//! restart, or the end of the node. `thread` runs blocking work, and `plant` makes work panic for tests.
+//! Work that returns successfully is finished. After a panic or an error, `failures` either restarts the work or stops
+//! the node, as declared in `kind`. `thread` runs blocking work, and `plant` injects panics for tests.
 //!
 //! Like the obstacles, supervision belongs to the process: gossip and sign-in run before the node has started.
 
@@ -32,10 +32,10 @@ pub use self::plant::panic_if_requested;
 pub use self::thread::{ThreadCancellation, ThreadHandle, spawn_thread, spawn_thread_once};
 use crate::background;
 
-/// What work may return.
+/// The return types that supervised work may have.
 pub trait TaskOutcome {
     /// # Errors
-    /// Why it has failed.
+    /// The reason why the work has failed.
     fn into_result(self) -> Result<(), String>;
 }
 
@@ -65,7 +65,7 @@ impl TaskHandle {
         }
     }
 
-    /// For work that ends by itself.
+    /// Lets the task outlive its handle. Meant for work that ends by itself.
     pub fn detach(mut self) {
         self.0 = None;
     }
@@ -73,12 +73,14 @@ impl TaskHandle {
 
 impl Drop for TaskHandle {
     fn drop(&mut self) {
-        self.0.iter().for_each(JoinHandle::abort);
+        if let Some(task) = &self.0 {
+            task.abort();
+        }
     }
 }
 
-/// Runs `work` with a clone of `state`, and again after each failure that its kind allows. Must be called within a tokio
-/// runtime, unless the priority is low.
+/// Runs `work` with a clone of `state`, and again after each failure that its kind allows. Must be called within a
+/// tokio runtime, unless the priority is low.
 pub fn spawn<S, F>(kind: TaskKind, state: S, work: impl Fn(S) -> F + Send + 'static) -> TaskHandle
 where
     S: Clone + Send + 'static,
@@ -87,19 +89,21 @@ where
     supervise(kind, Box::new(move || Some(work(state.clone()).map(TaskOutcome::into_result).boxed())))
 }
 
-/// Like [`spawn`], for work that cannot begin again. Its kind must end the node.
+/// Like [`spawn`], for work that cannot be restarted. The policy of `kind` must be `EndNode`.
 pub fn spawn_once(kind: TaskKind, work: impl Future<Output: TaskOutcome> + Send + 'static) -> TaskHandle {
     assert_eq!(kind.policy(), FailurePolicy::EndNode, "work that runs once cannot be restarted");
     let mut run = Some(work.map(TaskOutcome::into_result).boxed());
     supervise(kind, Box::new(move || run.take()))
 }
 
-/// A child for the supervisor of actors, under the policy of its kind. `number` tells it from its siblings.
+/// Creates a child for the actor supervisor, with the failure policy of `kind`. `number` distinguishes it from its
+/// siblings.
 pub fn actor(kind: TaskKind, number: usize, start: ChildStarter) -> SupervisedChild {
     let mut failures = TaskFailures::new(kind, format!("{} {number}", kind.name()));
     SupervisedChild { start, should_restart: Box::new(move |why| failures.record(why).is_some()) }
 }
 
+/// Creates the future for the next attempt, or `None` if the work cannot run again.
 type NextRun = Box<dyn FnMut() -> Option<BoxFuture<'static, Result<(), String>>> + Send>;
 
 fn supervise(kind: TaskKind, mut next_run: NextRun) -> TaskHandle {
@@ -107,6 +111,7 @@ fn supervise(kind: TaskKind, mut next_run: NextRun) -> TaskHandle {
         TaskPriority::Normal => Handle::current(),
         TaskPriority::Low => background::handle(),
     };
+
     #[expect(clippy::disallowed_methods, reason = "this is the supervisor")]
     let task = runtime.spawn(async move {
         let mut failures = TaskFailures::new(kind, kind.name().to_owned());

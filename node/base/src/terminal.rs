@@ -61,7 +61,7 @@ pub fn print_styled(text: &str) {
 /// Opens a page, if a person at a desktop runs the command.
 pub fn open_browser(url: &str) {
     let has_display =
-        ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some_and(|it| !it.is_empty()));
+        ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
     if has_display && std::io::stdout().is_terminal() {
         let mut command = Command::new("xdg-open");
         command.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -107,8 +107,8 @@ impl TerminalStyle {
     }
 }
 
-/// Escapes the control characters with which a text from a file or a user could command a terminal. JSON keeps
-/// its meaning.
+/// Escapes control characters, so that untrusted text cannot send commands to a terminal. Escaped JSON keeps its
+/// meaning.
 pub fn escaped(text: &str) -> String {
     escape_all_but(&text.replace("\r\n", "\n"), &['\n', '\t'])
 }
@@ -130,7 +130,7 @@ fn escape_all_but(text: &str, allowed: &[char]) -> String {
     shown
 }
 
-/// `1234567` as `1,234,567`.
+/// Formats `1234567` as `1,234,567`.
 pub fn thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() * 4 / 3);

@@ -1,4 +1,4 @@
-//! Reads small text files, such as definitions and settings, as editors save them.
+//! Reads small text files, such as definitions and settings, in the encodings that editors commonly use.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -17,6 +17,7 @@ pub fn read(path: &Path) -> anyhow::Result<String> {
         let length = if length > 0 { length.to_string() } else { format!("more than {DEFINITIONS_BYTES_MAX}") };
         bail!("{name}: the file has {length} bytes; the limit is {DEFINITIONS_BYTES_MAX}");
     }
+
     if let Some(unit) = utf16_unit(&bytes) {
         let (units, odd) = bytes.as_chunks();
         let text = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok();
@@ -24,13 +25,14 @@ pub fn read(path: &Path) -> anyhow::Result<String> {
         let text = text.with_context(|| format!("{name}: the text is UTF-32 or damaged UTF-16; save it as UTF-8"))?;
         return Ok(text.trim_start_matches('\u{feff}').to_owned());
     }
+
     String::from_utf8(bytes).map_err(|error| {
         let line = error.as_bytes()[..error.utf8_error().valid_up_to()].split(|byte| *byte == b'\n').count();
         anyhow!("{name}:{line}: this line is not UTF-8 text; save the file as UTF-8")
     })
 }
 
-/// How to read a code unit, if the text that begins with these bytes is UTF-16.
+/// Detects UTF-16 by a byte order mark or by two leading ASCII characters, and returns the decoder for its byte order.
 #[must_use]
 pub fn utf16_unit(head: &[u8]) -> Option<fn([u8; 2]) -> u16> {
     match head {

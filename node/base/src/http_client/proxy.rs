@@ -1,4 +1,5 @@
-//! Connections through an HTTP proxy. It forwards plain HTTP/1.1, and opens a tunnel for everything else.
+//! Connections through an HTTP proxy. The proxy forwards plain HTTP/1.1 requests; everything else uses a `CONNECT`
+//! tunnel.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -20,7 +21,7 @@ type ConnectError = Box<dyn Error + Send + Sync>;
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct HttpProxy {
-    /// Without credentials.
+    /// The proxy's URL without credentials.
     address: Uri,
     pub(super) authorization: Option<HeaderValue>,
 }
@@ -32,6 +33,7 @@ impl HttpProxy {
         let rest = url.trim().strip_prefix("http://").ok_or(FORM)?.trim_end_matches('/');
         let (login, host) = rest.rsplit_once('@').map_or((None, rest), |(login, host)| (Some(login), host));
         let address = Uri::builder().scheme("http").authority(host).path_and_query("/").build().map_err(|_| FORM)?;
+
         let basic = |login: &str| BASE64_STANDARD.encode(percent_decode_str(login).collect::<Vec<_>>());
         let authorization = login.map(|login| format!("Basic {}", basic(login)).parse()).transpose();
         Ok(Self { address, authorization: authorization.map_err(|_| FORM)? })
@@ -41,8 +43,11 @@ impl HttpProxy {
     pub async fn tunnel(self, target: Uri) -> Result<TokioIo<TcpStream>, ConnectError> {
         let port = target.port_u16().unwrap_or(if is_plain(&target) { 80 } else { 443 });
         let target = format!("{}:{port}", target.host().unwrap_or_default()).parse()?;
-        let tunnel = Tunnel::new(self.address.clone(), tcp_connector());
-        let tunnel = self.authorization.iter().cloned().fold(tunnel, Tunnel::with_auth);
+
+        let mut tunnel = Tunnel::new(self.address.clone(), tcp_connector());
+        if let Some(credentials) = &self.authorization {
+            tunnel = tunnel.with_auth(credentials.clone());
+        }
         tunnel.oneshot(target).await.map_err(|error| self.failed(&error))
     }
 

@@ -1,4 +1,5 @@
-//! Errors of the event log. A changed log halts a partition, a refusal concerns one append, and all others are retried.
+//! Errors of the event log. Lost or replaced records halt a partition, a refusal fails one append, and all other errors
+//! are retried.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -79,7 +80,7 @@ pub enum LogError {
     /// The log is unreachable or rejected the request. Nothing was changed; the caller may retry.
     #[error("{what}: {why}; {help}")]
     Unavailable {
-        /// What was requested. It completes "waiting for ...".
+        /// What was requested, worded to complete "waiting for ...".
         what: String,
         /// The client library's error message.
         why: String,
@@ -123,7 +124,7 @@ impl LogError {
         }
     }
 
-    /// The same failure of an append that may have written records.
+    /// Converts an outage into `Unconfirmed`, for an append that may already have written records.
     #[must_use]
     pub fn unconfirmed(self) -> Self {
         match self {
@@ -132,7 +133,7 @@ impl LogError {
         }
     }
 
-    /// Lists this error as the reason for a wait.
+    /// Reports this error as an obstacle, which is shown in the node's status.
     pub fn report(&self, obstacle: &ObstacleReporter) {
         match self {
             Self::Unavailable { what, why, help } => obstacle.report(format!("{what}: {why}"), *help),

@@ -1,15 +1,15 @@
-//! The retry of log requests without which a node cannot start.
+//! Retries the log requests without which a node cannot start.
 
 use super::LogError;
 use crate::obstacles::{ObstacleCause, ObstacleReporter};
 use crate::retry::RetryPolicy;
 
-/// What a start does when the log fails.
+/// How to react when a log request fails during startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutagePolicy {
-    /// For a command whose user waits for the result.
+    /// Return the error. Used by commands, whose user waits for the result.
     Fail,
-    /// For a server: retry for ever, and list an obstacle meanwhile.
+    /// Retry forever, and report an obstacle meanwhile. Used by the server.
     Wait,
 }
 

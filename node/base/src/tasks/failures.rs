@@ -1,4 +1,4 @@
-//! Decides what follows the failure of a task, and makes it known: in the log, the metric and the obstacles.
+//! Decides whether a failed task is restarted, and reports the failure in the log, the metric and the obstacles.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::clock;
 use crate::obstacles::{ObstacleCause, ObstacleReporter};
 use crate::retry::{RetryBackoff, RetryPolicy};
 
-/// From this failure of a series on, the task is an obstacle. One or two may be chance.
+/// The number of failures in a series after which the task is reported as an obstacle. One or two may be chance.
 const FAILURES_REPORTED: u32 = 3;
 /// A series ends after this time without a failure. It is long, because a load may run for minutes before it fails.
 const SERIES_GAP: Span = Span::seconds(600);
@@ -51,6 +51,7 @@ impl TaskFailures {
     pub(super) fn record(&mut self, why: &str) -> Option<Duration> {
         COUNTS[self.kind as usize].fetch_add(1, Ordering::Relaxed);
         let delay = self.series.add(self.kind.policy(), clock::monotonic());
+
         let task = &self.name;
         let failures = self.series.failures;
         let times = if failures > 1 { format!(" {failures} times") } else { String::new() };
@@ -59,9 +60,10 @@ impl TaskFailures {
             let _ = FATAL.set(format!("the task `{task}` has failed{times}: {why}")); // the first reason stays
             return None;
         }
+
         tracing::warn!(task, failures, error = why, "a task has failed; restarting");
         if failures >= FAILURES_REPORTED {
-            // Without the reason, which may quote a record.
+            // The obstacle omits the reason, which may quote a record.
             let waiting_for = format!("the task `{task}`, which has failed{times}");
             self.obstacle.report(waiting_for, "it is restarted; report this as a bug, with the log of this node");
             self.obstacle.expire_after(OBSTACLE_LIFETIME);
@@ -81,12 +83,14 @@ impl FailureSeries {
         Self { failures: 0, last: None, backoff: RetryPolicy::OUTAGE.backoff() }
     }
 
+    /// Counts a failure. Returns the pause before the restart, or `None` if the node must stop.
     fn add(&mut self, policy: FailurePolicy, now: MonotonicTime) -> Option<Duration> {
         if policy == FailurePolicy::Restart && self.last.is_some_and(|last| now - last >= SERIES_GAP) {
             *self = Self::new();
         }
         self.failures += 1;
         self.last = Some(now);
+
         match policy {
             FailurePolicy::Restart => Some(self.backoff.next_delay()),
             FailurePolicy::RestartAtOnce => (self.failures <= CHILD_RESTARTS_MAX).then_some(Duration::ZERO),

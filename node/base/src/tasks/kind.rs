@@ -1,9 +1,9 @@
-//! The kinds of background work, each with its name, its priority and the meaning of a failure.
+//! The kinds of background work, each with its name, its priority and its failure policy.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TaskPriority {
     Normal,
-    /// It gives way to reads and ingest; see [`crate::background`].
+    /// The work yields to reads and ingest; see [`crate::background`].
     Low,
 }
 
@@ -14,7 +14,8 @@ pub enum FailurePolicy {
     Restart,
     /// Reads wait for the work, so it begins again at once. After `CHILD_RESTARTS_MAX` restarts, the node ends.
     RestartAtOnce,
-    /// The work held something that is lost with it. Other nodes take over, and the next start restores it.
+    /// The node stops, because the work held state that is now lost. Other nodes take over, and the next start restores
+    /// the state.
     EndNode,
 }
 

@@ -8,7 +8,8 @@ use featuregrid_protocol::mutations;
 use super::TaskKind;
 use crate::retry::wait_until;
 
-/// A task panics when this folder has a file with the name of its kind, and removes that file.
+/// The environment variable that names a folder. When a file named after a task's kind appears there, the task removes
+/// the file and panics.
 const PANIC_FOLDER: &str = "FEATUREGRID_PANIC_FOLDER";
 
 static FOLDER: LazyLock<Option<PathBuf>> = LazyLock::new(|| std::env::var_os(PANIC_FOLDER).map(PathBuf::from));
@@ -17,13 +18,15 @@ fn folder() -> Option<&'static PathBuf> {
     if mutations::AVAILABLE { FOLDER.as_ref() } else { None }
 }
 
-/// For the loop of an actor or a thread that never asks its [`super::ThreadCancellation`].
+/// Panics if a test has requested it. Actors, and threads that never check their [`super::ThreadCancellation`], call
+/// this in their loop.
 pub fn panic_if_requested(kind: TaskKind) {
-    let is_requested = folder().is_some_and(|folder| std::fs::remove_file(folder.join(kind.name())).is_ok());
+    let Some(folder) = folder() else { return };
+    let is_requested = std::fs::remove_file(folder.join(kind.name())).is_ok();
     assert!(!is_requested, "as requested");
 }
 
-/// Runs the work, and looks for a request while it waits.
+/// Runs `work`, and polls for a panic request while the work is pending.
 pub(super) async fn watch<T>(kind: TaskKind, work: impl Future<Output = T>) -> T {
     let requests = wait_until(|| {
         panic_if_requested(kind);

@@ -1,4 +1,5 @@
-//! Supervised work that blocks, on a thread of its own. A thread cannot be aborted, so it looks at its cancellation.
+//! Runs supervised blocking work on a dedicated thread. A thread cannot be aborted, so the work must check a
+//! cancellation flag.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -48,7 +49,9 @@ pub struct ThreadHandle {
 impl ThreadHandle {
     /// Ends a [`ThreadCancellation::pause`].
     pub fn wake(&self) {
-        self.thread.iter().for_each(|thread| thread.thread().unpark());
+        if let Some(handle) = &self.thread {
+            handle.thread().unpark();
+        }
     }
 
     pub fn cancel(&self) {
@@ -65,7 +68,7 @@ impl ThreadHandle {
     pub fn join(&mut self) {
         self.cancel();
         if let Some(thread) = self.thread.take() {
-            let _ = thread.join(); // it catches and logs its panics
+            let _ = thread.join(); // the thread catches and logs its own panics
         }
     }
 }
@@ -85,15 +88,15 @@ pub fn spawn_thread<T: TaskOutcome>(
     mut work: impl FnMut(&ThreadCancellation) -> T + Send + 'static,
 ) -> io::Result<ThreadHandle> {
     let cancellation = Arc::new(ThreadCancellation { kind, is_cancelled: AtomicBool::new(false) });
-    let own = Arc::clone(&cancellation);
+    let shared = Arc::clone(&cancellation);
     #[expect(clippy::disallowed_methods, reason = "this is the supervisor")]
     let thread = std::thread::Builder::new()
         .name(kind.name().replace('_', "-"))
-        .spawn(move || supervise(&own, &mut || work(&own).into_result()))?;
+        .spawn(move || supervise(&shared, &mut || work(&shared).into_result()))?;
     Ok(ThreadHandle { cancellation, thread: Some(thread) })
 }
 
-/// Like [`spawn_thread`], for work that cannot begin again. Its kind must end the node.
+/// Like [`spawn_thread`], for work that cannot be restarted. The policy of `kind` must be `EndNode`.
 ///
 /// # Errors
 /// The system has no thread left.
@@ -103,7 +106,11 @@ pub fn spawn_thread_once(
 ) -> io::Result<ThreadHandle> {
     assert_eq!(kind.policy(), FailurePolicy::EndNode, "work that runs once cannot be restarted");
     let mut work = Some(work);
-    spawn_thread(kind, move |cancellation| work.take().map_or((), |work| work(cancellation)))
+    spawn_thread(kind, move |cancellation| {
+        if let Some(work) = work.take() {
+            work(cancellation);
+        }
+    })
 }
 
 fn supervise(
@@ -112,6 +119,7 @@ fn supervise(
 ) {
     let runtime = (kind.priority() == TaskPriority::Low).then(background::adopt_thread);
     let _context = runtime.as_ref().map(tokio::runtime::Handle::enter);
+
     let is_cancelled = || is_cancelled.load(Ordering::Relaxed);
     let mut failures = TaskFailures::new(*kind, kind.name().to_owned());
     loop {
@@ -123,6 +131,7 @@ fn supervise(
         if is_cancelled() {
             return tracing::warn!(task = kind.name(), error = why, "a task has failed while it stopped");
         }
+
         let Some(restart) = failures.record(&why).map(|delay| Instant::now() + delay) else { return };
         while let Some(left) = restart.checked_duration_since(Instant::now()) {
             std::thread::park_timeout(left);

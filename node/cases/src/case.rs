@@ -1,4 +1,5 @@
-//! One test case: runs it, or updates its expected values.
+//! Parses and runs one test case of feature definitions, or updates its expected values. A case consists of input
+//! records, and of reads with their expected results.
 
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ pub(crate) struct TestCase<'y> {
 }
 
 impl<'y> TestCase<'y> {
+    /// Parses all cases of a file.
     pub(crate) fn all(plan: &Plan, root: &'y YamlNode) -> Result<Vec<Self>, CaseMistake> {
         let [cases] = by_keys(entries(root)?, "key of a file of cases", ["cases"])?;
         let cases = entries_of(cases)?;
@@ -36,6 +38,7 @@ impl<'y> TestCase<'y> {
         for section in [events, rows].into_iter().flatten() {
             records.extend(CaseRecord::all(plan, section)?);
         }
+
         let reads = reads.map(CaseEntry::items).transpose()?.unwrap_or_default();
         if reads.is_empty() {
             return Err(entry.mistake("the case expects nothing; add `reads`, each with `as_of`, `keys` and `expect`"));
@@ -55,12 +58,14 @@ impl<'y> TestCase<'y> {
         Ok(CaseReport { name: self.entry.name.to_owned(), line: self.entry.at.line, failures })
     }
 
-    /// Changes nothing if a record has an unexpected outcome, because the values would then record that mistake.
+    /// Writes the actual values over blank or wrong expectations. Changes nothing if a record has an unexpected
+    /// outcome, because the values would then record that mistake.
     pub(crate) fn update(&self, plan: &Arc<Plan>, text: &mut EditedText<'_>) -> Result<(), CaseMistake> {
         let replay = CaseReplay::new(plan, &self.records)?;
         if replay.records.iter().any(|record| unexpected_outcome(record).is_some()) {
             return self.run(plan).map(drop);
         }
+
         for read in &self.reads {
             for expected in &read.expected {
                 let readings = replay.evaluate(read, expected.view)?.readings;
@@ -95,6 +100,7 @@ fn differences(replay: &CaseReplay<'_>, expected: &ViewExpectation<'_>, found: &
         let message = format!("nothing is expected of {view}; write its features with their values, or use --update");
         return vec![CaseFailure { line: expected.entry.at.line, message, details: Vec::new() }];
     }
+
     let failure = |&FeatureExpectation { entry, result }: &FeatureExpectation<'_>| CaseFailure {
         line: entry.at.line,
         message: format!("{view}:{} {}", entry.name, expected.part.difference(entry.value, &found.readings[result])),

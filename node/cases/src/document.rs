@@ -1,4 +1,4 @@
-//! The YAML of a file of cases: its maps, lists and times, and its values as JSON.
+//! Parses the YAML of a test case file, gives typed access to its maps, lists and times, and converts values to JSON.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -30,7 +30,7 @@ impl CaseMistake {
 #[derive(Clone, Copy)]
 pub(crate) struct CaseEntry<'y> {
     pub(crate) name: &'y str,
-    /// That of the key.
+    /// The location of the key.
     pub(crate) at: TextLocation,
     pub(crate) value: &'y YamlNode,
 }
@@ -44,12 +44,12 @@ impl<'y> CaseEntry<'y> {
         CaseMistake::new(self.at, message)
     }
 
-    /// The index of its name among the `known` names of this `kind`.
+    /// The index of the entry's key in `known`. `kind` describes these names in the error message.
     pub(crate) fn position_in(self, kind: &str, known: &[&str]) -> Result<usize, CaseMistake> {
         position(self.name, kind, known).map_err(|message| self.mistake(message))
     }
 
-    /// Its value, which must be one of the `known` names of this `kind`.
+    /// The entry's value, which must be one of `known`. `kind` describes these names in the error message.
     pub(crate) fn one_of(self, kind: &str, known: &[&'static str]) -> Result<&'static str, CaseMistake> {
         Ok(known[position(self.text()?, kind, known).map_err(|message| self.mistake(message))?])
     }
@@ -76,23 +76,26 @@ impl<'y> CaseEntry<'y> {
 
 fn position(name: &str, kind: &str, known: &[&str]) -> Result<usize, String> {
     let unknown = || format!("`{name:.80}` is no {kind}; {}", suggest::advice(name, known.iter().copied()));
-    known.iter().position(|it| *it == name).ok_or_else(unknown)
+    known.iter().position(|candidate| *candidate == name).ok_or_else(unknown)
 }
 
-/// The root of the only document.
+/// Parses a file, which must contain exactly one YAML document, and returns its root.
 pub(crate) fn parse(text: &str) -> Result<YamlNode, CaseMistake> {
-    // The parser would take it for the end of the file, and the cases after it would not run.
+    // The parser would treat a NUL as the end of the file, and silently skip the cases after it.
     if let Some((before, _)) = text.split_once('\0') {
         let message = "this line has a NUL character; remove it".to_owned();
         return Err(CaseMistake { line: before.split('\n').count(), column: 1, message });
     }
+
     let file = YamlFile::parse(text);
     if let Some(problem) = file.problems.first() {
         return Err(CaseMistake::new(problem.at, describe(&problem.value)));
     }
+
     let empty = || CaseMistake { line: 1, column: 1, message: "the file is empty; begin with `cases:`".to_owned() };
     let root = file.documents.into_iter().next().ok_or_else(empty)?;
-    refuse_duplicates(&root).map(|()| root)
+    refuse_duplicates(&root)?;
+    Ok(root)
 }
 
 fn describe(problem: &YamlProblem) -> String {
@@ -110,14 +113,19 @@ fn describe(problem: &YamlProblem) -> String {
 }
 
 fn refuse_duplicates(node: &YamlNode) -> Result<(), CaseMistake> {
-    let mut lines = BTreeMap::new();
     match &node.value {
         YamlValue::Scalar(_) => Ok(()),
         YamlValue::List(items) => items.iter().try_for_each(refuse_duplicates),
-        YamlValue::Map(_) => entries(node)?.into_iter().try_for_each(|it| match lines.insert(it.name, it.at.line) {
-            Some(first) => Err(it.mistake(format!("`{:.80}` is in line {first} already; remove one", it.name))),
-            None => refuse_duplicates(it.value),
-        }),
+        YamlValue::Map(_) => {
+            let mut lines = BTreeMap::new();
+            for entry in entries(node)? {
+                if let Some(first) = lines.insert(entry.name, entry.at.line) {
+                    return Err(entry.mistake(format!("`{:.80}` is in line {first} already; remove one", entry.name)));
+                }
+                refuse_duplicates(entry.value)?;
+            }
+            Ok(())
+        }
     }
 }
 
@@ -135,7 +143,7 @@ pub(crate) fn entries_of(entry: Option<CaseEntry<'_>>) -> Result<Vec<CaseEntry<'
     entry.map_or(Ok(Vec::new()), |entry| entries(entry.value))
 }
 
-/// The entry of each of the `keys`. Any other is a mistake.
+/// Returns the entry for each of `keys`, in their order. An entry with any other key is an error.
 pub(crate) fn by_keys<'y, const N: usize>(
     entries: Vec<CaseEntry<'y>>,
     kind: &str,
@@ -153,7 +161,8 @@ pub(crate) fn is_blank(node: &YamlNode) -> bool {
     matches!(&node.value, YamlValue::Scalar(YamlScalar { text, style: YamlStyle::Plain, .. }) if text.is_empty())
 }
 
-/// A number keeps its digits. What JSON would not take for a number, such as `007`, is a text.
+/// Converts a YAML value. Numbers keep their exact digits. A scalar that is not a JSON number, such as `007`, becomes
+/// text.
 pub(crate) fn cell(node: &YamlNode) -> TableCell<'_> {
     match &node.value {
         YamlValue::Scalar(YamlScalar { text, style: YamlStyle::Plain, .. }) => match text.as_str() {

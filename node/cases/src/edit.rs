@@ -1,4 +1,4 @@
-//! Replaces values in the text of a YAML file. Everything outside of them stays, byte for byte.
+//! Replaces values in the text of a YAML file, for `featuregrid test --update`. All other bytes are preserved.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use crate::document::{CaseEntry, is_blank};
 
 const LINE_BREAKS: [char; 2] = ['\n', '\r'];
 
-/// Its positions are byte offsets in the original text.
+/// A text with pending edits. All positions are byte offsets in the original text.
 pub(crate) struct EditedText<'t> {
     text: &'t str,
     line_starts: Vec<usize>,
@@ -35,8 +35,10 @@ impl<'t> EditedText<'t> {
         if is_blank(entry.value) {
             return self.insert(after_colon, format!(" {value}"));
         }
+
         let start = self.next_token(after_colon);
-        // The dashes of a list may stand directly below its key, but no other value may.
+        // A block list may have the same indentation as its key, but the value that replaces it must be indented
+        // further.
         let is_list = matches!(entry.value.value, YamlValue::List(_)) && self.text[start..].starts_with('-');
         let column = self.text[..start].chars().rev().take_while(|c| !LINE_BREAKS.contains(c)).count() + 1;
         let indent = if is_list && column == entry.at.column { "  " } else { "" };
@@ -44,15 +46,19 @@ impl<'t> EditedText<'t> {
         self.edits.push(TextEdit { replaced, text: format!("{indent}{value}") });
     }
 
-    /// Fills an empty map with `members`, each on its own line unless it stands in braces.
+    /// Fills an empty map with `members`: one per line, or in flow style (braces) if the text already uses that.
     pub(crate) fn fill_map(&mut self, entry: CaseEntry<'_>, members: &[String]) {
         let is_in_braces = |at: &usize| self.text[self.next_token(*at)..].starts_with([',', '}']);
         let Some(after_colon) = self.after_colon(entry).filter(|at| is_blank(entry.value) && !is_in_braces(at)) else {
             return self.set(entry, &format!("{{ {} }}", members.join(", ")));
         };
-        let line_break = ["\r\n", "\r"].into_iter().find(|it| self.text.contains(it)).unwrap_or("\n");
+
+        let line_break = ["\r\n", "\r"].into_iter().find(|ending| self.text.contains(ending)).unwrap_or("\n");
         let new_line = format!("{line_break}{}", " ".repeat(entry.at.column + 1));
-        self.insert(self.line_end(after_colon), members.iter().flat_map(|it| [new_line.as_str(), it]).collect());
+        self.insert(
+            self.line_end(after_colon),
+            members.iter().flat_map(|member| [new_line.as_str(), member]).collect(),
+        );
     }
 
     pub(crate) fn finish(mut self) -> String {
@@ -102,7 +108,7 @@ impl<'t> EditedText<'t> {
         self.skip_while(self.position(entry.at), |c| !c.is_ascii_whitespace() && !":,}".contains(c))
     }
 
-    /// In braces, a key may lack its colon.
+    /// The position after the entry's colon; `None` for a key without a colon, which flow maps allow.
     fn after_colon(&self, entry: CaseEntry<'_>) -> Option<usize> {
         self.after(self.key_end(entry), ':')
     }
@@ -122,12 +128,14 @@ impl<'t> EditedText<'t> {
             YamlValue::List(items) => (items.last(), ['[', ']']),
             YamlValue::Map(entries) => (entries.last().map(|(_, value)| value), ['{', '}']),
         };
+
+        // A collection ends with its last item. In flow style, an optional comma and the closing bracket follow.
         let end = last.map_or(start + 1, |last| self.end(last, self.position(last.at)));
         let closed = self.after(self.after(end, ',').unwrap_or(end), closing);
         closed.filter(|_| self.text[start..].starts_with(opening)).unwrap_or(end)
     }
 
-    /// Each escape sequence begins with `escape`, and has a second character.
+    /// The position after the closing quote. An escape sequence has two characters, and begins with `escape`.
     fn quoted_end(&self, start: usize, quote: char, escape: &str) -> usize {
         let mut characters = self.text[start..].char_indices().skip(1);
         while let Some((at, character)) = characters.next() {

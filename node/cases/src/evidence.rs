@@ -1,4 +1,4 @@
-//! Lists the events and rows of a case that stand behind a value, with what became of each.
+//! Explains an unexpected value in a test case: lists the events and rows behind it, and whether each was counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,13 +13,15 @@ use featuregrid_protocol::time::Timestamp;
 
 use crate::replay::{CaseReplay, EntityReadings, EvaluatedView, ReplayedRecord};
 
-/// Of one entity; the newest are listed.
+/// The maximum number of records listed for one entity. The newest ones are shown.
 const LISTED_MAX: usize = 20;
 
+/// The lines that explain one result. For a joined view, they explain each input that the result depends on.
 pub(crate) fn behind(replay: &CaseReplay<'_>, evaluated: &EvaluatedView, of: ServiceResult) -> Vec<String> {
     let Some(joined) = replay.plan.joined_view(of.view) else {
         return of_entity(replay, &evaluated.entities[&of.view], of.result);
     };
+
     let mut lines = Vec::new();
     for JoinInput { join, result } in inputs_of(joined, of.result) {
         let join = &joined.joins[join];
@@ -36,6 +38,7 @@ pub(crate) fn behind(replay: &CaseReplay<'_>, evaluated: &EvaluatedView, of: Ser
 
 /// The results of joins that a result uses, directly or through the results before it.
 fn inputs_of(view: &JoinedViewPlan, result: usize) -> impl Iterator<Item = JoinInput> {
+    // Formulas number the view's inputs first, and then its derived results.
     let mut used = BTreeSet::from([view.inputs.len() + result]);
     for (at, derived) in view.derived.iter().enumerate().rev() {
         if used.contains(&(view.inputs.len() + at)) {
@@ -45,10 +48,12 @@ fn inputs_of(view: &JoinedViewPlan, result: usize) -> impl Iterator<Item = JoinI
     used.into_iter().filter_map(|input| view.inputs.get(input).copied())
 }
 
+/// The lines for one entity: its key, the windows of the result, and its records.
 fn of_entity(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) -> Vec<String> {
     let view = &replay.plan.views[entity.view];
     let keys = view.keys.iter().zip(key::parts(&entity.key)).map(|((name, _), part)| format!("{name}={part} "));
     let mut lines = vec![format!("{}at {}", keys.collect::<String>(), entity.as_of)];
+
     let records = if view.table.is_some() {
         rows(replay, entity)
     } else {
@@ -59,6 +64,7 @@ fn of_entity(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) ->
         lines.extend(last_n.map(|n| format!("the window has only the last {n} of the counted events")));
         events(replay, entity, result, &windows)
     };
+
     let unlisted = records.len().saturating_sub(LISTED_MAX);
     if records.is_empty() {
         let kind = if replay.plan.has_row_key(view.source) { "current row" } else { "accepted record" };
@@ -70,6 +76,7 @@ fn of_entity(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) ->
     lines
 }
 
+/// One line for each version of the entity's row in a table.
 fn rows(replay: &CaseReplay<'_>, entity: &EntityReadings) -> Vec<String> {
     let describe = |record: &ReplayedRecord<'_>| {
         let time = record.rows.iter().find(|row| row.key == entity.key)?.head.ts;
@@ -79,14 +86,19 @@ fn rows(replay: &CaseReplay<'_>, entity: &EntityReadings) -> Vec<String> {
     replay.records_of(entity.view).filter_map(describe).collect()
 }
 
+/// The distinct time windows that a result covers, including baselines.
 fn windows(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) -> Vec<Range<Timestamp>> {
     // Later events would put the read out of range.
     let is_earlier = |record: &ReplayedRecord<'_>| record.rows.iter().any(|row| row.head.ts < entity.as_of);
     let (explanation, _) = explain(replay, entity, result, is_earlier);
-    let all = explanation.windows.into_iter().flat_map(|it| [it.own].into_iter().chain(it.baseline));
-    BTreeSet::from_iter(all.map(|it| (it.start, it.end))).into_iter().map(|(start, end)| start..end).collect()
+    let all = explanation.windows.into_iter().flat_map(|window| [window.own].into_iter().chain(window.baseline));
+    BTreeSet::from_iter(all.map(|window| (window.start, window.end)))
+        .into_iter()
+        .map(|(start, end)| start..end)
+        .collect()
 }
 
+/// One line for each of the entity's events, with its outcome.
 fn events(
     replay: &CaseReplay<'_>,
     entity: &EntityReadings,
@@ -94,8 +106,11 @@ fn events(
     windows: &[Range<Timestamp>],
 ) -> Vec<String> {
     let (_, listing) = explain(replay, entity, result, |_| true);
-    let lines: BTreeMap<_, _> =
-        replay.records_of(entity.view).map(|it| ((it.partition, it.raw.offset), it.written.at.line)).collect();
+    let lines: BTreeMap<_, _> = replay
+        .records_of(entity.view)
+        .map(|record| ((record.partition, record.raw.offset), record.written.at.line))
+        .collect();
+
     let described = listing.events.into_iter().map(
         |((time, partition, place), ListedEvent { outcome, value, lookups, row_key })| {
             let is_outside = !windows.is_empty() && !windows.iter().any(|window| window.contains(&time));
@@ -104,8 +119,10 @@ fn events(
                 EventOutcome::Counted if is_outside => "outside the window",
                 other => other.name(),
             };
+
             let value = value.map(|value| format!(", {value}")).unwrap_or_default();
-            let lookups: String = lookups.iter().map(|it| format!("; {} is {}", it.name, it.value)).collect();
+            let lookups: String =
+                lookups.iter().map(|lookup| format!("; {} is {}", lookup.name, lookup.value)).collect();
             let row =
                 if row_key.is_empty() { String::new() } else { format!("row {}, ", key::parts(&row_key).join(" ")) };
             format!("line {}: {row}{time}{value}, {outcome}{lookups}", lines[&(partition, place.offset())])
@@ -114,6 +131,7 @@ fn events(
     described.collect()
 }
 
+/// Replays the included records with the engine of `featuregrid explain`.
 fn explain(
     replay: &CaseReplay<'_>,
     entity: &EntityReadings,
@@ -129,6 +147,7 @@ fn explain(
         interval: None,
     };
     let mut events = EntityReplay::new(replay.plan, &query, Timestamp::MIN..Timestamp::MAX, true);
+
     let mut decoders = BTreeMap::new();
     for record in replay.records_until(entity.view, entity.as_of).filter(|record| is_included(record)) {
         let new_decoder = || events.decoder_of_events(replay.plan, record.partition, LogCursor::start(0));

@@ -1,4 +1,5 @@
-//! What a read should yield, and its comparison with a result. Values are compared exactly, by their type.
+//! Parses the expected results of a read in a test case, and compares them with the actual ones. Comparisons are exact
+//! and respect types.
 
 use featuregrid_files::input::cell::TableCell;
 use featuregrid_protocol::number;
@@ -12,15 +13,16 @@ use crate::document::{CaseEntry, CaseMistake, cell, entries, is_blank};
 /// An entry of `expect` or of `status`.
 pub(crate) struct ViewExpectation<'y> {
     pub(crate) entry: CaseEntry<'y>,
-    /// Its read index.
+    /// The view's index among the plan's readable views.
     pub(crate) view: usize,
     pub(crate) part: ExpectedPart,
-    /// Empty if all are still to be filled in.
+    /// The expected features. Empty if `--update` is to fill in all of them.
     pub(crate) features: Vec<FeatureExpectation<'y>>,
 }
 
 pub(crate) struct FeatureExpectation<'y> {
     pub(crate) entry: CaseEntry<'y>,
+    /// The feature's index among the view's results.
     pub(crate) result: usize,
 }
 
@@ -35,9 +37,11 @@ impl<'y> ViewExpectation<'y> {
         if let Some((view, feature)) = entry.name.split_once(':') {
             return Err(entry.mistake(format!("write the feature below its view: `{view}: {{ {feature}: VALUE }}`")));
         }
+
         let views: Vec<&str> = plan.readable_views().map(ReadableView::name).collect();
         let view = entry.position_in("view", &views)?;
         let results: Vec<&str> = plan.readable(view).results().collect();
+
         let mut features = Vec::new();
         for feature in entries(entry.value)? {
             let result = feature.position_in(&format!("feature of `{}`", entry.name), &results)?;
@@ -98,10 +102,14 @@ fn is_equal(expected: &YamlNode, value: &Value) -> bool {
         }
         (TableCell::Number(wanted), Value::Float(float)) => wanted.parse() == Ok(*float),
         (TableCell::Text(wanted), Value::Text(text)) => *wanted == **text,
-        (TableCell::Text(wanted), Value::Timestamp(time)) => Timestamp::parse(&wanted).is_ok_and(|it| it == *time),
+        (TableCell::Text(wanted), Value::Timestamp(time)) => {
+            Timestamp::parse(&wanted).is_ok_and(|parsed| parsed == *time)
+        }
         (TableCell::Nested(wanted), Value::Counts(counts)) => json(&wanted) == json(&counts.to_string()),
         (_, Value::List(items)) => are_equal(expected, items, is_equal),
-        (_, Value::Vector(numbers)) => are_equal(expected, numbers, |it, own| cell(it).into_json().parse() == Ok(*own)),
+        (_, Value::Vector(numbers)) => {
+            are_equal(expected, numbers, |item, component| cell(item).into_json().parse() == Ok(*component))
+        }
         _ => false,
     }
 }

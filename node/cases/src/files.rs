@@ -1,4 +1,4 @@
-//! Finds the files of cases that belong to some definitions.
+//! Finds the test case files that belong to a set of definitions.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ pub struct TestFiles {
 }
 
 impl TestFiles {
-    /// The files of cases are those among `paths`, or else those beside the definitions.
+    /// Splits `paths` into definitions and case files. If no case file is named, uses those next to the definitions.
     ///
     /// # Errors
     /// There are no definitions or no cases, so that a test would pass without checking anything.
@@ -26,13 +26,15 @@ impl TestFiles {
         }
         let example = if first.is_dir() { first.join("NAME.test.yaml") } else { file_beside(first) };
         ensure!(!cases.is_empty(), "{}: there are no cases; write some into {}", first.display(), example.display());
+
+        // Different paths may lead to the same file.
         let mut seen = BTreeSet::new();
         cases.retain(|path| seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone())));
         Ok(Self { definitions, cases })
     }
 }
 
-/// Where the cases of a single file of definitions are.
+/// The default path of the cases for a single definitions file.
 #[must_use]
 pub fn file_beside(definitions: &Path) -> PathBuf {
     definitions.with_extension("test.yaml")

@@ -20,7 +20,8 @@ fn suite(report: &FileReport) -> String {
     };
     let cases = match &report.cases {
         Ok(cases) => String::from_iter(cases.iter().map(|case| {
-            let failure = case.failures.first().map(|it| problem("failure", &it.message, &case.text(&report.file)));
+            let failure =
+                case.failures.first().map(|first| problem("failure", &first.message, &case.text(&report.file)));
             element(&case.name, case.line, failure.unwrap_or_default())
         })),
         Err(text) => element(&report.file, 1, problem("error", text.lines().next().unwrap_or_default(), text)),
@@ -37,7 +38,7 @@ fn counts(reports: &[FileReport]) -> String {
     format!(r#"tests="{}" failures="{failed}" errors="{invalid_files}""#, passed + failed + invalid_files)
 }
 
-/// XML cannot hold control characters and two noncharacters, not even as references.
+/// Escapes text for XML, which cannot hold control characters, U+FFFE or U+FFFF, not even as character references.
 fn xml(text: &str) -> String {
     let text = escaped(text).replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")

@@ -1,5 +1,5 @@
-//! Runs the test cases of definitions, for `featuregrid test`. The values come from the code of training sets, and the
-//! events behind them from that of `explain`.
+//! Runs the test cases of feature definitions, for `featuregrid test`. Values are computed by the training set engine,
+//! and the events behind a wrong value are listed by the `explain` engine.
 //!
 //! `document` parses a file. A `case` in it has `record`s, and `read`s with `expectation`s. `replay` decodes the
 //! records and evaluates the reads, `evidence` lists the events behind a value, and `edit` writes values into the text.
@@ -42,7 +42,7 @@ pub fn run(plan: &Arc<Plan>, text: &str) -> Result<Vec<CaseReport>, CaseMistake>
 #[derive(Debug)]
 pub struct UpdatedCases {
     pub text: String,
-    /// The results of that text.
+    /// The results of running the updated text.
     pub cases: Vec<CaseReport>,
 }
 
@@ -57,6 +57,7 @@ pub fn update(plan: &Arc<Plan>, text: &str) -> Result<UpdatedCases, CaseMistake>
     for case in TestCase::all(plan, &root)? {
         case.update(plan, &mut edited)?;
     }
+
     let text = [&text[..text.len() - body.len()], &edited.finish()].concat();
     let cases = run(plan, &text).map_err(|mistake| CaseMistake {
         message: "the values near this line cannot be replaced; write each as `NAME: VALUE`".to_owned(),

@@ -1,4 +1,4 @@
-//! A read of a case: its time, its join keys, its request values, and what it should yield.
+//! A feature read in a test case: its time, join keys, request values and expected results.
 
 use std::collections::BTreeSet;
 
@@ -28,6 +28,7 @@ impl<'y> CaseRead<'y> {
             by_keys(entries(node)?, "key of a read", ["as_of", "keys", "request", "expect", "status"])?;
         let no_time = || CaseMistake::new(at, "the read has no time; add, for example, `as_of: 2026-01-01T12:00:00Z`");
         let as_of = as_of.ok_or_else(no_time)?.time()?;
+
         let mut expected = Vec::new();
         for (section, part) in [(expect, ExpectedPart::Value), (status, ExpectedPart::Status)] {
             for view in entries_of(section)? {
@@ -38,26 +39,30 @@ impl<'y> CaseRead<'y> {
             let advice = "add `expect: { VIEW: { FEATURE: VALUE } }`, or `expect: { VIEW: }` for --update to fill in";
             return Err(CaseMistake::new(at, format!("the read expects nothing; {advice}")));
         }
+
         let read = Self { at, as_of, keys: entries_of(keys)?, request: entries_of(request)?, expected };
-        read.check_names(plan).map(|()| read)
+        read.check_names(plan)?;
+        Ok(read)
     }
 
-    /// A misspelt request value would otherwise be null.
+    /// Rejects unknown join keys and request values. A misspelt request value would otherwise be silently null.
     fn check_names(&self, plan: &Plan) -> Result<(), CaseMistake> {
         let views = self.expected.iter().map(|expected| plan.readable(expected.view));
         let keys = distinct(views.clone().flat_map(|view| view.join_keys()));
         for key in &self.keys {
             key.position_in("join key of the views of this read", &keys)?;
         }
+
         let declared = views.flat_map(|view| view.request());
-        let declared = distinct(declared.flat_map(|it| it.records.as_deref().into_iter().chain([it.name.as_str()])));
+        let declared =
+            distinct(declared.flat_map(|field| field.records.as_deref().into_iter().chain([field.name.as_str()])));
         for value in &self.request {
             value.position_in("request value of the views of this read", &declared)?;
         }
         Ok(())
     }
 
-    /// The canonical key of its entity in a view.
+    /// The encoded key of the entity to read from `view`.
     pub(crate) fn key(&self, plan: &Plan, view: &ViewPlan) -> Result<Vec<u8>, CaseMistake> {
         let mut parts = Vec::new();
         for (name, _) in &view.keys {
@@ -67,13 +72,14 @@ impl<'y> CaseRead<'y> {
             if text.len() > KEY_PART_BYTES_MAX {
                 return Err(entry.mistake(format!("the key has more than {KEY_PART_BYTES_MAX} bytes, the limit")));
             }
+
             let is_number = matches!(cell(entry.value), TableCell::Number(_));
             parts.push(if is_number { plan.source_of(view).reading.number_key(text) } else { text.into() });
         }
         Ok(plan.encode_read_key(view, parts.iter().map(AsRef::as_ref)))
     }
 
-    /// Its request values for a read index.
+    /// The typed request values for the readable view with index `view`.
     pub(crate) fn request_values(&self, plan: &Plan, view: usize) -> Result<TypedRequestColumns, CaseMistake> {
         let sent = |name: &str| -> Option<RawRequestValue<'_>> {
             Some(cell(self.request.iter().find(|value| value.name == name)?.value).into())

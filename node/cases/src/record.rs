@@ -1,4 +1,5 @@
-//! An event or a row of a case, as a record of the log.
+//! Converts an event or a table row of a test case into a log record. Keys that begin with `$` set the record's
+//! metadata or its whole payload, and all other keys are fields of the payload.
 
 use std::borrow::Cow;
 
@@ -14,7 +15,7 @@ use crate::document::{CaseEntry, CaseMistake, by_keys, cell, entries, entries_of
 
 /// The outcome of a record with which nothing is wrong.
 pub(crate) const ACCEPTED: &str = "accepted";
-/// That of a record that is no dead letter, although one of its values could not be used.
+/// The outcome of a record that is not a dead letter, although one of its values could not be used.
 pub(crate) const PARTLY_USED: &str = "partly_used";
 
 pub(crate) struct CaseRecord {
@@ -33,10 +34,11 @@ impl CaseRecord {
             let source = SourceId(list.position_in("source or table", &names)? as u16);
             plan.sources[usize::from(source.0)].require_own_events().map_err(|why| list.mistake(why))?;
             let (kind, home) = if plan.is_table(source) { ("table", "rows") } else { ("source", "events") };
-            // A source with `row_key` has rows, but stands among the sources, so both sections fit.
+            // A source with `row_key` has rows, but is declared as a source, so both sections are accepted.
             if section.name != home && !plan.has_row_key(source) {
                 return Err(list.mistake(format!("`{}` is a {kind}; move it to `{home}`", list.name)));
             }
+
             for item in list.items()? {
                 records.push(Self::parse(plan, source, item)?);
             }
@@ -46,17 +48,20 @@ impl CaseRecord {
 
     fn parse(plan: &Plan, id: SourceId, node: &YamlNode) -> Result<Self, CaseMistake> {
         let source = &plan.sources[usize::from(id.0)];
-        let (special, members): (Vec<_>, Vec<_>) = entries(node)?.into_iter().partition(|it| it.name.starts_with('$'));
+        let (special, members): (Vec<_>, Vec<_>) =
+            entries(node)?.into_iter().partition(|entry| entry.name.starts_with('$'));
         let [payload, key, headers, timestamp, partition, outcome] = by_keys(
             special,
             "part of a record",
             ["$payload", "$key", "$headers", "$timestamp", "$partition", "$outcome"],
         )?;
+
         let payload = match (payload, members.first()) {
             (Some(_), Some(member)) => return Err(member.mistake("the record has `$payload`; move this into it")),
             (Some(whole), None) => cell(whole.value),
             (None, _) => payload_of(source, &members),
         };
+
         let header = |entry: CaseEntry<'_>| (entry.name.to_owned(), bytes(cell(entry.value)));
         let parts = FileRecord {
             is_json: !matches!(payload, TableCell::Text(_)),
@@ -72,7 +77,7 @@ impl CaseRecord {
     }
 }
 
-/// The loader of files folds the names of their columns.
+/// Builds a JSON payload. For a table loaded from files, names are normalized as the loader normalizes column names.
 fn payload_of(source: &SourcePlan, members: &[CaseEntry<'_>]) -> TableCell<'static> {
     let name = |name: &str| if source.files().is_some() { folded_name(name).collect() } else { name.to_owned() };
     TableCell::Nested(json_object(members.iter().map(|member| (name(member.name), cell(member.value)))).into())

@@ -27,13 +27,13 @@ use crate::document::CaseMistake;
 use crate::read::CaseRead;
 use crate::record::{ACCEPTED, CaseRecord, PARTLY_USED};
 
-/// Far above what the records of one file take.
+/// The memory limit for decoded rows, far above what one case file needs.
 const ROW_BYTES_MAX: usize = 1 << 30;
 
 pub(crate) struct CaseReplay<'c> {
     pub(crate) plan: &'c Arc<Plan>,
     pub(crate) records: Vec<ReplayedRecord<'c>>,
-    /// The same records as derived sources have them.
+    /// The same records as decoded by derived sources, which add looked-up fields.
     derived: Vec<ReplayedRecord<'c>>,
 }
 
@@ -42,12 +42,12 @@ pub(crate) struct ReplayedRecord<'c> {
     pub(crate) partition: PartitionId,
     pub(crate) raw: RawRecord<'c>,
     pub(crate) outcome: &'static str,
-    /// What is wrong with it.
+    /// The explanation of what is wrong with the record, if anything.
     pub(crate) problem: Option<String>,
     pub(crate) rows: RowBatch,
-    /// In a source with `row_key`, the row that it replaces or deletes.
+    /// The row that the record replaces or deletes, if its source has a `row_key`.
     changed: Option<ChangedRow>,
-    /// In a derived source, its encoded lookups.
+    /// The encoded lookups, if the record belongs to a derived source.
     lookups: Option<Vec<u8>>,
 }
 
@@ -69,6 +69,7 @@ impl<'c> ReplayedRecord<'c> {
             changed: None,
             lookups,
         };
+
         record.prepare(decoder);
         let Some(outcome) = decoder.record(&record.raw) else { unreachable!("the record has the next offset") };
         Self {
@@ -80,7 +81,7 @@ impl<'c> ReplayedRecord<'c> {
         }
     }
 
-    /// Must precede the decoding of `raw`.
+    /// Configures `decoder` for this record. Must be called before `raw` is decoded.
     pub(crate) fn prepare(&self, decoder: &mut RecordDecoder) {
         decoder.set_json_payloads(self.written.parts.is_json);
         decoder.set_filled_lookups(self.lookups.as_deref());
@@ -92,6 +93,7 @@ pub(crate) struct EntityReadings {
     pub(crate) view: usize,
     pub(crate) key: Vec<u8>,
     pub(crate) as_of: Timestamp,
+    /// The request values of the read.
     pub(crate) sent: TypedRequestColumns,
     edge: EdgePrecision,
     pub(crate) readings: Vec<FeatureReading>,
@@ -100,7 +102,7 @@ pub(crate) struct EntityReadings {
 /// All results of a view.
 pub(crate) struct EvaluatedView {
     pub(crate) readings: Vec<FeatureReading>,
-    /// What was read for them, by read index. A join whose key is null has no entry.
+    /// The entities that were read to compute the results, by read index. A join whose key is null has no entry.
     pub(crate) entities: BTreeMap<usize, EntityReadings>,
 }
 
@@ -116,18 +118,25 @@ impl<'c> CaseReplay<'c> {
             let decoder = decoders.entry(partition).or_insert_with(new_decoder);
             records.push(ReplayedRecord::decode(decoder, record, raw, None));
         }
+
         let mut replay = Self { plan, records, derived: Vec::new() };
         replay.refuse_ties()?;
-        plan.derived_sources().into_iter().try_for_each(|source| replay.derive(source))?;
+        for source in plan.derived_sources() {
+            replay.derive(source)?;
+        }
         Ok(replay)
     }
 
-    /// In files, the loader chooses between such rows by more than their order.
+    /// Rejects two rows with the same key and time in a table loaded from files. The real loader does not choose
+    /// between them by their order alone.
     fn refuse_ties(&self) -> Result<(), CaseMistake> {
         let mut lines = BTreeMap::new();
         for ReplayedRecord { written, rows, .. } in &self.records {
             let has_files = self.plan.source(written.source).is_some_and(|source| source.files().is_some());
-            for row in rows.iter().filter(|_| has_files) {
+            if !has_files {
+                continue;
+            }
+            for row in rows.iter() {
                 if let Some(first) = lines.insert((written.source, row.key, row.head.ts), written.at.line) {
                     let message = format!("the row in line {first} has the same key and time; remove one");
                     return Err(CaseMistake::new(written.at, message));
@@ -147,17 +156,21 @@ impl<'c> CaseReplay<'c> {
     pub(crate) fn records_until(&self, view: usize, as_of: Timestamp) -> impl Iterator<Item = &ReplayedRecord<'c>> {
         let mut current = CurrentRows::default();
         self.records_of(view).filter(move |ReplayedRecord { changed, raw, rows, .. }| {
-            changed.as_ref().is_none_or(|row| current.replace(row, raw.offset, rows).since <= as_of)
+            let Some(row) = changed else { return true };
+            let change = current.replace(row, raw.offset, rows);
+            change.since <= as_of
         })
     }
 
-    /// `view` is a read index.
+    /// Computes all results of the readable view with index `view`.
     pub(crate) fn evaluate(&self, read: &CaseRead<'_>, view: usize) -> Result<EvaluatedView, CaseMistake> {
         let direct = |view: usize| self.read_entity(read, view, read.key(self.plan, &self.plan.views[view])?);
         let Some(joined) = self.plan.joined_view(view) else {
             let entity = direct(view)?;
             return Ok(EvaluatedView { readings: entity.readings.clone(), entities: [(view, entity)].into() });
         };
+
+        // Joins with a computed key are read in a second round, because the key may use the results of the others.
         let evaluator = JoinedEvaluator::new(self.plan, joined);
         let sent = read.request_values(self.plan, view)?;
         let mut entities = BTreeMap::new();
@@ -180,9 +193,11 @@ impl<'c> CaseReplay<'c> {
         Ok(entity)
     }
 
+    /// Fills in the readings of `entity`, by computing a training set with a single query.
     fn compute(&self, entity: &mut EntityReadings) -> Result<(), TrainingHistoryError> {
         let mut queries = TrainingQueries::new(Arc::clone(self.plan), TrainingMode::AsHappened);
         queries.push(entity.view, &entity.key, entity.as_of, &VisibilityCutoff::At(entity.as_of));
+
         let mut history = TrainingHistory::in_memory(&queries, ROW_BYTES_MAX);
         for record in self.records_of(entity.view) {
             history.register_partition(record.partition)?;
@@ -210,6 +225,7 @@ impl QueryHandler for SingleQuery<'_> {
     }
 }
 
+/// Calls `compute` with the inputs of a joined view, taken from the entities read so far.
 fn with_row<T>(
     as_of: Timestamp,
     sent: &TypedRequestColumns,

@@ -1,4 +1,4 @@
-//! The results of cases, and their text. Control characters in it are escaped.
+//! The results of test cases, and their formatting as text with escaped control characters.
 
 use std::fmt;
 use std::path::Path;
@@ -8,7 +8,7 @@ use featuregrid_base::terminal::{escaped, escaped_line};
 #[derive(Debug)]
 pub struct FileReport {
     pub file: String,
-    /// Or why none has run.
+    /// The result of each case, or the reason why the file could not run.
     pub cases: Result<Vec<CaseReport>, String>,
 }
 

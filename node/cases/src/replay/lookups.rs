@@ -1,4 +1,5 @@
-//! Computes the lookups of the events of a case as happened, like a training set from files.
+//! Computes the looked-up fields that derived sources add to the events of a test case. As in a training set from
+//! files, lookups go by event time and ignore when records arrived.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,8 +18,8 @@ use crate::document::CaseMistake;
 use crate::record::ACCEPTED;
 
 impl CaseReplay<'_> {
-    /// Gives a derived source the records of its parent. One that was accepted so far gets the outcome that it has
-    /// here.
+    /// Replays the parent's records in a derived source. If the derived source finds fault with a record that was
+    /// accepted so far, that becomes the record's outcome.
     pub(super) fn derive(&mut self, source: SourceId) -> Result<(), CaseMistake> {
         let plan = self.plan;
         let Some(evaluator) = LookupEvaluator::of_past(plan, source) else { return Ok(()) };
@@ -28,12 +29,14 @@ impl CaseReplay<'_> {
             if written.source != plan.root_source(source) {
                 continue;
             }
+
             let lookups =
                 self.look_up(&evaluator, &self.records[at]).map_err(|error| CaseMistake::new(written.at, error))?;
             let new_decoder =
                 || RecordDecoder::new(Arc::clone(plan), partition.in_source(source), PartitionPosition::start(0));
             let decoder = decoders.entry(partition).or_insert_with(new_decoder);
             let derived = ReplayedRecord::decode(decoder, written, raw, Some(lookups.encode()));
+
             let original = &mut self.records[at];
             if original.outcome == ACCEPTED && derived.outcome != ACCEPTED {
                 original.outcome = derived.outcome;
@@ -45,6 +48,7 @@ impl CaseReplay<'_> {
         Ok(())
     }
 
+    /// Computes the lookups for each event in a record of the parent.
     fn look_up(
         &self,
         evaluator: &LookupEvaluator,
@@ -53,12 +57,14 @@ impl CaseReplay<'_> {
         let mut decoder =
             RecordDecoder::without_views(Arc::clone(self.plan), record.partition, PartitionPosition::start(0));
         record.prepare(&mut decoder);
+
         let mut events = Vec::new();
         decoder
             .record_and_inspect(&RawRecord { admit: true, ..record.raw }, |event| events.push(evaluator.begin(event)));
         events.into_iter().map(|event| self.complete(evaluator, event)).collect::<Result<_, _>>().map(RecordLookups)
     }
 
+    /// Answers every read that the lookups of one event need, and returns their values.
     fn complete(
         &self,
         evaluator: &LookupEvaluator,
@@ -73,6 +79,7 @@ impl CaseReplay<'_> {
                 let mut entity =
                     EntityReadings { view, key, as_of, sent, edge: EdgePrecision::Exact, readings: Vec::new() };
                 self.compute(&mut entity)?;
+
                 let readings = selection.results.iter().map(|result| entity.readings[*result].clone());
                 evaluator.accept(&mut event, lookup, entity.edge, readings.collect());
             }

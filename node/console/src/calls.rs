@@ -1,4 +1,5 @@
-//! The gRPC calls of one request: with its credential, and only those that its roles allow.
+//! The gRPC calls with which the console renders one page. Each call forwards the browser's credential, and is made
+//! only if both the caller and the console have the required role.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,16 +22,17 @@ use tower::util::BoxCloneSyncService;
 use crate::error::PageError;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// For parts of a page, so that one silent node or a failing store does not hide the others.
+/// The timeout for one part of a page, so that a silent node or a failing store does not hide the other parts.
 const PART_TIMEOUT: Duration = Duration::from_secs(3);
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Below the longest deadline that a node accepts. A scan also ends when the browser leaves.
+/// The timeout for scans, below the longest deadline that a node accepts. A scan also ends when the browser leaves.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(500);
-/// A node reads the end of its log at low priority.
+/// The timeout for recent events. Long, because a node reads the end of its log at low priority.
 const TAIL_TIMEOUT: Duration = Duration::from_secs(30);
-/// While an erasure is pending or a node is absent, each call for their status reads the object store.
+/// How long the status of erasures is cached. While an erasure is pending or a node is absent, each call for it reads
+/// the object store.
 const ERASURES_AGE_MAX: Duration = Duration::from_secs(30);
-/// For a page that makes a call for each view or key.
+/// The concurrency limit for a page that makes a call for each view or key.
 pub(crate) const CALLS_AT_A_TIME: usize = 4;
 /// All versions of the definitions come in one reply.
 const REPLY_BYTES_MAX: usize = 256 << 20;
@@ -45,7 +47,7 @@ pub struct ConsoleSettings {
     pub node: ConsoleChannel,
     /// Used only after `node` has listed the members for the same credential.
     pub dial: ConsoleDialer,
-    /// Some of `read`, `define` and `operate`.
+    /// The roles of the console itself: any of `read`, `define` and `operate`.
     pub roles: Vec<String>,
     /// The names in `Host` that are accepted besides IP addresses and `localhost`.
     pub hosts: Vec<String>,
@@ -54,7 +56,7 @@ pub struct ConsoleSettings {
 /// What all requests share.
 pub(crate) struct ConsoleBackend {
     settings: ConsoleSettings,
-    /// By address; only those of current members.
+    /// The channels to the current cluster members, by address.
     channels: Mutex<HashMap<String, ConsoleChannel>>,
     erasures: Mutex<Option<CachedErasures>>,
 }
@@ -85,19 +87,21 @@ pub(crate) struct NodeCalls {
     backend: Arc<ConsoleBackend>,
     headers: HeaderMap,
     node: ConsoleChannel,
-    /// `None` from a release without access control.
+    /// The caller's identity; `None` if the node runs a release without access control.
     identity: Option<v1::GetIdentityResponse>,
     description: OnceCell<Result<Option<v1::Description>, PageError>>,
 }
 
 impl NodeCalls {
     pub(crate) async fn for_request(backend: Arc<ConsoleBackend>, request: &Parts) -> Result<Self, PageError> {
-        let mut headers =
-            HeaderMap::from_iter(request.headers.get(AUTHORIZATION).map(|it| (AUTHORIZATION, it.clone())));
+        let mut headers = HeaderMap::from_iter(
+            request.headers.get(AUTHORIZATION).map(|credential| (AUTHORIZATION, credential.clone())),
+        );
         // The node knows the roles of the caller, but not those of the console.
         if !backend.settings.roles.iter().any(|role| role == "operate") {
             headers.insert(QuotationPolicy::HIDE_HEADER, HeaderValue::from_static("true"));
         }
+
         let node = authorized(backend.settings.node.clone(), headers.clone(), request.extensions.get().cloned());
         let mut client = FeatureGridClient::new(node.clone());
         let identity = match within(CALL_TIMEOUT, client.get_identity(v1::GetIdentityRequest {})).await {
@@ -109,7 +113,7 @@ impl NodeCalls {
 
     /// Both the console and the caller must have the role. `operate` opens the pages of `read` too.
     pub(crate) fn require(&self, role: &str) -> Result<(), PageError> {
-        let is_in = |roles: &[String]| roles.iter().any(|it| it == role || it == "operate");
+        let is_in = |roles: &[String]| roles.iter().any(|held| held == role || held == "operate");
         let lacking = match &self.identity {
             _ if !is_in(&self.backend.settings.roles) => "console.roles",
             Some(caller) if !is_in(&caller.roles) => &caller.identity,
@@ -135,7 +139,8 @@ impl NodeCalls {
         Ok(ActivityClient::new(self.channel(role)?).max_decoding_message_size(REPLY_BYTES_MAX))
     }
 
-    /// `None` from a release without `Describe`. The frame and the page share one call.
+    /// The description of the served definitions; `None` if the node's release lacks `Describe`. Cached, so that the
+    /// page and its frame share one call.
     pub(crate) async fn description(&self) -> Result<Option<&v1::Description>, PageError> {
         self.description.get_or_init(|| self.describe()).await.as_ref().map(Option::as_ref).map_err(PageError::clone)
     }
@@ -152,7 +157,7 @@ impl NodeCalls {
         Ok(within(CALL_TIMEOUT, self.admin("read")?.get_status(v1::GetStatusRequest {})).await?)
     }
 
-    /// Empty for a single node.
+    /// The cluster members; empty for a single node.
     pub(crate) async fn members(&self) -> Result<Vec<v1::Member>, PageError> {
         Ok(within(CALL_TIMEOUT, self.admin("read")?.get_members(v1::GetMembersRequest {})).await?.members)
     }
@@ -160,7 +165,8 @@ impl NodeCalls {
     /// The other members, each with its status and traffic if it answers.
     pub(crate) async fn other_statuses(&self) -> Result<ClusterStatuses, PageError> {
         let members = self.members().await?;
-        self.backend.channels.lock().retain(|address, _| members.iter().any(|it| it.address == *address));
+        self.backend.channels.lock().retain(|address, _| members.iter().any(|member| member.address == *address));
+
         let (own, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_self);
         let others = futures_util::future::join_all(others.into_iter().map(|member| self.member_status(member)));
         Ok(ClusterStatuses { own: own.into_iter().next(), others: others.await })
@@ -170,6 +176,7 @@ impl NodeCalls {
         let v1::Member { name, state, address, .. } = member;
         let channel = (state != "down" && !address.is_empty()).then(|| self.backend.channel(&address));
         let Some(Ok(channel)) = channel else { return MemberStatus { name, status: None, traffic: None } };
+
         let channel = authorized(channel, self.headers.clone(), None);
         let mut admin = AdminClient::new(channel.clone());
         let mut activity = ActivityClient::new(channel);
@@ -189,7 +196,8 @@ impl NodeCalls {
         Ok(within(TAIL_TIMEOUT, self.activity("operate")?.list_events(request)).await?.records)
     }
 
-    /// Its page has a form, which must not wait long for brokers that are away.
+    /// Lists recent keys of a view. The timeout is short, so that the page's form still appears when the brokers are
+    /// down.
     pub(crate) async fn keys(&self, view: &str, limit: u32) -> Result<v1::ListKeysResponse, PageError> {
         let request = timed(v1::ListKeysRequest { view: view.to_owned(), limit }, CALL_TIMEOUT);
         Ok(within(CALL_TIMEOUT, self.activity("operate")?.list_keys(request)).await?)
@@ -219,20 +227,22 @@ impl NodeCalls {
         Ok(within(PART_TIMEOUT, client.list_tables(v1::ListTablesRequest {})).await?.tables)
     }
 
-    /// Empty for a caller who may not see them, and from a release without erasure.
+    /// The status of all erasures; empty if the caller may not see them, or if the node's release has no erasure.
     pub(crate) async fn erasures(&self) -> Result<Vec<v1::ErasureStatus>, PageError> {
         let Some(mut client) = self.admin("operate").ok().filter(|_| !self.is_limited("operate")) else {
             return Ok(Vec::new());
         };
-        if let Some(cached) = self.backend.erasures.lock().as_ref().filter(|it| it.fetched.elapsed() < ERASURES_AGE_MAX)
+        if let Some(cached) =
+            self.backend.erasures.lock().as_ref().filter(|entry| entry.fetched.elapsed() < ERASURES_AGE_MAX)
         {
             return Ok(cached.all.clone());
         }
+
         let all = match within(PART_TIMEOUT, client.get_erasures(v1::GetErasuresRequest {})).await {
             Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => Vec::new(),
             reply => reply?.erasures,
         };
-        if all.iter().any(|it| !it.complete || !it.absent_nodes.is_empty()) {
+        if all.iter().any(|erasure| !erasure.complete || !erasure.absent_nodes.is_empty()) {
             *self.backend.erasures.lock() = Some(CachedErasures { fetched: Instant::now(), all: all.clone() });
         }
         Ok(all)
@@ -264,7 +274,7 @@ impl NodeCalls {
 }
 
 pub(crate) struct ClusterStatuses {
-    /// `None` for a single node.
+    /// The member that the console is connected to; `None` for a single node.
     pub(crate) own: Option<v1::Member>,
     pub(crate) others: Vec<MemberStatus>,
 }
@@ -286,7 +296,7 @@ fn authorized(channel: ConsoleChannel, headers: HeaderMap, peer: Option<TcpConne
     }))
 }
 
-/// Tells the node how long it may take.
+/// Creates a request that tells the node its deadline.
 fn timed<T>(message: T, timeout: Duration) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.set_timeout(timeout);

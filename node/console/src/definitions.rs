@@ -1,6 +1,7 @@
-//! The definitions in force, as far as the caller may see them: as the node describes them, and as the user wrote them.
+//! The active definitions, as far as the caller may see them, in three forms: the node's description, the YAML text
+//! that the user wrote, and the plan compiled from that text.
 //!
-//! `views` has what all kinds of views share, and `dependencies` what only the compiled text can tell.
+//! `views` presents all kinds of views uniformly, and `dependencies` finds a feature's inputs and users in the plan.
 
 mod dependencies;
 mod views;
@@ -20,7 +21,8 @@ use crate::error::PageError;
 pub(crate) struct CurrentDefinitions {
     pub(crate) description: Description,
     pub(crate) written: WrittenDefinitions,
-    /// With limited rights, it lacks the objects that name hidden ones, and is `None` if the rest does not compile.
+    /// The compiled text. For a caller with limited rights, the plan omits objects that refer to hidden ones, and is
+    /// `None` if the rest does not compile.
     plan: Option<Plan>,
     text: String,
     yaml: YamlFile,
@@ -31,13 +33,14 @@ impl CurrentDefinitions {
         let (mut reply, description) = tokio::try_join!(calls.definitions(None), calls.description())?;
         let text = reply.versions.pop().unwrap_or_default().text;
         let description = description.cloned();
-        // Large definitions take long enough to delay the reads on a worker thread.
+
+        // Compiling large definitions on a worker thread would delay feature reads.
         let compiled = tokio::task::spawn_blocking(move || Self::compile(text, reply.is_partial, description)).await;
         let compiled = compiled.unwrap_or_else(|error| Err(error.to_string()));
         compiled.map_err(|message| PageError::new(StatusCode::INTERNAL_SERVER_ERROR, message))
     }
 
-    /// Without a description, that of the compiled text is used.
+    /// Compiles `text`. If the node sent no description, one is derived from the plan.
     pub(crate) fn compile(text: String, is_partial: bool, description: Option<Description>) -> Result<Self, String> {
         let unreadable = |errors| format!("this release cannot read the cluster's definitions: {errors}");
         let plan = match is_partial {
@@ -62,12 +65,15 @@ impl CurrentDefinitions {
         self.views().find(|view| view.name == name).ok_or_else(unknown)
     }
 
-    /// The view among whose events the keys of `view` are found. A joined view has no events of its own.
+    /// A view with the same join keys as `view`, whose events can supply example keys. Prefers `view` itself, but a
+    /// joined view has no events of its own.
     pub(crate) fn view_with_keys<'d>(&'d self, view: DescribedView<'d>) -> Option<&'d str> {
-        let joined = self.description.joined_views.iter().filter(|it| it.name == view.name);
-        let joins = joined.flat_map(|it| &it.joins).filter_map(|join| self.view(&join.view).ok());
+        let joined = self.description.joined_views.iter().filter(|candidate| candidate.name == view.name);
+        let joins = joined.flat_map(|candidate| &candidate.joins).filter_map(|join| self.view(&join.view).ok());
         let mut candidates = [view].into_iter().chain(joins).chain(self.views());
-        candidates.find(|it| it.kind != DefinitionKind::JoinedView && it.has_same_keys(view)).map(|it| it.name)
+        candidates
+            .find(|candidate| candidate.kind != DefinitionKind::JoinedView && candidate.has_same_keys(view))
+            .map(|candidate| candidate.name)
     }
 
     /// The names in a section of the text.
@@ -96,6 +102,7 @@ impl CurrentDefinitions {
     pub(crate) fn excerpt(&self, path: &[&str]) -> Option<(usize, String)> {
         let (number, _) = self.entry(path)?;
         let indent = |line: &str| line.bytes().take_while(|byte| *byte == b' ').count();
+
         let mut lines = self.text.lines().skip(number.saturating_sub(1));
         let first = lines.next()?;
         let rest = lines.filter(|line| !line.trim().is_empty()).take_while(|line| indent(line) > indent(first));

@@ -29,7 +29,7 @@ impl PageError {
         self.status == StatusCode::FORBIDDEN
     }
 
-    /// Names the nearest of the `known` names.
+    /// The error for an unknown name, which suggests the closest of the `known` names.
     pub(crate) fn unknown<'k>(kind: &str, name: &str, known: impl IntoIterator<Item = &'k str>) -> Self {
         let advice = closest(name, known).map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default();
         Self::new(StatusCode::NOT_FOUND, format!("there is no {kind} `{name}`{advice}"))

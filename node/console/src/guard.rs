@@ -1,4 +1,4 @@
-//! What the console refuses before it calls a node, and the headers of every reply.
+//! Validates the host and the method of each request, and adds security headers to each response.
 
 use std::net::IpAddr;
 
@@ -27,7 +27,8 @@ pub(crate) fn check(request: &Parts, hosts: &[String]) -> Result<(), PageError> 
     Ok(())
 }
 
-/// Any other name may belong to a foreign site that has pointed it at this address (DNS rebinding).
+/// Accepts IP addresses, `localhost` and the configured `hosts`. Any other name may belong to a foreign site that has
+/// pointed it at this address (DNS rebinding).
 fn is_own_host(host: &str, hosts: &[String]) -> bool {
     let Ok(authority) = host.parse::<Authority>() else { return false };
     let name = authority.host();

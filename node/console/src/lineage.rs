@@ -1,4 +1,5 @@
-//! Which part of the definitions feeds which. `drawing` lays the graph out.
+//! The lineage graph, which shows how data flows between sources, views, services and sinks. `drawing` renders it as
+//! SVG.
 
 mod drawing;
 
@@ -9,6 +10,7 @@ use featuregrid_protocol::wire::v1::{Description, Metadata};
 use crate::definitions::{CurrentDefinitions, DefinitionKind, DescribedView};
 use crate::query::link;
 
+/// A vertex of the graph: one object of the definitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LineageBox<'p> {
     pub(crate) kind: DefinitionKind,
@@ -23,14 +25,14 @@ impl<'p> LineageBox<'p> {
     pub(crate) fn metadata(self, definitions: &CurrentDefinitions) -> Option<&Metadata> {
         let Description { sources, services, sinks, .. } = &definitions.description;
         match self.kind {
-            DefinitionKind::Source => sources.iter().find(|it| it.name == self.name)?.metadata.as_ref(),
-            DefinitionKind::Service => services.iter().find(|it| it.name == self.name)?.metadata.as_ref(),
-            DefinitionKind::Sink => sinks.iter().find(|it| it.name == self.name)?.metadata.as_ref(),
+            DefinitionKind::Source => sources.iter().find(|source| source.name == self.name)?.metadata.as_ref(),
+            DefinitionKind::Service => services.iter().find(|service| service.name == self.name)?.metadata.as_ref(),
+            DefinitionKind::Sink => sinks.iter().find(|sink| sink.name == self.name)?.metadata.as_ref(),
             _ => definitions.view(self.name).ok()?.metadata,
         }
     }
 
-    /// Boxes of different kinds may have the same name.
+    /// A unique id. The id includes the kind, because objects of different kinds may have the same name.
     pub(crate) fn id(self) -> String {
         format!("{}.{}", self.kind.section(), self.name)
     }
@@ -43,36 +45,40 @@ impl<'p> LineageBox<'p> {
 #[derive(Debug, Default)]
 pub(crate) struct LineageGraph<'p> {
     pub(crate) boxes: BTreeSet<LineageBox<'p>>,
-    /// From upstream to downstream.
+    /// The edges as `(upstream, downstream)`.
     pub(crate) edges: BTreeSet<(LineageBox<'p>, LineageBox<'p>)>,
 }
 
 impl<'p> LineageGraph<'p> {
-    /// It has no edge from an object that the caller may not see.
+    /// Builds the graph, without edges from objects that the caller may not see.
     pub(crate) fn of(definitions: &'p CurrentDefinitions) -> Self {
         let Description { sources, views, joined_views, services, .. } = &definitions.description;
         let source = |name| LineageBox { kind: DefinitionKind::Source, name };
         let service = |name| LineageBox { kind: DefinitionKind::Service, name };
         let sink = |name| LineageBox { kind: DefinitionKind::Sink, name };
-        let view_boxes: HashMap<_, _> = definitions.views().map(|it| (it.name, LineageBox::of_view(it))).collect();
-        // Of `VIEW` or `VIEW:FEATURE`.
+        let view_boxes: HashMap<_, _> =
+            definitions.views().map(|view| (view.name, LineageBox::of_view(view))).collect();
+        // Finds the box for an entry of the form `VIEW` or `VIEW:FEATURE`.
         let view = |entry: &str| view_boxes.get(entry.split(':').next()?).copied();
+
         let mut graph = Self::default();
-        graph.boxes.extend(sources.iter().filter(|it| !it.is_table && it.parent.is_empty()).map(|it| source(&it.name)));
-        for it in sources.iter().filter(|it| !it.lookups.is_empty()) {
-            let looked_up = it.lookups.iter().filter_map(|lookup| view(&lookup.view));
-            graph.add(source(&it.name), looked_up.chain([source(&it.parent)]));
+        let root_sources = sources.iter().filter(|described| !described.is_table && described.parent.is_empty());
+        graph.boxes.extend(root_sources.map(|root| source(&root.name)));
+        for derived in sources.iter().filter(|derived| !derived.lookups.is_empty()) {
+            let looked_up = derived.lookups.iter().filter_map(|lookup| view(&lookup.view));
+            graph.add(source(&derived.name), looked_up.chain([source(&derived.parent)]));
         }
-        for it in views {
-            graph.add(view_boxes[&*it.name], [source(&it.source)]);
+        for stored in views {
+            graph.add(view_boxes[&*stored.name], [source(&stored.source)]);
         }
-        for it in joined_views {
-            graph.add(view_boxes[&*it.name], it.joins.iter().filter_map(|join| view(&join.view)));
+        for joined in joined_views {
+            graph.add(view_boxes[&*joined.name], joined.joins.iter().filter_map(|join| view(&join.view)));
         }
-        for it in services {
-            graph.add(service(&it.name), it.features.iter().filter_map(|feature| view(feature)));
+        for described in services {
+            graph.add(service(&described.name), described.features.iter().filter_map(|feature| view(feature)));
         }
-        let service_or_view = |entry: &'p str| match services.iter().any(|it| it.name == entry) {
+
+        let service_or_view = |entry: &'p str| match services.iter().any(|described| described.name == entry) {
             true => Some(service(entry)),
             false => view(entry),
         };
@@ -80,6 +86,7 @@ impl<'p> LineageGraph<'p> {
             let words = |key| definitions.words(&["sinks", name, key]).into_iter();
             graph.add(sink(name), words("from").map(sink).chain(words("features").filter_map(service_or_view)));
         }
+
         graph.edges.retain(|(from, _)| graph.boxes.contains(from));
         graph
     }
@@ -89,7 +96,7 @@ impl<'p> LineageGraph<'p> {
         self.edges.extend(upstream.into_iter().map(|from| (from, added)));
     }
 
-    /// Only what is upstream or downstream of a box.
+    /// The subgraph of everything upstream or downstream of `selected`.
     pub(crate) fn through(&self, selected: LineageBox<'p>) -> Self {
         let upstream = reachable(selected, &self.edges.iter().map(|&(from, to)| (to, from)).collect());
         let downstream = reachable(selected, &self.edges);

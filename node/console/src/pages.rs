@@ -21,8 +21,9 @@ use crate::view::frame::ConsolePage;
 
 type PageResult = Result<ConsolePage, PageError>;
 
+/// The pages that need the role `read`. The overview has the empty name.
 const OF_READ: [&str; 6] = ["", "catalog", "feature", "definitions", "search", "cluster"];
-/// These show keys, values or payloads.
+/// The pages that need the role `operate`, because they show keys, values or payloads.
 const OF_OPERATE: [&str; 6] = ["entity", "explain", "sample", "events", "dead-letters", "sinks"];
 
 pub(crate) async fn page(name: &str, calls: &NodeCalls, query: &PageQuery) -> PageResult {

@@ -8,7 +8,7 @@ use url::form_urlencoded;
 
 use crate::error::PageError;
 
-/// Has no empty values, because forms also send the fields that were left empty.
+/// The query parameters of a page. Empty values are dropped, because forms also send the fields that were left empty.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PageQuery(Vec<(String, String)>);
 
@@ -35,7 +35,7 @@ impl PageQuery {
         Ok(time.map_err(|error| PageError::bad_input(format!("`{name}`: {error}")))?.map(|time| time.0))
     }
 
-    /// The parameters `PREFIXNAME`, by name.
+    /// The parameters whose names begin with `prefix`, keyed by the rest of the name.
     pub(crate) fn prefixed(&self, prefix: &str) -> HashMap<String, String> {
         self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()))).collect()
     }

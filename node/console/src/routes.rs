@@ -21,7 +21,7 @@ const ASSETS: [(&str, &str, &str); 3] = [
     ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
 ];
 
-/// The whole console.
+/// The router that serves the whole console.
 pub fn router(settings: ConsoleSettings) -> axum::Router {
     axum::Router::new().fallback(answer).with_state(Arc::new(ConsoleBackend::new(settings)))
 }
@@ -29,7 +29,9 @@ pub fn router(settings: ConsoleSettings) -> axum::Router {
 async fn answer(State(backend): State<Arc<ConsoleBackend>>, request: Request) -> Response {
     let request = request.into_parts().0;
     let name = request.uri.path().rsplit('/').next().unwrap_or_default();
-    let mut response = match (guard::check(&request, backend.hosts()), ASSETS.iter().find(|it| it.0 == name)) {
+    let asset = ASSETS.iter().find(|(file_name, ..)| *file_name == name);
+
+    let mut response = match (guard::check(&request, backend.hosts()), asset) {
         (Err(error), _) => render(name, "", Err(error)),
         (Ok(()), Some(&(_, media_type, content))) => ([(CONTENT_TYPE, media_type)], content).into_response(),
         (Ok(()), None) => page(backend, &request, name).await,
@@ -45,7 +47,7 @@ async fn page(backend: Arc<ConsoleBackend>, request: &Parts, name: &str) -> Resp
         Err(error) => return render(name, "", Err(error)),
     };
     let (description, page) = tokio::join!(calls.description(), pages::page(name, &calls, &query));
-    render(name, description.ok().flatten().map_or("", |it| &it.project), page)
+    render(name, description.ok().flatten().map_or("", |description| &description.project), page)
 }
 
 fn render(name: &str, project: &str, page: Result<ConsolePage, PageError>) -> Response {

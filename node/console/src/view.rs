@@ -1,6 +1,6 @@
 //! What pages are made of: their `frame`, small `parts`, `metadata`, `table`s, `charts`, and the `format` of values.
 //!
-//! All text passes through the escaping of `maud`. No element has a `style` attribute, which the policy forbids.
+//! All text is escaped by `maud`. No element has a `style` attribute, because the content security policy forbids it.
 
 pub(crate) mod frame;
 pub(crate) mod parts;

@@ -1,4 +1,5 @@
-//! What a feature is computed from, and what uses it. The answers lack the objects that could not be compiled.
+//! Finds the inputs of a feature, and the features and sinks that use it. Objects that could not be compiled are
+//! omitted.
 
 use featuregrid_protocol::plan::{FormulaInput, Plan, ReadableView};
 
@@ -15,7 +16,7 @@ pub(crate) enum FeatureInput<'p> {
 pub(crate) struct CompiledFeature<'p> {
     plan: &'p Plan,
     view: ReadableView<'p>,
-    /// Its index among the results of the view.
+    /// The feature's index among the results of the view.
     result: usize,
 }
 
@@ -23,7 +24,7 @@ impl CurrentDefinitions {
     pub(crate) fn compiled(&self, name: FeatureName<'_>) -> Option<CompiledFeature<'_>> {
         let plan = self.plan.as_ref()?;
         let view = plan.readable(plan.readable_index(name.view)?);
-        Some(CompiledFeature { plan, view, result: view.results().position(|it| it == name.feature)? })
+        Some(CompiledFeature { plan, view, result: view.results().position(|feature| feature == name.feature)? })
     }
 }
 
@@ -32,28 +33,34 @@ impl<'p> CompiledFeature<'p> {
         FeatureName { view: self.view.name(), feature: self.view.results().nth(self.result).unwrap_or_default() }
     }
 
+    /// The fields, request values and features that this feature is directly computed from.
     pub(crate) fn inputs(self) -> Vec<FeatureInput<'p>> {
         let Self { plan, view, result } = self;
         let feature = |view, result| Some(FeatureInput::Feature(Self { plan, view, result }.name()));
         let request = |index: usize| Some(FeatureInput::Request(&view.request().get(index)?.name));
+
         match view {
             ReadableView::Joined(joined) => {
-                let inputs = joined.derived.get(result).into_iter().flat_map(|it| it.formula.inputs());
+                let inputs = joined.derived.get(result).into_iter().flat_map(|computed| computed.formula.inputs());
                 let input = |(input, _)| match (joined.formula_input(input), joined.inputs.get(input)) {
                     (FormulaInput::Request(index), _) => request(index),
-                    (_, Some(it)) => feature(plan.readable(joined.joins[it.join].view), it.result),
+                    (_, Some(from_join)) => feature(plan.readable(joined.joins[from_join.join].view), from_join.result),
                     (_, None) => feature(view, input - joined.inputs.len()),
                 };
                 inputs.filter_map(input).collect()
             }
+            // The results of a stored view are its aggregates, followed by its derived features.
             ReadableView::Stored(stored) => match stored.features.get(result) {
                 Some(aggregate) => {
                     let measure = &stored.measures[stored.ladders[aggregate.ladder].columns[aggregate.column].measure];
                     let value = measure.value.as_ref().map(|(value, _)| value);
                     let expressions = [value, measure.rank.as_ref(), measure.filter.as_ref(), stored.filter.as_ref()];
-                    let used: Vec<_> = expressions.into_iter().flatten().flat_map(|it| it.inputs()).collect();
+                    let used: Vec<_> =
+                        expressions.into_iter().flatten().flat_map(|expression| expression.inputs()).collect();
                     let fields = plan.source_of(stored).slots().enumerate();
                     let fields = fields.filter(|(slot, _)| used.iter().any(|(used, _)| used == slot));
+
+                    // A field that a derived source looks up is shown as the feature that supplies its value.
                     let looked_up = |slot| {
                         let derived = plan.derived(stored.source)?;
                         let (view, result) = plan.result_of_input(derived, &derived.inputs[derived.input_at(slot)?])?;
@@ -67,41 +74,42 @@ impl<'p> CompiledFeature<'p> {
                         FormulaInput::Result(result) => feature(view, result),
                         FormulaInput::Request(index) => request(index),
                     };
-                    derived.into_iter().flat_map(|it| it.formula.inputs()).filter_map(input).collect()
+                    derived.into_iter().flat_map(|computed| computed.formula.inputs()).filter_map(input).collect()
                 }
             },
         }
     }
 
-    /// The features that name it.
+    /// The features that have this feature as an input.
     pub(crate) fn dependents(self) -> Vec<FeatureName<'p>> {
-        let Self { plan, view: own, .. } = self;
-        let views = plan.readable_views().filter(|it| match it {
-            ReadableView::Stored(view) => view.name == own.name() || view.uses_lookups(),
+        let Self { plan, view: this_view, .. } = self;
+        let views = plan.readable_views().filter(|candidate| match candidate {
+            ReadableView::Stored(view) => view.name == this_view.name() || view.uses_lookups(),
             ReadableView::Joined(_) => true,
         });
         let features =
             views.flat_map(|view| (0..view.results().count()).map(move |result| Self { plan, view, result }));
         let input = FeatureInput::Feature(self.name());
-        features.filter(|it| it.inputs().contains(&input)).map(Self::name).collect()
+        features.filter(|feature| feature.inputs().contains(&input)).map(Self::name).collect()
     }
 
-    /// The sinks that send it.
+    /// The names of the sinks that send this feature.
     pub(crate) fn sinks(self) -> Vec<&'p str> {
-        let is_own = |view: usize| self.plan.readable(view).name() == self.view.name();
-        let sinks =
-            self.plan.sinks.iter().filter(|sink| {
-                sink.views.iter().any(|it| is_own(it.view) && it.current.results.contains(&self.result))
-            });
+        let is_this_view = |view: usize| self.plan.readable(view).name() == self.view.name();
+        let sinks = self.plan.sinks.iter().filter(|sink| {
+            sink.views.iter().any(|sent| is_this_view(sent.view) && sent.current.results.contains(&self.result))
+        });
         sinks.map(|sink| sink.name.as_str()).collect()
     }
 
-    /// The features that differ from it only in their window.
+    /// The features that differ from this one only in their window.
     pub(crate) fn other_windows(self) -> Vec<&'p str> {
         let ReadableView::Stored(view) = self.view else { return Vec::new() };
-        let Some(own) = view.features.get(self.result) else { return Vec::new() };
-        let others = view.features.iter().filter(|it| it.name != own.name);
-        let others = others.filter(|it| (it.operator, it.ladder, it.column) == (own.operator, own.ladder, own.column));
-        others.map(|it| it.name.as_str()).collect()
+        let Some(feature) = view.features.get(self.result) else { return Vec::new() };
+        let others = view.features.iter().filter(|other| other.name != feature.name);
+        let others = others.filter(|other| {
+            (other.operator, other.ladder, other.column) == (feature.operator, feature.ladder, feature.column)
+        });
+        others.map(|other| other.name.as_str()).collect()
     }
 }

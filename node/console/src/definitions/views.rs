@@ -22,7 +22,7 @@ impl DefinitionKind {
         ["source", "view", "table", "joined view", "service", "sink"][self as usize]
     }
 
-    /// Its section in the definitions.
+    /// The top-level YAML key under which this kind is defined.
     pub(crate) fn section(self) -> &'static str {
         ["sources", "feature_views", "tables", "joined_views", "feature_services", "sinks"][self as usize]
     }
@@ -44,44 +44,44 @@ pub(crate) struct DescribedView<'d> {
 
 impl<'d> DescribedView<'d> {
     pub(super) fn all(description: &'d Description) -> impl Iterator<Item = Self> {
-        let is_table = |name: &str| description.sources.iter().any(|it| it.is_table && it.name == name);
-        let stored = description.views.iter().map(move |it| Self {
-            name: &it.name,
-            kind: if is_table(&it.source) { DefinitionKind::Table } else { DefinitionKind::View },
-            join_keys: &it.join_keys,
-            features: &it.features,
-            request: &it.request,
-            metadata: it.metadata.as_ref(),
+        let is_table = |name: &str| description.sources.iter().any(|source| source.is_table && source.name == name);
+        let stored = description.views.iter().map(move |view| Self {
+            name: &view.name,
+            kind: if is_table(&view.source) { DefinitionKind::Table } else { DefinitionKind::View },
+            join_keys: &view.join_keys,
+            features: &view.features,
+            request: &view.request,
+            metadata: view.metadata.as_ref(),
         });
-        stored.chain(description.joined_views.iter().map(|it| Self {
-            name: &it.name,
+        stored.chain(description.joined_views.iter().map(|view| Self {
+            name: &view.name,
             kind: DefinitionKind::JoinedView,
-            join_keys: &it.join_keys,
-            features: &it.features,
-            request: &it.request,
-            metadata: it.metadata.as_ref(),
+            join_keys: &view.join_keys,
+            features: &view.features,
+            request: &view.request,
+            metadata: view.metadata.as_ref(),
         }))
     }
 
     pub(crate) fn feature(self, name: &str) -> Result<&'d TypedName, PageError> {
-        let unknown = || PageError::unknown("feature", name, self.features.iter().map(|it| it.name.as_str()));
-        self.features.iter().find(|it| it.name == name).ok_or_else(unknown)
+        let unknown = || PageError::unknown("feature", name, self.features.iter().map(|feature| feature.name.as_str()));
+        self.features.iter().find(|feature| feature.name == name).ok_or_else(unknown)
     }
 
     pub(crate) fn has_same_keys(self, other: Self) -> bool {
         BTreeSet::from_iter(self.join_keys) == BTreeSet::from_iter(other.join_keys)
     }
 
-    /// That of one of its features, which is also protected or deprecated if the view is.
+    /// The metadata of one of the view's features. A feature inherits protection and deprecation from its view.
     pub(crate) fn metadata_of(self, feature: &TypedName) -> Metadata {
-        let mut own = feature.metadata.clone().unwrap_or_default();
+        let mut merged = feature.metadata.clone().unwrap_or_default();
         if let Some(view) = self.metadata {
-            own.is_protected |= view.is_protected;
-            if own.deprecated.is_empty() {
-                own.deprecated.clone_from(&view.deprecated);
+            merged.is_protected |= view.is_protected;
+            if merged.deprecated.is_empty() {
+                merged.deprecated.clone_from(&view.deprecated);
             }
         }
-        own
+        merged
     }
 }
 

@@ -1,4 +1,5 @@
-//! Draws the lineage in columns. An edge that skips a column has a slot of its own there, so it crosses no box.
+//! Draws the lineage graph as SVG, in columns from upstream to downstream. An edge that skips a column gets a slot of
+//! its own in that column, so that it crosses no box.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +13,13 @@ const BOX_WIDTH: usize = 156;
 const BOX_HEIGHT: usize = 46;
 const COLUMN_GAP: usize = 44;
 const ROW_GAP: usize = 14;
-/// What fits into a box.
+/// The longest name that fits into a box.
 const NAME_CHARS_MAX: usize = 18;
 
 struct ColumnLayout<'p> {
     columns: BTreeMap<LineageBox<'p>, usize>,
-    /// The vertical center of a box in its own column, and of its edges in those that they skip.
+    /// The vertical center of each slot, by column and box. In a later column, the slot is for the box's outgoing
+    /// edges.
     centers: BTreeMap<(usize, LineageBox<'p>), usize>,
     height: usize,
 }
@@ -31,16 +33,16 @@ impl<'p> LineageGraph<'p> {
                 @for &(from, to) in &self.edges {
                     path.edge d=(layout.path(from, to)) data-from=(from.name) data-to=(to.name) {}
                 }
-                @for (&it, &column) in &layout.columns {
-                    @let top = layout.centers[&(column, it)] - BOX_HEIGHT / 2;
-                    @let is_selected = selected == Some(it);
-                    a.box.(it.kind.section()).selected[is_selected]
-                        href=(if is_selected { "catalog".to_owned() } else { it.link() }) {
-                        title { (it.kind.name()) " " (it.name) }
+                @for (&vertex, &column) in &layout.columns {
+                    @let top = layout.centers[&(column, vertex)] - BOX_HEIGHT / 2;
+                    @let is_selected = selected == Some(vertex);
+                    a.box.(vertex.kind.section()).selected[is_selected]
+                        href=(if is_selected { "catalog".to_owned() } else { vertex.link() }) {
+                        title { (vertex.kind.name()) " " (vertex.name) }
                         rect x=(left(column)) y=(top) width=(BOX_WIDTH) height=(BOX_HEIGHT) rx="7" {}
                         circle cx=(left(column) + 15) cy=(top + 14) r="3.5" {}
-                        text.kind x=(left(column) + 24) y=(top + 18) { (it.kind.name()) }
-                        text x=(left(column) + 11) y=(top + 36) { (format::shortened(it.name, NAME_CHARS_MAX)) }
+                        text.kind x=(left(column) + 24) y=(top + 18) { (vertex.kind.name()) }
+                        text x=(left(column) + 11) y=(top + 36) { (format::shortened(vertex.name, NAME_CHARS_MAX)) }
                     }
                 }
             }
@@ -51,7 +53,7 @@ impl<'p> LineageGraph<'p> {
         self.edges.iter().filter(move |(_, to)| *to == of).map(|(from, _)| *from)
     }
 
-    /// Each is greater than those of everything upstream. The graph has no cycle.
+    /// Assigns each box a rank above the ranks of everything upstream. This terminates because the graph has no cycle.
     fn ranks(&self) -> BTreeMap<LineageBox<'p>, usize> {
         let least = |kind| match kind {
             DefinitionKind::Source => 0,
@@ -60,7 +62,7 @@ impl<'p> LineageGraph<'p> {
             DefinitionKind::Service => 3,
             DefinitionKind::Sink => 4,
         };
-        let mut ranks: BTreeMap<_, usize> = self.boxes.iter().map(|it| (*it, least(it.kind))).collect();
+        let mut ranks: BTreeMap<_, usize> = self.boxes.iter().map(|vertex| (*vertex, least(vertex.kind))).collect();
         while let Some((from, to)) = self.edges.iter().find(|(from, to)| ranks[from] >= ranks[to]) {
             ranks.insert(*to, ranks[from] + 1);
         }
@@ -68,30 +70,36 @@ impl<'p> LineageGraph<'p> {
     }
 
     fn layout(&self) -> ColumnLayout<'p> {
-        let of_boxes = self.ranks();
-        let ranks: BTreeSet<usize> = of_boxes.values().copied().collect();
-        let columns: BTreeMap<_, _> = self.boxes.iter().map(|it| (*it, ranks.range(..of_boxes[it]).count())).collect();
+        // Each rank that is in use becomes a column.
+        let box_ranks = self.ranks();
+        let ranks: BTreeSet<usize> = box_ranks.values().copied().collect();
+        let columns: BTreeMap<_, _> =
+            self.boxes.iter().map(|vertex| (*vertex, ranks.range(..box_ranks[vertex]).count())).collect();
+
         let slots = |column: usize| -> BTreeSet<LineageBox<'p>> {
             let skipping = self.edges.iter().filter(|(from, to)| columns[from] < column && column < columns[to]);
-            let own = self.boxes.iter().filter(|it| columns[*it] == column);
-            own.chain(skipping.map(|(from, _)| from)).copied().collect()
+            let in_column = self.boxes.iter().filter(|vertex| columns[*vertex] == column);
+            in_column.chain(skipping.map(|(from, _)| from)).copied().collect()
         };
-        let size = |column: usize, it: &LineageBox<'p>| ROW_GAP + if columns[it] == column { BOX_HEIGHT } else { 0 };
-        let column_height = |column| slots(column).iter().map(|it| size(column, it)).sum::<usize>();
+        let size =
+            |column: usize, vertex: &LineageBox<'p>| ROW_GAP + if columns[vertex] == column { BOX_HEIGHT } else { 0 };
+        let column_height = |column| slots(column).iter().map(|vertex| size(column, vertex)).sum::<usize>();
         let height = (0..ranks.len()).map(column_height).max().unwrap_or_default();
+
         let mut centers = BTreeMap::new();
         for column in 0..ranks.len() {
-            // Near the mean of what feeds it, so that few edges cross.
+            // Order the slots by the mean position of their inputs, so that few edges cross.
             let mut slots = Vec::from_iter(slots(column));
-            slots.sort_by_cached_key(|&it| {
-                let feeding = if columns[&it] == column { self.upstream(it).collect() } else { vec![it] };
+            slots.sort_by_cached_key(|&vertex| {
+                let feeding = if columns[&vertex] == column { self.upstream(vertex).collect() } else { vec![vertex] };
                 let sum: usize = feeding.iter().map(|from| centers[&(column - 1, *from)]).sum();
                 sum.checked_div(feeding.len()).unwrap_or(usize::MAX)
             });
+
             let mut top = (height - column_height(column)) / 2;
-            for it in slots {
-                centers.insert((column, it), top + size(column, &it) / 2);
-                top += size(column, &it);
+            for vertex in slots {
+                centers.insert((column, vertex), top + size(column, &vertex) / 2);
+                top += size(column, &vertex);
             }
         }
         ColumnLayout { columns, centers, height }
@@ -99,6 +107,7 @@ impl<'p> LineageGraph<'p> {
 }
 
 impl<'p> ColumnLayout<'p> {
+    /// The SVG path of an edge: one curve for each gap between columns, and an arrowhead.
     fn path(&self, from: LineageBox<'p>, to: LineageBox<'p>) -> String {
         let first = self.columns[&from];
         let last = self.columns[&to];
@@ -115,6 +124,7 @@ impl<'p> ColumnLayout<'p> {
     }
 }
 
+/// The x coordinate of a column's left edge.
 fn left(column: usize) -> usize {
     2 + column * (BOX_WIDTH + COLUMN_GAP)
 }

@@ -1,4 +1,5 @@
-//! Catalog: the lineage, the selected box with its definition, the `features`, and the entities with metadata.
+//! The Catalog page: the lineage graph, the definition of the selected object, the `features`, and the entities that
+//! have metadata.
 
 mod features;
 
@@ -17,7 +18,7 @@ use crate::view::parts::{card, code, heading, missing_part, notes, separated, te
 use crate::view::table::TableColumn::{Left, Wide};
 use crate::view::table::table;
 
-/// More boxes are only listed, until one is selected.
+/// A graph with more boxes is shown as a table until one is selected.
 const DRAWN_BOXES_MAX: usize = 60;
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
@@ -27,16 +28,18 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let all = LineageGraph::of(&definitions);
     let selected = selection(&definitions, &all, query)?;
     let graph = selected.map(|selected| all.through(selected)).unwrap_or(all);
-    let reads = usage.as_ref().map_or(&[][..], |it| &it.usage);
-    let mut features = features::all(&definitions, health.as_ref().map_or(&[], |it| &it.features), reads);
-    let service = selected.filter(|it| it.kind == DefinitionKind::Service);
-    let service =
-        service.and_then(|service| definitions.description.services.iter().find(|it| it.name == service.name));
-    features.retain(|it| match (service, selected) {
-        (Some(service), _) => service.features.contains(&it.name.to_string()),
-        (_, Some(selected)) if selected.kind.has_features() => selected.name == it.view.name,
-        _ => graph.boxes.contains(&LineageBox::of_view(it.view)),
+
+    let reads = usage.as_ref().map_or(&[][..], |reply| &reply.usage);
+    let mut features = features::all(&definitions, health.as_ref().map_or(&[], |reply| &reply.features), reads);
+    let service = selected.filter(|object| object.kind == DefinitionKind::Service);
+    let service = service
+        .and_then(|service| definitions.description.services.iter().find(|described| described.name == service.name));
+    features.retain(|feature| match (service, selected) {
+        (Some(service), _) => service.features.contains(&feature.name.to_string()),
+        (_, Some(selected)) if selected.kind.has_features() => selected.name == feature.view.name,
+        _ => graph.boxes.contains(&LineageBox::of_view(feature.view)),
     });
+
     let entities = &definitions.description.entities;
     let content = html! {
         (heading("Catalog", html! { a href="definitions" { "Text of the definitions" } }))
@@ -55,8 +58,8 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     Ok(ConsolePage::new("Catalog", content).refreshed_every(5))
 }
 
-/// `select` has the id of a box, and `view` the name of any kind of view. The overview lists sources with `row_key`
-/// among the tables, so `view` may also name a source.
+/// The box that the query selects. The parameter `select` holds the id of a box, and `view` the name of any kind of
+/// view. The overview lists sources with `row_key` among the tables, so `view` may also name a source.
 fn selection<'p>(
     definitions: &'p CurrentDefinitions,
     graph: &LineageGraph<'p>,
@@ -64,26 +67,31 @@ fn selection<'p>(
 ) -> Result<Option<LineageBox<'p>>, PageError> {
     let Some(id) = query.get("select") else {
         let Some(name) = query.get("view") else { return Ok(None) };
-        let source = graph.boxes.iter().find(|it| it.kind == DefinitionKind::Source && it.name == name).copied();
+        let source =
+            graph.boxes.iter().find(|object| object.kind == DefinitionKind::Source && object.name == name).copied();
         return definitions.view(name).map(LineageBox::of_view).or_else(|unknown| source.ok_or(unknown)).map(Some);
     };
+
     let name = id.rsplit('.').next().unwrap_or(id);
-    let found = graph.boxes.iter().find(|it| it.id() == id).copied();
-    found.map(Some).ok_or_else(|| PageError::unknown("definition", name, graph.boxes.iter().map(|it| it.name)))
+    let found = graph.boxes.iter().find(|object| object.id() == id).copied();
+    found.map(Some).ok_or_else(|| PageError::unknown("definition", name, graph.boxes.iter().map(|object| object.name)))
 }
 
 fn lineage(query: &PageQuery, graph: &LineageGraph<'_>, selected: Option<LineageBox<'_>>) -> Markup {
-    let name = |it: &LineageBox<'_>| html! { a.name href=(it.link()) { (it.name) } };
+    let name = |object: &LineageBox<'_>| html! { a.name href=(object.link()) { (object.name) } };
     let columns = [Left("Name"), Left("Kind"), Left("Fed by")];
-    let list = table(query, "boxes", columns, &Vec::from_iter(&graph.boxes), |&it| {
-        let upstream = graph.edges.iter().filter(|(_, to)| to == it).map(|(from, _)| name(from));
-        [name(it), text(it.kind.name()), separated(upstream)]
+    let list = table(query, "boxes", columns, &Vec::from_iter(&graph.boxes), |&object| {
+        let upstream = graph.edges.iter().filter(|(_, to)| to == object).map(|(from, _)| name(from));
+        [name(object), text(object.kind.name()), separated(upstream)]
     });
     if selected.is_none() && graph.boxes.len() > DRAWN_BOXES_MAX {
         return card("Lineage", "Select a name to draw what is upstream and downstream of it.", list);
     }
+
     let note = match selected {
-        Some(it) => html! { "Upstream and downstream of " (code(it.name)) ". " a href="catalog" { "Show all" } },
+        Some(object) => {
+            html! { "Upstream and downstream of " (code(object.name)) ". " a href="catalog" { "Show all" } }
+        }
         None => text("Select a box to follow its data."),
     };
     let content = html! {
@@ -105,11 +113,12 @@ fn details(definitions: &CurrentDefinitions, selected: LineageBox<'_>, usage: &[
             a href={ "definitions#line-" (line) } { "Line " (line) }
         }
     };
-    let usage = usage.iter().find(|it| kind == DefinitionKind::Service && it.service == name);
+
+    let usage = usage.iter().find(|entry| kind == DefinitionKind::Service && entry.service == name);
     let content = html! {
         dl.facts {
-            @if let Some(it) = selected.metadata(definitions) { (metadata::facts(it)) }
-            @if let Some(it) = usage { (metadata::last_reads(&it.reads)) }
+            @if let Some(about) = selected.metadata(definitions) { (metadata::facts(about)) }
+            @if let Some(entry) = usage { (metadata::last_reads(&entry.reads)) }
         }
         @if let Some((_, text)) = excerpt { pre.padded { (text) } }
         @else { p.empty { "Your rights do not cover its definition." } }
@@ -118,9 +127,9 @@ fn details(definitions: &CurrentDefinitions, selected: LineageBox<'_>, usage: &[
 }
 
 fn entity_table(query: &PageQuery, entities: &[NamedMetadata]) -> Markup {
-    let rows = table(query, "entities", [Left("Entity"), Left("Owner"), Wide("About")], entities, |it| {
-        let about = it.metadata.clone().unwrap_or_default();
-        [html! { span.name { (it.name) } }, metadata::owner(&about), metadata::summary(&about)]
+    let rows = table(query, "entities", [Left("Entity"), Left("Owner"), Wide("About")], entities, |entity| {
+        let about = entity.metadata.clone().unwrap_or_default();
+        [html! { span.name { (entity.name) } }, metadata::owner(&about), metadata::summary(&about)]
     });
     card("Entities", "", rows)
 }

@@ -1,4 +1,4 @@
-//! Cluster: the members, and one square per range with its owner and the node to which it moves.
+//! The Cluster page: the members, and one square per key range that shows its owner and the node to which it is moving.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::view::table::table;
 
 /// With more ranges, a square stands for a group.
 const SQUARES_MAX: usize = 1024;
-/// In the style sheet. Further nodes repeat them, and differ by their marks.
+/// The number of node colors in the style sheet. Further nodes reuse the colors, and differ by their marks.
 const COLORS: usize = 8;
 
 /// The names of the nodes in order. Each has a color and a mark: A to Z, then A1 and so on.
@@ -24,7 +24,7 @@ struct NodeMarks<'n>(BTreeSet<&'n str>);
 
 impl NodeMarks<'_> {
     fn index(&self, name: &str) -> Option<usize> {
-        self.0.iter().position(|it| *it == name)
+        self.0.iter().position(|known| *known == name)
     }
 
     fn mark(&self, name: &str) -> String {
@@ -45,22 +45,24 @@ impl NodeMarks<'_> {
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let (members, ranges) = tokio::try_join!(calls.members(), calls.ranges(false))?;
     let hot = if query.get("hot").is_some() { Some(calls.ranges(true).await) } else { None };
-    let names = members.iter().map(|it| &*it.name).chain(ranges.iter().map(|it| &*it.owner));
+    let names = members.iter().map(|member| &*member.name).chain(ranges.iter().map(|range| &*range.owner));
     let marks = NodeMarks(names.filter(|name| !name.is_empty()).collect());
-    let moving: Vec<_> = ranges.iter().filter(|it| it.is_misplaced()).collect();
+
+    let moving: Vec<_> = ranges.iter().filter(|range| range.is_misplaced()).collect();
     let moves =
-        table(query, "moves", [Left("Range"), Left("Owner"), Left("Moves to"), Right("Epoch")], &moving, |it| {
+        table(query, "moves", [Left("Range"), Left("Owner"), Left("Moves to"), Right("Epoch")], &moving, |range| {
             [
-                code(&it.range),
-                marks.label(&it.owner),
-                or_dash(it.placed.first().map(|it| marks.label(it))),
-                count(it.epoch),
+                code(&range.range),
+                marks.label(&range.owner),
+                or_dash(range.placed.first().map(|next_owner| marks.label(next_owner))),
+                count(range.epoch),
             ]
         });
     let progress = match moving.len() {
         0 => "No range is moving.".to_owned(),
         ranges => format!("{} still to move. An outline is the next owner.", format::count(ranges as u64)),
     };
+
     let content = html! {
         div data-live {
             (heading("Cluster", html! {
@@ -84,7 +86,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
 
 fn member_table(query: &PageQuery, members: &[Member], marks: &NodeMarks<'_>) -> Markup {
     let mut members = Vec::from_iter(members);
-    members.sort_by_key(|it| &it.name);
+    members.sort_by_key(|member| &member.name);
     let columns = [
         Left("Node"),
         Left("State"),
@@ -95,20 +97,20 @@ fn member_table(query: &PageQuery, members: &[Member], marks: &NodeMarks<'_>) ->
         Right("Holds"),
         Right("Control index"),
     ];
-    let rows = table(query, "members", columns, &members, |it| {
+    let rows = table(query, "members", columns, &members, |member| {
         [
-            marks.label(&it.name),
-            badge(&it.state),
-            or_dash(Some(&it.zone).filter(|zone| !zone.is_empty())),
-            code(&it.address),
-            count(it.weight),
-            count(it.ranges),
-            count(it.held),
-            text(it.control_index),
+            marks.label(&member.name),
+            badge(&member.state),
+            or_dash(Some(&member.zone).filter(|zone| !zone.is_empty())),
+            code(&member.address),
+            count(member.weight),
+            count(member.ranges),
+            count(member.held),
+            text(member.control_index),
         ]
     });
-    let own = members.iter().find(|it| it.is_self);
-    card("Nodes", html! { @if let Some(own) = own { "As " (own.name) " sees them" } }, rows)
+    let this_node = members.iter().find(|member| member.is_self);
+    card("Nodes", html! { @if let Some(this_node) = this_node { "As " (this_node.name) " sees them" } }, rows)
 }
 
 fn squares(ranges: &[Range], marks: &NodeMarks<'_>) -> Markup {
@@ -116,7 +118,7 @@ fn squares(ranges: &[Range], marks: &NodeMarks<'_>) -> Markup {
     html! {
         #ranges.padded {
             @for group in ranges.chunks(group_size) {
-                @let range = group.iter().find(|it| it.is_misplaced()).unwrap_or(&group[0]);
+                @let range = group.iter().find(|range| range.is_misplaced()).unwrap_or(&group[0]);
                 @let next = range.placed.first().filter(|_| range.is_misplaced());
                 @let owner = if range.owner.is_empty() { "no node" } else { &range.owner };
                 span class={ "square " (marks.class("owner", owner))

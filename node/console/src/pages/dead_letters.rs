@@ -1,4 +1,5 @@
-//! Dead letters of the sources, or of one sink. Listing them reads them all, so the page never refreshes itself.
+//! The page with the dead letters of the sources, or of one sink. Listing them reads them all, so the page never
+//! refreshes itself.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use crate::view::parts::{badge, card, choice, code, command, heading, or_dash, s
 use crate::view::table::TableColumn::{Left, Right, Wide};
 use crate::view::table::table;
 
-/// The most that a node sorts by time.
+/// The largest number of dead letters that a node sorts by time.
 const LISTED_MAX: usize = 10_000;
 const PAYLOAD_BYTES_MAX: usize = 4096;
 
@@ -50,10 +51,11 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             records.push(of_source(record));
         }
     }
+
     let sinks = calls.sinks().await.unwrap_or_default().sinks;
     let order = if sink.is_some() { "Oldest first" } else { "Newest first" };
     let flags =
-        ["sink", "reason"].map(|name| query.get(name).map(|it| format!(" --{name} {}", format::shell_word(it))));
+        ["sink", "reason"].map(|name| query.get(name).map(|value| format!(" --{name} {}", format::shell_word(value))));
     let content = html! {
         (heading("Dead letters", html! {
             (order) @if records.len() == LISTED_MAX { "; only 10,000 are listed and counted" }
@@ -62,9 +64,9 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             p.choices {
                 span { "From" }
                 (choice("dead-letters", sink.is_none(), "the sources"))
-                @for it in &sinks {
-                    (choice(&link("dead-letters", &[("sink", &it.name)]), sink == Some(&it.name),
-                        format!("sink {}", it.name)))
+                @for summary in &sinks {
+                    (choice(&link("dead-letters", &[("sink", &summary.name)]), sink == Some(&summary.name),
+                        format!("sink {}", summary.name)))
                 }
             }
         }
@@ -77,7 +79,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
 
 fn of_source(record: DeadLetter) -> ListedRecord {
     let key = record.key.iter().map(|key| format!("key {}\n", cut(key)));
-    let headers = record.headers.iter().map(|it| format!("header {}={}\n", it.name, cut(it.value())));
+    let headers = record.headers.iter().map(|header| format!("header {}={}\n", header.name, cut(header.value())));
     let head: String = key.chain(headers).collect();
     ListedRecord {
         origin: format!("{} {}", record.source, record.partition),
@@ -108,8 +110,11 @@ fn cut(bytes: &[u8]) -> String {
 }
 
 fn reasons(query: &PageQuery, records: &[ListedRecord]) -> Markup {
-    let mut counts = BTreeMap::new();
-    records.iter().for_each(|it| *counts.entry(&*it.reason).or_default() += 1);
+    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+    for record in records {
+        *counts.entry(&*record.reason).or_default() += 1;
+    }
+
     let link = |reason| query.with("records", "").with("reason", reason).link("");
     html! {
         span #reasons {
@@ -123,16 +128,16 @@ fn reasons(query: &PageQuery, records: &[ListedRecord]) -> Markup {
 
 fn record_table(query: &PageQuery, records: &[ListedRecord]) -> Markup {
     let columns = [Left("Partition"), Right("Offset"), Left("Time"), Left("Reason"), Wide("Record")];
-    table(query, "records", columns, records, |it| {
+    table(query, "records", columns, records, |listed| {
         let record = html! {
-            @if !it.explanation.is_empty() { p { (sentence(&it.explanation)) } }
-            @if !it.content.is_empty() { details { summary { "Payload" } pre { (it.content) } } }
+            @if !listed.explanation.is_empty() { p { (sentence(&listed.explanation)) } }
+            @if !listed.content.is_empty() { details { summary { "Payload" } pre { (listed.content) } } }
         };
         [
-            html! { span.unbroken { (code(&it.origin)) } },
-            or_dash(it.offset.map(text)),
-            html! { span.unbroken { (or_dash(it.time_micros.map(format::time))) } },
-            html! { (badge(&it.reason)) @if it.is_replayed { " " (badge("replayed")) } },
+            html! { span.unbroken { (code(&listed.origin)) } },
+            or_dash(listed.offset.map(text)),
+            html! { span.unbroken { (or_dash(listed.time_micros.map(format::time))) } },
+            html! { (badge(&listed.reason)) @if listed.is_replayed { " " (badge("replayed")) } },
             record,
         ]
     })

@@ -1,4 +1,4 @@
-//! The text of one version of the definitions.
+//! The Definitions page, which shows the YAML text of one version. Versions are numbered by their control index.
 
 use featuregrid_protocol::wire::v1::GetDefinitionsResponse;
 use maud::html;
@@ -18,10 +18,12 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         control_indexes.extend(versions.iter().map(|version| version.control_index));
     }
     control_indexes.reverse();
+
     let current = control_indexes.first().copied().unwrap_or(0);
     let index = requested.unwrap_or(current);
-    let version = versions.iter().find(|it| it.control_index == index);
+    let version = versions.iter().find(|version| version.control_index == index);
     let version = version.ok_or_else(|| PageError::unknown("version", &index.to_string(), []))?;
+
     let (listed, pager) = paged(query, "versions", &control_indexes);
     let lines = html! {
         pre.numbered {

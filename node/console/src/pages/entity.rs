@@ -1,4 +1,7 @@
-//! Entity: a form for the join keys, and `keys` to choose from; then the tiles of one feature, and all `values`.
+//! The Entity page, which looks up one entity by its join keys.
+//!
+//! Without keys, the page suggests some (`keys`). With keys, it shows all `values` of the entity, and a chart of one
+//! feature's tiles (its partial aggregates for slices of time).
 
 mod keys;
 mod values;
@@ -17,17 +20,18 @@ use crate::view::frame::ConsolePage;
 use crate::view::parts::{StatusTone, card, choice, heading, notice};
 use crate::view::table::paged;
 
-/// Each costs a call.
+/// The maximum number of windows in the chart. Each costs one call.
 const WINDOWS_MAX: usize = 6;
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let definitions = CurrentDefinitions::fetch(calls).await?;
-    // A feature view has more telling keys than a table.
-    let first = definitions.views().min_by_key(|it| it.kind).map(|it| it.name);
+    // Default to a feature view, whose keys are more informative than a table's.
+    let first = definitions.views().min_by_key(|view| view.kind).map(|view| view.name);
     let Some(name) = query.get("view").or(first) else { return Ok(ConsolePage::without_rights("Entity", "view")) };
     let view = definitions.view(name)?;
-    let feature = query.get("feature").or(view.features.first().map(|it| &*it.name)).unwrap_or_default();
+    let feature = query.get("feature").or(view.features.first().map(|feature| &*feature.name)).unwrap_or_default();
     view.feature(feature)?;
+
     let query = &query.with("view", name).with("feature", feature).with("events", "").with("tile", "");
     let request = explain::request(query)?;
     let form = form(query, &definitions, view);
@@ -35,22 +39,25 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         let keys = keys::section(calls, query, &definitions, view).await;
         return Ok(ConsolePage::new("Entity", html! { (form) (keys) }));
     }
+
+    // The chart also shows the windows of the features that share the selected feature's tiles.
     let reply = calls.explain(request.clone()).await?;
     let compiled = definitions.compiled(FeatureName { view: name, feature }).filter(|_| !reply.is_replayed);
-    let others = compiled.map(|it| it.other_windows()).unwrap_or_default().into_iter().take(WINDOWS_MAX - 1);
+    let others = compiled.map(|feature| feature.other_windows()).unwrap_or_default().into_iter().take(WINDOWS_MAX - 1);
     let mut windows = Vec::from_iter(reply.window.clone().map(|window| (feature, window)));
-    windows.extend(join_all(others.map(|it| window(calls, &request, it))).await.into_iter().flatten());
+    windows.extend(join_all(others.map(|other| window(calls, &request, other))).await.into_iter().flatten());
     windows.sort_by_key(|(_, window)| window.start_micros);
     let state = state(query, view, &reply, owner(calls, &reply.range).await, &windows);
     if request.as_of_micros.is_some() {
         let note = "For a past time only the selected view is shown, because each may need a scan of its events.";
         return Ok(ConsolePage::new("Entity", html! { (form) (state) (notice(StatusTone::Neutral, note)) }));
     }
+
     let other_views = ViewValues::of_other_views(calls, query, &definitions, view).await;
-    let cards = other_views.iter().filter(|it| !it.is_refused()).map(ViewValues::card);
+    let cards = other_views.iter().filter(|other| !other.is_refused()).map(ViewValues::card);
     let page = ConsolePage::new("Entity", html! { (form) div data-live { (state) @for card in cards { (card) } } });
     Ok(match other_views.iter().any(ViewValues::is_refused) {
-        // The node would audit the refusal again and again.
+        // No refresh, because the node would write the refusal to its audit log each time.
         true => page,
         false => page.refreshed_every(2 + (other_views.len() / CALLS_AT_A_TIME) as u32),
     })
@@ -65,10 +72,12 @@ async fn window<'f>(
     Some((feature, reply.ok()?.window?))
 }
 
-/// `None` for a single node.
+/// The name of the node that owns `range`; `None` if it is unknown, or if there is no cluster.
 async fn owner(calls: &NodeCalls, range: &str) -> Option<String> {
-    calls.members().await.ok()?.first()?;
-    let range = calls.ranges(false).await.ok()?.into_iter().find(|it| it.range == range)?;
+    if calls.members().await.ok()?.is_empty() {
+        return None;
+    }
+    let range = calls.ranges(false).await.ok()?.into_iter().find(|listed| listed.range == range)?;
     Some(range.owner).filter(|owner| !owner.is_empty())
 }
 
@@ -101,9 +110,9 @@ fn form(query: &PageQuery, definitions: &CurrentDefinitions, view: DescribedView
             input type="hidden" name="view" value=(view.name);
             input type="hidden" name="feature" value=[query.get("feature")];
             @for key in view.join_keys { (field(&format!("key.{key}"), key, None)) }
-            @for it in view.request {
-                @let name = format!("request.{}", it.name);
-                @let is_scalar = it.r#type.unwrap_or_default().shape() == Shape::Scalar;
+            @for declared in view.request {
+                @let name = format!("request.{}", declared.name);
+                @let is_scalar = declared.r#type.unwrap_or_default().shape() == Shape::Scalar;
                 (field(&name, &name, Some(if is_scalar { "null" } else { "a JSON list" })))
             }
             (field("as_of", "As of", Some("now, or 2026-01-31T12:00:00Z")))
@@ -131,7 +140,7 @@ fn state(
         @if reply.is_replayed { " · replayed from past events" }
     };
     html! {
-        @if !reply.values.is_empty() && reply.values.iter().all(|it| it.status() == Status::NotFound) {
+        @if !reply.values.is_empty() && reply.values.iter().all(|value| value.status() == Status::NotFound) {
             (notice(StatusTone::Neutral, "The view has no state for this entity."))
         }
         @if !reply.tiles.is_empty() {

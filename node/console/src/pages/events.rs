@@ -1,4 +1,5 @@
-//! Events: the newest records of a source beside their decoded fields. It reads the log, so it never refreshes itself.
+//! The Events page: the newest records of a source beside their decoded fields. The page reads the log, so it never
+//! refreshes itself.
 
 use featuregrid_protocol::wire::v1::RecentRecord;
 use maud::{Markup, html};
@@ -17,19 +18,20 @@ const LIMITS: [u32; 2] = [20, 100];
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let description = calls.description().await?.ok_or_else(PageError::earlier_release)?;
-    // A source that only a view of the caller names has nothing but its name.
-    let sources = description.sources.iter().filter(|it| it.event_timestamp.is_some());
-    let sources: Vec<_> = sources.map(|it| it.name.as_str()).collect();
+    // Skip the sources that are described by name only, because the caller merely sees a view of them.
+    let sources = description.sources.iter().filter(|described| described.event_timestamp.is_some());
+    let sources: Vec<_> = sources.map(|described| described.name.as_str()).collect();
     let Some(source) = query.get("source").or(sources.first().copied()) else {
         return Ok(ConsolePage::without_rights("Events", "source"));
     };
-    if description.sources.iter().all(|it| it.name != source) {
+    if description.sources.iter().all(|described| described.name != source) {
         return Err(PageError::unknown("source", source, sources));
     }
+
     let limit = query.number("limit")?.unwrap_or(LIMITS[0]);
     let limits = html! {
-        @for it in LIMITS {
-            (choice(&query.with("limit", &it.to_string()).link(""), it == limit, format!("newest {it}")))
+        @for size in LIMITS {
+            (choice(&query.with("limit", &size.to_string()).link(""), size == limit, format!("newest {size}")))
         }
     };
     let records = match calls.events(source, limit).await {
@@ -37,11 +39,12 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         Err(error) if query.get("source").is_none() => missing_part("The records", &error),
         Err(error) => return Err(error),
     };
+
     let content = html! {
         (heading("Events", "Decoded under the definitions in force. A decoded event may still be late or a duplicate."))
         p.choices {
             span { "Source" }
-            @for it in sources { (choice(&link("events", &[("source", it)]), it == source, it)) }
+            @for name in sources { (choice(&link("events", &[("source", name)]), name == source, name)) }
         }
         (records)
         (command("In a terminal", &format!("featuregrid events {}", format::shell_word(source))))
@@ -50,9 +53,9 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
 }
 
 fn record_table(query: &PageQuery, records: &[RecentRecord]) -> Markup {
-    table(query, "events", [Left("Record"), Wide("Payload"), Wide("Decoded fields")], records, |it| {
-        let payload = it.payload.as_deref().map(|start| format::payload(start, it.payload_bytes));
-        [origin(it), html! { @if let Some(payload) = payload { pre { (payload) } } }, fields(it)]
+    table(query, "events", [Left("Record"), Wide("Payload"), Wide("Decoded fields")], records, |record| {
+        let payload = record.payload.as_deref().map(|start| format::payload(start, record.payload_bytes));
+        [origin(record), html! { @if let Some(payload) = payload { pre { (payload) } } }, fields(record)]
     })
 }
 
@@ -63,9 +66,9 @@ fn origin(record: &RecentRecord) -> Markup {
             (record.offset) " " (badge(&record.outcome))
         }
         @if let Some(time) = record.timestamp_micros { p.quiet { (format::time(time)) } }
-        @for it in record.entities.iter().filter(|it| !it.keys.is_empty()) {
-            @let target = explain::target(&PageQuery::default(), &it.view, "", &it.keys);
-            p { a href=(target.link("entity")) { (explain::key_list(&it.keys)) } }
+        @for entity in record.entities.iter().filter(|entity| !entity.keys.is_empty()) {
+            @let target = explain::target(&PageQuery::default(), &entity.view, "", &entity.keys);
+            p { a href=(target.link("entity")) { (explain::key_list(&entity.keys)) } }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Explain: one value with its window, tiles, inputs and events. It shows one moment, and never refreshes itself.
+//! The Explain page: one value with its window, inputs, events and tiles (partial aggregates for slices of time). The
+//! page shows one moment, and never refreshes itself.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -23,13 +24,14 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let feature = query.require("feature")?;
     let reply = calls.explain(request(query)?).await?;
     let tile = query.time_micros("tile")?.and_then(|time| tiles::containing(&reply.tiles, time));
+
     let value = reply.value.clone().unwrap_or_default();
     let title = html! { span.name { (feature) } span.quiet { " = " } span #value { (value.value) } };
     let remarks = html! { (badge(value.status().as_str_name())) @for flag in &value.flags { " " (badge(flag)) } };
     let content = html! {
         (heading(title, remarks))
         (facts(query, view, feature, &reply))
-        @if let Some(it) = &reply.check { (check(query, it, tile)) }
+        @if let Some(result) = &reply.check { (check(query, result, tile)) }
         @if !reply.inputs.is_empty() { (inputs(query, &reply.inputs)) }
         @if reply.kind == "aggregate" { (tile_card(query, feature, &reply)) }
         @if reply.check.is_some() { (events(query, &reply)) }
@@ -55,8 +57,10 @@ pub(super) fn request(query: &PageQuery) -> Result<ExplainRequest, PageError> {
 
 /// The parameters for another feature or entity at the same time.
 pub(super) fn target(query: &PageQuery, view: &str, feature: &str, keys: &HashMap<String, String>) -> PageQuery {
-    let target = PageQuery::default().with("view", view).with("feature", feature);
-    let target = sorted(keys).into_iter().fold(target, |it, (name, value)| it.with(&format!("key.{name}"), value));
+    let mut target = PageQuery::default().with("view", view).with("feature", feature);
+    for (name, value) in sorted(keys) {
+        target = target.with(&format!("key.{name}"), value);
+    }
     target.with("as_of", query.get("as_of").unwrap_or_default())
 }
 
@@ -73,10 +77,10 @@ fn sorted<K: Ord, V>(map: &HashMap<K, V>) -> BTreeMap<&K, &V> {
 }
 
 fn facts(query: &PageQuery, view: &str, feature: &str, reply: &ExplainResponse) -> Markup {
-    let window = |it: &ExplainedWindow| {
+    let window = |window: &ExplainedWindow| {
         html! {
-            (format::interval(it.start_micros, it.end_micros))
-            @if !it.note.is_empty() { span.quiet { " · " (sentence(&it.note)) } }
+            (format::interval(window.start_micros, window.end_micros))
+            @if !window.note.is_empty() { span.quiet { " · " (sentence(&window.note)) } }
         }
     };
     let offsets = sorted(&reply.offsets).into_iter().map(|(partition, next)| code(format!("{partition}:{next}")));
@@ -97,14 +101,14 @@ fn facts(query: &PageQuery, view: &str, feature: &str, reply: &ExplainResponse) 
                 }
             }))
             @if !reply.inexact_reason.is_empty() { (fact("Inexact input", sentence(&reply.inexact_reason))) }
-            @if let Some(it) = &reply.window { (fact("Window", window(it))) }
-            @if let Some(it) = &reply.baseline { (fact("Baseline", window(it))) }
-            @if let Some(it) = &reply.version {
+            @if let Some(current) = &reply.window { (fact("Window", window(current))) }
+            @if let Some(baseline) = &reply.baseline { (fact("Baseline", window(baseline))) }
+            @if let Some(version) = &reply.version {
                 (fact("Version", html! {
-                    (badge(&it.state)) " since "
-                    @if let Some(since) = format::dated(it.since_micros) { (format::time(since)) }
+                    (badge(&version.state)) " since "
+                    @if let Some(since) = format::dated(version.since_micros) { (format::time(since)) }
                     @else { "the first load" }
-                    ", offset " (it.offset)
+                    ", offset " (version.offset)
                 }))
             }
             @if let Some(newest) = reply.newest_event_micros.and_then(format::dated) {
@@ -115,6 +119,7 @@ fn facts(query: &PageQuery, view: &str, feature: &str, reply: &ExplainResponse) 
     }
 }
 
+/// Shows whether recomputing the value, or one tile, from its events gives the same result.
 fn check(query: &PageQuery, check: &ExplainCheck, tile: Option<&v1::ExplainedTile>) -> Markup {
     let tone = match check.verdict.as_str() {
         "equal" => StatusTone::Good,
@@ -137,19 +142,20 @@ fn check(query: &PageQuery, check: &ExplainCheck, tile: Option<&v1::ExplainedTil
 }
 
 fn events(query: &PageQuery, reply: &ExplainResponse) -> Markup {
-    // The log of changing rows has one partition, so their keys take that column.
-    let has_rows = reply.events.iter().any(|it| !it.row_key.is_empty());
+    // A source with `row_key` has only one partition, so that column shows the row keys instead.
+    let has_rows = reply.events.iter().any(|event| !event.row_key.is_empty());
     let origin = if has_rows { Left("Row key") } else { Right("Partition") };
     let columns = [Left("Time"), origin, Right("Offset"), Right("Value"), Left("Outcome")];
-    let rows = table(query, "listed-events", columns, &Vec::from_iter(reply.events.iter().rev()), |it| {
+    let rows = table(query, "listed-events", columns, &Vec::from_iter(reply.events.iter().rev()), |event| {
         let origin = match has_rows {
-            true => separated(it.row_key.iter().map(code)),
-            false => it.partition.map_or_else(|| text("import"), text),
+            true => separated(event.row_key.iter().map(code)),
+            false => event.partition.map_or_else(|| text("import"), text),
         };
-        let outcome = html! { (badge(&it.outcome)) @for it in &it.lookups { " " (lookup(it)) } };
-        [text(format::time(it.event_micros)), origin, text(it.offset), value(&it.value), outcome]
+        let outcome = html! { (badge(&event.outcome)) @for looked_up in &event.lookups { " " (lookup(looked_up)) } };
+        [text(format::time(event.event_micros)), origin, text(event.offset), value(&event.value), outcome]
     });
-    let is_cut = reply.check.as_ref().is_some_and(|it| it.events > reply.events.len() as u64);
+
+    let is_cut = reply.check.as_ref().is_some_and(|check| check.events > reply.events.len() as u64);
     let listed = if has_rows { "Current rows" } else { "Events" };
     let title = if query.get("tile").is_some() { format!("{listed} of the tile") } else { listed.to_owned() };
     card(&title, if is_cut { "Only the newest are listed; all are checked." } else { "Newest first" }, rows)
@@ -164,30 +170,37 @@ fn value(json: &str) -> Markup {
 }
 
 fn inputs(query: &PageQuery, inputs: &[v1::ExplainedInput]) -> Markup {
-    let rows = table(query, "inputs", [Left("Input"), Right("Value"), Left("Status"), Left("From")], inputs, |it| {
-        if it.view.is_empty() {
-            let status = (it.status() != v1::Status::Unspecified).then(|| badge(it.status().as_str_name()));
-            return [code(&it.name), value(&it.value), or_dash(status), text("")];
+    let rows = table(query, "inputs", [Left("Input"), Right("Value"), Left("Status"), Left("From")], inputs, |input| {
+        if input.view.is_empty() {
+            let status = (input.status() != v1::Status::Unspecified).then(|| badge(input.status().as_str_name()));
+            return [code(&input.name), value(&input.value), or_dash(status), text("")];
         }
+
         // Another view may not declare the request values of this one.
-        let next = match query.get("view") == Some(&it.view) {
-            true => query.with("feature", &it.feature),
-            false => target(query, &it.view, &it.feature, &it.keys),
+        let next = match query.get("view") == Some(&input.view) {
+            true => query.with("feature", &input.feature),
+            false => target(query, &input.view, &input.feature, &input.keys),
         };
-        let name = html! { a.name href=(next.link("explain")) { (it.name) } };
-        [name, value(&it.value), badge(it.status().as_str_name()), html! { (it.view) " " (key_list(&it.keys)) }]
+        let name = html! { a.name href=(next.link("explain")) { (input.name) } };
+        [
+            name,
+            value(&input.value),
+            badge(input.status().as_str_name()),
+            html! { (input.view) " " (key_list(&input.keys)) },
+        ]
     });
     card("Inputs", "Select an input to explain it.", rows)
 }
 
 fn tile_card(query: &PageQuery, feature: &str, reply: &ExplainResponse) -> Markup {
     let windows = [(feature, &reply.window), ("baseline", &reply.baseline)];
-    let windows: Vec<_> = windows.into_iter().filter_map(|(name, it)| Some((name, it.clone()?))).collect();
-    let counted: Vec<_> = reply.tiles.iter().rev().filter(|it| it.in_window).collect();
-    let rows = table(query, "tiles", [Left("Tile"), Right("Events"), Right("Value")], &counted, |it| {
-        let name = html! { a href=(tiles::link(query, it)) { (tiles::interval(it)) } };
-        [name, count(it.events), value(&it.value)]
+    let windows: Vec<_> = windows.into_iter().filter_map(|(name, window)| Some((name, window.clone()?))).collect();
+    let counted: Vec<_> = reply.tiles.iter().rev().filter(|tile| tile.in_window).collect();
+    let rows = table(query, "tiles", [Left("Tile"), Right("Events"), Right("Value")], &counted, |tile| {
+        let name = html! { a href=(tiles::link(query, tile)) { (tiles::interval(tile)) } };
+        [name, count(tile.events), value(&tile.value)]
     });
+
     let all_events = query.with("tile", "").with("listed-events", "").with("events", "yes").link("");
     let content = html! {
         @if !reply.tiles.is_empty() { (tiles::chart(query, &reply.tiles, &windows)) }
@@ -203,8 +216,12 @@ fn command_line(query: &PageQuery, view: &str, feature: &str) -> String {
         words.extend(BTreeMap::from_iter(query.prefixed(prefix)).into_iter().map(pair));
     }
     for (name, flag) in [("as_of", "--as-of"), ("tile", "--tile"), ("scan", "--scan")] {
-        words.extend(query.get(name).map(|value| format!("{flag} {}", format::shell_word(value))));
+        if let Some(value) = query.get(name) {
+            words.push(format!("{flag} {}", format::shell_word(value)));
+        }
     }
-    words.extend(query.get("events").map(|_| "--events".to_owned()));
+    if query.get("events").is_some() {
+        words.push("--events".to_owned());
+    }
     words.join(" ")
 }

@@ -1,4 +1,4 @@
-//! Feature: its definition, its inputs, what uses and who reads it, and the `health` of its served values.
+//! The Feature page: a feature's definition, inputs, dependents and readers, and the `health` of its served values.
 
 mod health;
 
@@ -20,6 +20,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let view = definitions.view(name.view)?;
     let feature = view.feature(name.feature)?;
     let (health, usage) = tokio::join!(calls.health(name.view, name.feature), calls.usage());
+
     let title = html! {
         a.name.quiet href=(LineageBox::of_view(view).link()) { (name.view) ":" } span.name { (name.feature) }
     };
@@ -51,8 +52,9 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             }
         }
     };
+
     let page = ConsolePage::new(name.to_string(), content);
-    // The node would audit the refusal again and again.
+    // No refresh after a refusal, because the node would write it to its audit log each time.
     Ok(if health.is_err_and(|error| error.is_refusal()) { page } else { page.refreshed_every(5) })
 }
 
@@ -71,15 +73,21 @@ fn input(input: FeatureInput<'_>) -> Markup {
 /// The features, services and sinks that name the feature.
 fn users(definitions: &CurrentDefinitions, name: FeatureName<'_>) -> Vec<Markup> {
     let compiled = definitions.compiled(name);
-    let features = compiled.iter().flat_map(|it| it.dependents()).map(|it| feature_link(it.view, it.feature));
-    let services = definitions.description.services.iter().filter(|it| it.features.contains(&name.to_string()));
-    let services = services.map(|it| LineageBox { kind: DefinitionKind::Service, name: &it.name });
-    let sinks = compiled.iter().flat_map(|it| it.sinks()).map(|name| LineageBox { kind: DefinitionKind::Sink, name });
-    let boxes = services.chain(sinks).map(|it| html! { (it.kind.name()) " " a.name href=(it.link()) { (it.name) } });
+    let features = compiled
+        .iter()
+        .flat_map(|feature| feature.dependents())
+        .map(|feature| feature_link(feature.view, feature.feature));
+    let services =
+        definitions.description.services.iter().filter(|service| service.features.contains(&name.to_string()));
+    let services = services.map(|service| LineageBox { kind: DefinitionKind::Service, name: &service.name });
+    let sinks =
+        compiled.iter().flat_map(|feature| feature.sinks()).map(|name| LineageBox { kind: DefinitionKind::Sink, name });
+    let boxes =
+        services.chain(sinks).map(|user| html! { (user.kind.name()) " " a.name href=(user.link()) { (user.name) } });
     features.chain(boxes).collect()
 }
 
 fn last_reads(reply: &GetUsageResponse, name: FeatureName<'_>) -> Markup {
-    let usage = reply.usage.iter().find(|it| it.view == name.view && it.feature == name.feature);
-    usage.map(|it| metadata::last_reads(&it.reads)).unwrap_or_default()
+    let usage = reply.usage.iter().find(|entry| entry.view == name.view && entry.feature == name.feature);
+    usage.map(|entry| metadata::last_reads(&entry.reads)).unwrap_or_default()
 }

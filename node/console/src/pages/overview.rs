@@ -1,4 +1,4 @@
-//! Overview: the `problems` of all nodes, their `traffic`, and then what `status` and `tables` print.
+//! The Overview page: the `problems` of all nodes, their `traffic`, and what the commands `status` and `tables` print.
 
 mod problems;
 mod traffic;
@@ -37,19 +37,30 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     );
     let status = status?;
     let cluster = cluster?;
+
     let name = cluster.own.as_ref().map_or("this node", |own| &own.name);
-    let mut nodes: Vec<NamedStatus<'_>> = cluster.others.iter().map(|it| (&*it.name, it.status.as_ref())).collect();
+    let mut nodes: Vec<NamedStatus<'_>> =
+        cluster.others.iter().map(|member| (&*member.name, member.status.as_ref())).collect();
     nodes.push((name, Some(&status)));
     nodes.sort_by_key(|(name, _)| *name);
-    let traffic: Vec<_> = cluster.others.iter().filter_map(|it| it.traffic.as_ref()).chain(&own_traffic).collect();
+    let traffic: Vec<_> =
+        cluster.others.iter().filter_map(|member| member.traffic.as_ref()).chain(&own_traffic).collect();
     let may_operate = calls.require("operate").is_ok();
 
     let mut problems = ProblemList::default();
     problems.add_nodes(&nodes, may_operate);
-    tables.iter().for_each(|tables| problems.add_tables(tables));
-    sinks.iter().for_each(|sinks| problems.add_sinks(&sinks.sinks));
-    erasures.iter().for_each(|erasures| problems.add_erasures(erasures));
-    health.iter().for_each(|health| problems.add_drift(&health.features));
+    if let Ok(tables) = &tables {
+        problems.add_tables(tables);
+    }
+    if let Ok(sinks) = &sinks {
+        problems.add_sinks(&sinks.sinks);
+    }
+    if let Ok(erasures) = &erasures {
+        problems.add_erasures(erasures);
+    }
+    if let Ok(health) = &health {
+        problems.add_drift(&health.features);
+    }
 
     let versions = format!("control index {} · format level {}", status.control_index, status.format_level.max(1));
     let content = html! {
@@ -65,7 +76,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             }
             (figures(&status))
             @if !traffic.is_empty() { (traffic::section(query, &traffic, nodes.len())) }
-            @if let Some(running) = status.backfill.as_ref().filter(|it| it.state == "running") {
+            @if let Some(running) = status.backfill.as_ref().filter(|backfill| backfill.state == "running") {
                 (backfill(query, running))
             }
             (partitions(query, &status.partitions, may_operate))
@@ -92,7 +103,7 @@ fn freshness(micros: Option<u64>) -> Markup {
 }
 
 fn figures(status: &GetStatusResponse) -> Markup {
-    let records = status.partitions.iter().map(|it| it.records).sum();
+    let records = status.partitions.iter().map(|partition| partition.records).sum();
     let snapshots = status.durability.unwrap_or_default();
     html! {
         dl.figures {
@@ -113,19 +124,20 @@ fn figures(status: &GetStatusResponse) -> Markup {
 fn backfill(query: &PageQuery, backfill: &BackfillStatus) -> Markup {
     let columns =
         [Left("Node"), Left("Progress"), Right("Records done"), Right("Left"), Right("Time left"), Left("Waiting for")];
-    let nodes = table(query, "backfill", columns, &backfill.nodes, |it| {
-        let all = (it.records_done + it.records_left).max(1);
-        let left = it.seconds_left.map(|seconds| format::duration((seconds as i64).saturating_mul(1_000_000)));
-        let progress = html! { progress value=(it.records_done) max=(all) aria-label="Records done" {} };
+    let nodes = table(query, "backfill", columns, &backfill.nodes, |node| {
+        let all = (node.records_done + node.records_left).max(1);
+        let left = node.seconds_left.map(|seconds| format::duration((seconds as i64).saturating_mul(1_000_000)));
+        let progress = html! { progress value=(node.records_done) max=(all) aria-label="Records done" {} };
         [
-            text(&it.name),
+            text(&node.name),
             progress,
-            count(it.records_done),
-            count(it.records_left),
+            count(node.records_done),
+            count(node.records_left),
             or_dash(left),
-            sentence(&it.waiting_for),
+            sentence(&node.waiting_for),
         ]
     });
+
     if backfill.is_repair {
         return card(&format!("Repair {}", backfill.control_index), "Marked lookups are being computed again.", nodes);
     }
@@ -146,33 +158,37 @@ fn partitions(query: &PageQuery, partitions: &[PartitionStatus], may_operate: bo
         Right("Dead"),
         Right("Newest event"),
     ];
-    let rows = table(query, "partitions", columns, partitions, |it| {
+    let rows = table(query, "partitions", columns, partitions, |partition| {
         [
-            html! { (code(&it.source)) " " (it.partition) @if !it.halted.is_empty() { " " (badge("halted")) } },
-            count(it.next),
-            count(lag(it)),
-            count(it.records),
-            count(it.routed),
-            count(it.unmatched),
-            count(it.tombstones),
-            count(it.late),
-            count(it.dead_lettered),
-            or_dash(it.max_event_micros.and_then(format::dated).map(format::ago)),
+            html! {
+                (code(&partition.source)) " " (partition.partition)
+                @if !partition.halted.is_empty() { " " (badge("halted")) }
+            },
+            count(partition.next),
+            count(lag(partition)),
+            count(partition.records),
+            count(partition.routed),
+            count(partition.unmatched),
+            count(partition.tombstones),
+            count(partition.late),
+            count(partition.dead_lettered),
+            or_dash(partition.max_event_micros.and_then(format::dated).map(format::ago)),
         ]
     });
     card("Partitions", html! { @if may_operate { a href="events" { "Newest events" } } }, rows)
 }
 
-/// They quote records, so they need the role `operate`.
+/// Examples of unusable records. The examples quote record contents, so they need the role `operate`.
 fn input_problems(calls: &NodeCalls, query: &PageQuery, nodes: &[NamedStatus<'_>]) -> Markup {
     let problems =
-        BTreeSet::from_iter(nodes.iter().filter_map(|(_, status)| *status).flat_map(|it| &it.input_problems));
+        BTreeSet::from_iter(nodes.iter().filter_map(|(_, status)| *status).flat_map(|node| &node.input_problems));
     match calls.require("operate") {
         _ if problems.is_empty() => Markup::default(),
         Err(error) => missing_part("Problems with records", &error),
         Ok(()) => {
             let columns = [Left("A recent example of each kind")];
-            let rows = table(query, "input-problems", columns, &Vec::from_iter(problems), |it| [sentence(it)]);
+            let rows =
+                table(query, "input-problems", columns, &Vec::from_iter(problems), |problem| [sentence(problem)]);
             card("Problems with records", html! { a href="dead-letters" { "Dead letters" } }, rows)
         }
     }
@@ -180,10 +196,11 @@ fn input_problems(calls: &NodeCalls, query: &PageQuery, nodes: &[NamedStatus<'_>
 
 fn views(query: &PageQuery, node: &str, status: &GetStatusResponse, may_operate: bool) -> Markup {
     let columns = [Left("View"), Right("Rows"), Right("Applied"), Right("Duplicate"), Right("Rejected")];
-    let rows = table(query, "views", columns, &status.views, |it| {
-        let name = html! { a.name href=(link("catalog", &[("view", &it.name)])) { (it.name) } };
-        [name, count(it.rows), count(it.applied), count(it.duplicate), count(it.rejected)]
+    let rows = table(query, "views", columns, &status.views, |view| {
+        let name = html! { a.name href=(link("catalog", &[("view", &view.name)])) { (view.name) } };
+        [name, count(view.rows), count(view.applied), count(view.duplicate), count(view.rejected)]
     });
+
     let is_partial = status.held_ranges < status.ranges;
     let note = html! {
         @if is_partial { "Applied and duplicate rows are those of " (node) ". " }
@@ -197,9 +214,9 @@ fn node_table(query: &PageQuery, nodes: &[NamedStatus<'_>]) -> Markup {
     let rows = table(query, "nodes", columns, nodes, |&(name, status)| {
         [
             html! { (name) @if status.is_none() { " " (badge("no answer")) } },
-            or_dash(status.map(|it| count(it.partitions.iter().map(lag).sum::<u64>()))),
-            freshness(status.and_then(|it| it.freshness_micros_p99)),
-            or_dash(status.map(|it| count(it.keys))),
+            or_dash(status.map(|node| count(node.partitions.iter().map(lag).sum::<u64>()))),
+            freshness(status.and_then(|node| node.freshness_micros_p99)),
+            or_dash(status.map(|node| count(node.keys))),
             or_dash(status.map(budget_used)),
         ]
     });
@@ -217,17 +234,17 @@ fn table_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
         Left("Last load"),
         Right("Stale rows"),
     ];
-    let tables: Vec<_> = tables.iter().filter(|it| it.derived.is_none()).collect();
-    let rows = table(query, "tables", columns, &tables, |it| {
+    let tables: Vec<_> = tables.iter().filter(|summary| summary.derived.is_none()).collect();
+    let rows = table(query, "tables", columns, &tables, |summary| {
         [
-            html! { a.name href=(link("catalog", &[("view", &it.name)])) { (it.name) } },
-            badge(&it.state),
-            text(&it.source),
-            text(&it.loader),
-            text(format::duration(it.lag_micros)),
-            or_dash(it.arrival_delay_micros.map(format::duration)),
-            or_dash(it.last_load.map(|load| load.to_string())),
-            count(it.stale_rows),
+            html! { a.name href=(link("catalog", &[("view", &summary.name)])) { (summary.name) } },
+            badge(&summary.state),
+            text(&summary.source),
+            text(&summary.loader),
+            text(format::duration(summary.lag_micros)),
+            or_dash(summary.arrival_delay_micros.map(format::duration)),
+            or_dash(summary.last_load.map(|load| load.to_string())),
+            count(summary.stale_rows),
         ]
     });
     html! { @if !tables.is_empty() { (card("Tables", "", rows)) } }
@@ -248,14 +265,14 @@ fn derived_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
         Right("Unfilled"),
     ];
     let source = |name| html! { a.name href=(LineageBox { kind: DefinitionKind::Source, name }.link()) { (name) } };
-    let sources: Vec<_> = tables.iter().filter_map(|it| Some((it, it.derived.as_ref()?))).collect();
-    let rows = table(query, "derived", columns, &sources, |&(it, derived)| {
+    let sources: Vec<_> = tables.iter().filter_map(|summary| Some((summary, summary.derived.as_ref()?))).collect();
+    let rows = table(query, "derived", columns, &sources, |&(summary, derived)| {
         [
-            source(&it.name),
-            html! { (badge(&it.state)) @if derived.needs_repair { " " (badge("needs repair")) } },
+            source(&summary.name),
+            html! { (badge(&summary.state)) @if derived.needs_repair { " " (badge("needs repair")) } },
             source(&derived.parent),
-            text(&it.loader),
-            text(format::duration(it.lag_micros)),
+            text(&summary.loader),
+            text(format::duration(summary.lag_micros)),
             count(derived.records_behind),
             count(derived.copied),
             count(derived.refused),
@@ -271,17 +288,18 @@ fn derived_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
 fn imports(query: &PageQuery, status: &GetStatusResponse) -> Markup {
     let columns = [Left("Source"), Left("Interval"), Right("Rows"), Left("Newest event")];
     let latest_first: Vec<_> = status.imports.iter().rev().collect();
-    let rows = table(query, "imports", columns, &latest_first, |it| {
-        let interval = html! { (format::interval(it.from_micros, it.until_micros)) @if it.has_gap { ", with a gap" } };
-        [text(&it.source), interval, count(it.rows), or_dash(it.newest_micros.map(format::time))]
+    let rows = table(query, "imports", columns, &latest_first, |import| {
+        let interval =
+            html! { (format::interval(import.from_micros, import.until_micros)) @if import.has_gap { ", with a gap" } };
+        [text(&import.source), interval, count(import.rows), or_dash(import.newest_micros.map(format::time))]
     });
     card("Imports", "The events of these times come from files.", rows)
 }
 
 fn partial_coverage(query: &PageQuery, status: &GetStatusResponse) -> Markup {
-    let rows = table(query, "partial", [Left("Feature"), Left("Whole from")], &status.partial_features, |it| {
-        let whole = it.whole_from_micros.map_or_else(|| "the flag stays".to_owned(), format::time);
-        [feature_link(&it.view, &it.feature), text(whole)]
+    let rows = table(query, "partial", [Left("Feature"), Left("Whole from")], &status.partial_features, |partial| {
+        let whole = partial.whole_from_micros.map_or_else(|| "the flag stays".to_owned(), format::time);
+        [feature_link(&partial.view, &partial.feature), text(whole)]
     });
     card("Partial coverage", "These features lack the events from before they began.", rows)
 }

@@ -1,4 +1,4 @@
-//! Sample: the values that a feature has for recent keys, also if it has no reads. It never refreshes itself.
+//! The Sample page: a feature's values for recent keys, even if no client reads it. The page never refreshes itself.
 
 use featuregrid_protocol::wire::v1::{ExplainedValue, RecentKey};
 use futures_util::future::try_join_all;
@@ -16,7 +16,7 @@ use crate::view::parts::{card, feature_link, heading, remarks};
 use crate::view::table::TableColumn::{Left, Right};
 use crate::view::table::table;
 
-/// Each costs a call.
+/// The number of sampled keys. Each costs one call.
 const KEYS: u32 = 100;
 const BARS: usize = 20;
 
@@ -30,7 +30,7 @@ impl SampledValue {
     async fn fetch(calls: &NodeCalls, name: FeatureName<'_>, key: &RecentKey) -> Result<Self, PageError> {
         let query = explain::target(&PageQuery::default(), name.view, name.feature, &key.keys);
         let mut request = explain::request(&query)?;
-        // A query lacks the keys that are empty texts.
+        // A `PageQuery` drops empty values, but an empty text is a valid key.
         request.keys.clone_from(&key.keys);
         Ok(Self { query, value: calls.explain(request).await?.value.unwrap_or_default() })
     }
@@ -45,6 +45,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let definitions = CurrentDefinitions::fetch(calls).await?;
     let view = definitions.view(name.view)?;
     view.feature(name.feature)?;
+
     let no_keys = || PageError::bad_input(format!("no view has the join keys of `{}`; sample its inputs", view.name));
     let keys = calls.keys(definitions.view_with_keys(view).ok_or_else(no_keys)?, KEYS).await?.recent;
     let mut values = Vec::new();
@@ -52,6 +53,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         values.extend(try_join_all(keys.iter().map(|key| SampledValue::fetch(calls, name, key))).await?);
     }
     values.sort_by(|a, b| b.number().unwrap_or(f64::MIN).total_cmp(&a.number().unwrap_or(f64::MIN)));
+
     let rows = table(query, "sample", [Left("Key"), Right("Value")], &values, |SampledValue { query, value }| {
         [
             html! { a href=(query.link("entity")) { (explain::entity_name(query)) } },
@@ -67,12 +69,16 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     Ok(ConsolePage::new(format!("Sample of {name}"), content))
 }
 
-/// `numbers` descend. Empty unless two of them differ.
+/// Draws a histogram of `numbers`, which must be in descending order. Draws nothing if they are all equal.
 fn histogram(numbers: &[f64]) -> Markup {
     let &[greatest, .., least] = numbers else { return Markup::default() };
     let step = (greatest - least) / BARS as f64;
     let mut counts = [0_u32; BARS];
-    numbers.iter().for_each(|number| counts[(((number - least) / step) as usize).min(BARS - 1)] += 1);
+    for number in numbers {
+        let bar = ((number - least) / step) as usize;
+        counts[bar.min(BARS - 1)] += 1;
+    }
+
     let edge = |index: usize| format::estimate(least + index as f64 * step);
     let bars = counts.iter().enumerate().map(|(index, count)| ChartBar {
         left: index as f64 / BARS as f64,

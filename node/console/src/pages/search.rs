@@ -1,4 +1,5 @@
-//! Search: the objects and features whose name or metadata contains a text, and the entities that have it as their key.
+//! The Search page: the objects and features whose name or metadata contains a text, and links to look the text up as a
+//! key.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -38,18 +39,21 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let typed = query.get("q").unwrap_or_default().trim();
     let wanted = typed.to_lowercase();
     let entries = entries(&definitions);
-    let containing = |part: &str| entries.iter().filter(|it| it.contains(part)).collect::<Vec<_>>();
+    let containing = |part: &str| entries.iter().filter(|entry| entry.contains(part)).collect::<Vec<_>>();
     let found = containing(&wanted);
-    let names = entries.iter().flat_map(|it| it.name.rsplit(':').next());
+
+    // Without a match, search for the closest name instead.
+    let names = entries.iter().flat_map(|entry| entry.name.rsplit(':').next());
     let nearest = closest(&wanted, names).filter(|_| found.is_empty());
     let found = nearest.map_or(found, |nearest| containing(&nearest.to_lowercase()));
+
     let note = html! {
         @if let Some(nearest) = nearest { "No name contains " (code(typed)) ". The nearest is " (code(nearest)) "." }
         @else if !typed.is_empty() { "Names, descriptions, owners and tags that contain " (code(typed)) }
     };
-    let rows = table(query, "names", [Left("Name"), Left("Kind"), Left("Owner"), Wide("About")], &found, |it| {
-        let name = html! { a.name href=(it.link) { (it.name) } };
-        [name, text(it.kind), metadata::owner(&it.metadata), metadata::summary(&it.metadata)]
+    let rows = table(query, "names", [Left("Name"), Left("Kind"), Left("Owner"), Wide("About")], &found, |entry| {
+        let name = html! { a.name href=(entry.link) { (entry.name) } };
+        [name, text(entry.kind), metadata::owner(&entry.metadata), metadata::summary(&entry.metadata)]
     });
     let content = html! {
         (heading("Search", note))
@@ -60,24 +64,24 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
 }
 
 fn entries(definitions: &CurrentDefinitions) -> Vec<SearchEntry> {
-    let boxes = LineageGraph::of(definitions).boxes.into_iter().map(|it| SearchEntry {
-        name: it.name.to_owned(),
-        kind: it.kind.name(),
-        link: it.link(),
-        metadata: it.metadata(definitions).cloned().unwrap_or_default(),
+    let boxes = LineageGraph::of(definitions).boxes.into_iter().map(|object| SearchEntry {
+        name: object.name.to_owned(),
+        kind: object.kind.name(),
+        link: object.link(),
+        metadata: object.metadata(definitions).cloned().unwrap_or_default(),
     });
-    let entities = definitions.description.entities.iter().map(|it| SearchEntry {
-        name: it.name.clone(),
+    let entities = definitions.description.entities.iter().map(|entity| SearchEntry {
+        name: entity.name.clone(),
         kind: "entity",
         link: "catalog#entities".to_owned(),
-        metadata: it.metadata.clone().unwrap_or_default(),
+        metadata: entity.metadata.clone().unwrap_or_default(),
     });
     let features = definitions.views().flat_map(|view| {
-        view.features.iter().map(move |it| SearchEntry {
-            name: format!("{}:{}", view.name, it.name),
+        view.features.iter().map(move |feature| SearchEntry {
+            name: format!("{}:{}", view.name, feature.name),
             kind: "feature",
-            link: link("feature", &[("view", view.name), ("feature", &it.name)]),
-            metadata: view.metadata_of(it),
+            link: link("feature", &[("view", view.name), ("feature", &feature.name)]),
+            metadata: view.metadata_of(feature),
         })
     });
     boxes.chain(entities).chain(features).collect()

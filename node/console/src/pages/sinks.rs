@@ -1,4 +1,4 @@
-//! Sinks: what `featuregrid sinks` prints.
+//! The Sinks page: the state and the counters of each sink, as `featuregrid sinks` prints them.
 
 use maud::html;
 
@@ -27,20 +27,21 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         Right("Skipped"),
         Right("Waiting"),
     ];
-    let rows = table(query, "sinks", columns, &reply.sinks, |it| {
+    let rows = table(query, "sinks", columns, &reply.sinks, |sink| {
         [
-            html! { a.name href=(LineageBox { kind: DefinitionKind::Sink, name: &it.name }.link()) { (it.name) } },
-            text(&it.destination),
-            html! { (badge(&it.state)) @if it.resending_ranges > 0 { " " (badge("resending")) } },
-            text(format::duration(it.lag_micros)),
-            count(it.sent),
-            rate(&it.name, it.sent),
-            count(it.filtered),
-            html! { a href=(link("dead-letters", &[("sink", &it.name)])) { (count(it.dead)) } },
-            count(it.skipped),
-            count(it.waiting),
+            html! { a.name href=(LineageBox { kind: DefinitionKind::Sink, name: &sink.name }.link()) { (sink.name) } },
+            text(&sink.destination),
+            html! { (badge(&sink.state)) @if sink.resending_ranges > 0 { " " (badge("resending")) } },
+            text(format::duration(sink.lag_micros)),
+            count(sink.sent),
+            rate(&sink.name, sink.sent),
+            count(sink.filtered),
+            html! { a href=(link("dead-letters", &[("sink", &sink.name)])) { (count(sink.dead)) } },
+            count(sink.skipped),
+            count(sink.waiting),
         ]
     });
+
     let content = html! {
         (heading("Sinks", "Each node counts from its start."))
         div data-live {
@@ -49,9 +50,9 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
                     @let nodes = reply.unreachable.join(", ");
                     (notice(StatusTone::Warning, format!("No answer from {nodes}; their records are not counted.")))
                 }
-                @for it in reply.sinks.iter().filter(|it| !it.last_error.is_empty()) {
-                    @let tone = if it.state == "stopped" { StatusTone::Bad } else { StatusTone::Warning };
-                    (notice(tone, html! { "Last error of " (code(&it.name)) ": " (sentence(&it.last_error)) }))
+                @for sink in reply.sinks.iter().filter(|sink| !sink.last_error.is_empty()) {
+                    @let tone = if sink.state == "stopped" { StatusTone::Bad } else { StatusTone::Warning };
+                    (notice(tone, html! { "Last error of " (code(&sink.name)) ": " (sentence(&sink.last_error)) }))
                 }
             }
             @if reply.sinks.is_empty() { p.card.empty { "There is no sink to show." } } @else { .card { (rows) } }

@@ -1,4 +1,5 @@
-//! The tiles of an entity as bars from old to new, with the windows that cover them.
+//! Draws the tiles of an entity as bars from old to new, with the windows that cover them. A tile is the partial
+//! aggregate of one slice of time.
 //!
 //! The axis is not linear in time: old tiles cover hours, and the newest ones a single event.
 
@@ -10,24 +11,28 @@ use crate::query::PageQuery;
 use crate::view::charts::{BASELINE, ChartBar, LINE_HEIGHT, bar_chart, percent, tick};
 use crate::view::format;
 
-/// Adjacent tiles of one length get the room of this many bars, so that a label fits and no length fills the chart.
+/// Bounds on the width, in bars, of a *run* of adjacent tiles of equal length. The minimum leaves room for a label, and
+/// the maximum keeps one run from filling the chart.
 const RUN_BARS_MIN: usize = 8;
 const RUN_BARS_MAX: usize = 60;
-/// A few tiles do not become blocks.
+/// The minimum width of the chart in bars, so that a few tiles are not drawn as wide blocks.
 const CHART_BARS_MIN: usize = 40;
 
 pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str, ExplainedWindow)]) -> Markup {
     let numbers: Option<Vec<f64>> = tiles.iter().map(number).collect();
     let runs: Vec<_> = tiles.chunk_by(|a, b| kind(a) == kind(b)).collect();
-    // A tile of a length of its own is the rest of a longer one, which an edge has cut.
+    // A lone tile with a different length is the remainder of a longer tile that an edge has cut, and gets no label.
     let has_label = |run: &[ExplainedTile]| run.len() > 1 || run[0].kind != "tile";
     let room = |run: &[ExplainedTile]| if has_label(run) { run.len().clamp(RUN_BARS_MIN, RUN_BARS_MAX) } else { 1 };
     let all_room = runs.iter().map(|run| room(run)).sum::<usize>().max(CHART_BARS_MIN) as f64;
+
     let mut bars: Vec<ChartBar> = Vec::new();
     let mut labels = Vec::new();
     let mut start = 0.0;
     for run in &runs {
-        labels.extend(has_label(run).then(|| tick(start, &kind(&run[0]))));
+        if has_label(run) {
+            labels.push(tick(start, &kind(&run[0])));
+        }
         let width = 1.0 / all_room * (RUN_BARS_MAX as f64 / run.len() as f64).min(1.0);
         for (index, tile) in run.iter().enumerate() {
             bars.push(ChartBar {
@@ -41,11 +46,13 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
         }
         start += room(run) as f64 / all_room;
     }
+
+    // Below the bars come the labels, and a line for each window that spans the tiles it covers.
     let below = html! {
         @for label in labels { (label) }
         @for (line, (name, window)) in windows.iter().enumerate() {
-            @let first = tiles.iter().position(|it| window.start_micros.is_none_or(|start| it.end_micros > start));
-            @let last = tiles.iter().rposition(|it| it.start_micros.is_none_or(|start| start < window.end_micros));
+            @let first = tiles.iter().position(|tile| window.start_micros.is_none_or(|start| tile.end_micros > start));
+            @let last = tiles.iter().rposition(|tile| tile.start_micros.is_none_or(|start| start < window.end_micros));
             @let y = BASELINE + (line + 1) as f64 * LINE_HEIGHT + 2.0;
             @let covered = first.zip(last).filter(|(first, last)| first <= last);
             @let (left, right) = covered
@@ -58,12 +65,13 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
             }
         }
     };
+
     let measure = if numbers.is_some() { "Value" } else { "Events" };
     let scale = |highest| format!("{measure} per tile, up to {}", format::estimate(highest));
     bar_chart(&bars, scale, 1 + windows.len(), below)
 }
 
-/// `None` if the value of the tile is no number.
+/// The tile's value as a number, with null as 0; `None` if the value is not numeric.
 fn number(tile: &ExplainedTile) -> Option<f64> {
     if tile.value == "null" { Some(0.0) } else { tile.value.parse().ok() }
 }
@@ -77,7 +85,7 @@ fn kind(tile: &ExplainedTile) -> String {
 }
 
 pub(super) fn containing(tiles: &[ExplainedTile], micros: i64) -> Option<&ExplainedTile> {
-    tiles.iter().find(|it| (it.start_micros.unwrap_or(i64::MIN)..it.end_micros).contains(&micros))
+    tiles.iter().find(|tile| (tile.start_micros.unwrap_or(i64::MIN)..tile.end_micros).contains(&micros))
 }
 
 pub(super) fn interval(tile: &ExplainedTile) -> String {
@@ -87,7 +95,7 @@ pub(super) fn interval(tile: &ExplainedTile) -> String {
     }
 }
 
-/// To the events of the tile.
+/// The link to the page that lists the tile's events.
 pub(super) fn link(query: &PageQuery, tile: &ExplainedTile) -> String {
     let time = Timestamp(tile.start_micros.unwrap_or(tile.end_micros.saturating_sub(1)));
     query.with("events", "").with("listed-events", "").with("tile", &time.to_string()).link("explain")

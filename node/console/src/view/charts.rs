@@ -2,16 +2,16 @@
 
 use maud::{Markup, html};
 
-/// Above the bars is the label of the scale.
+/// The y coordinate of the highest bar's top, which leaves room for the label of the scale.
 const TOP: f64 = 20.0;
 pub(crate) const BASELINE: f64 = 130.0;
 pub(crate) const LINE_HEIGHT: f64 = 22.0;
 
 pub(crate) struct ChartBar {
-    /// Both as shares of the chart's width.
+    /// The position of the left edge. Like `width`, a fraction of the chart's width.
     pub(crate) left: f64,
     pub(crate) width: f64,
-    /// Only its size counts.
+    /// The bar's height is proportional to the absolute value.
     pub(crate) value: f64,
     /// `muted`, `alarming`, `reference`, or empty.
     pub(crate) class: &'static str,
@@ -19,8 +19,8 @@ pub(crate) struct ChartBar {
     pub(crate) link: Option<String>,
 }
 
-/// `below` has `lines` lines under the baseline. Screen readers and keyboards skip the chart, so a table must say the
-/// same.
+/// Draws a chart. `scale` labels the highest value, and `below` takes `lines` lines under the baseline. Screen readers
+/// and keyboards skip the chart, so a table must show the same data.
 pub(crate) fn bar_chart(bars: &[ChartBar], scale: impl Fn(f64) -> String, lines: usize, below: Markup) -> Markup {
     let highest = bars.iter().map(|bar| bar.value.abs()).fold(0.0, f64::max);
     let shape = |bar: &ChartBar| {

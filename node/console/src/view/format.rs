@@ -6,11 +6,13 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::TypedName;
 use featuregrid_protocol::wire::v1::data_type::{Kind, Shape};
 
-/// Grouped by thousands. The value of a feature never is, because it may be an id or a year.
+/// Formats a count with thousands separators. Not meant for feature values, which may be ids or years.
 pub(crate) fn count(number: u64) -> String {
     let mut text = number.to_string();
     let digits = text.len();
-    (1..digits).rev().filter(|at| (digits - at).is_multiple_of(3)).for_each(|at| text.insert(at, ','));
+    for at in (1..digits).rev().filter(|at| (digits - at).is_multiple_of(3)) {
+        text.insert(at, ',');
+    }
     text
 }
 
@@ -53,7 +55,7 @@ pub(crate) fn now_micros() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
 }
 
-/// `None` for the time of a table's row that has none: such a row holds from 1970 on.
+/// Returns `None` for time 0, which is what table rows without a timestamp have.
 pub(crate) fn dated(micros: i64) -> Option<i64> {
     (micros != 0).then_some(micros)
 }
@@ -69,7 +71,7 @@ pub(crate) fn time(micros: i64) -> String {
     Timestamp(micros).to_string().replace('T', " ").replace('Z', "")
 }
 
-/// Does not repeat the day.
+/// Formats an interval, and omits the date of the end if it equals the date of the start.
 pub(crate) fn interval(start_micros: Option<i64>, end_micros: i64) -> String {
     let end = time(end_micros);
     let Some(start) = start_micros.map(time) else { return format!("all before {end}") };
@@ -78,14 +80,14 @@ pub(crate) fn interval(start_micros: Option<i64>, end_micros: i64) -> String {
 }
 
 pub(crate) fn type_of(feature: &TypedName) -> String {
-    let of = feature.r#type.unwrap_or_default();
-    let item = match of.kind() {
-        Kind::Decimal => format!("decimal({})", of.scale),
+    let value_type = feature.r#type.unwrap_or_default();
+    let item = match value_type.kind() {
+        Kind::Decimal => format!("decimal({})", value_type.scale),
         other => other.as_str_name().to_lowercase(),
     };
-    match of.shape() {
+    match value_type.shape() {
         Shape::Scalar => item,
-        Shape::List if of.dimension > 0 => format!("vector({})", of.dimension),
+        Shape::List if value_type.dimension > 0 => format!("vector({})", value_type.dimension),
         Shape::List => format!("list of {item}"),
         Shape::Counts => format!("counts of {item}"),
     }
@@ -98,7 +100,7 @@ pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
     }
 }
 
-/// The start of a payload that has so many bytes in all.
+/// Formats the beginning of a payload whose full length is `bytes`.
 pub(crate) fn payload(start: &[u8], bytes: u64) -> String {
     let text = String::from_utf8_lossy(start);
     if bytes > start.len() as u64 { format!("{text}… ({} bytes)", count(bytes)) } else { text.into_owned() }

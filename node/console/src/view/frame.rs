@@ -27,7 +27,7 @@ impl ConsolePage {
         Self { title: title.into(), content, refresh_seconds: None }
     }
 
-    /// For a caller who may see no object of the kind that the page is about.
+    /// The page for a caller who may not see any object of the `kind` that the page is about.
     pub(crate) fn without_rights(title: &str, kind: &str) -> Self {
         let message = format!("Your rights cover no {kind}. `featuregrid access whoami` shows them.");
         Self::new(title, html! { (heading(title, "")) p.card.empty { (sentence(&message)) } })

@@ -1,4 +1,4 @@
-//! What the definitions say about an object, and who has read it.
+//! Renders the metadata of an object (description, owner, tags and status), and its last reads.
 
 use featuregrid_protocol::wire::v1::{LastRead, Metadata};
 use maud::{Markup, html};
@@ -10,7 +10,7 @@ use crate::query::link;
 /// In a list, a description has about two lines.
 const SUMMARY_CHARS_MAX: usize = 160;
 
-/// Items of a `dl.facts`, for what is set.
+/// Renders each field that is set as an item of a `dl.facts` list.
 pub(crate) fn facts(metadata: &Metadata) -> Markup {
     let Metadata { description, is_protected, deprecated, .. } = metadata;
     html! {
@@ -22,7 +22,7 @@ pub(crate) fn facts(metadata: &Metadata) -> Markup {
     }
 }
 
-/// All but the owner, for a cell of a table.
+/// Renders everything except the owner, for a table cell.
 pub(crate) fn summary(metadata: &Metadata) -> Markup {
     html! {
         @if !metadata.description.is_empty() {
@@ -48,7 +48,7 @@ fn tags(metadata: &Metadata) -> Markup {
     html! { @for tag in tag_texts(metadata) { a.tag href=(link("search", &[("q", &tag)])) { (tag) } " " } }
 }
 
-/// An item of a `dl.facts`.
+/// Renders the last reads as an item of a `dl.facts` list.
 pub(crate) fn last_reads(reads: &[LastRead]) -> Markup {
     let lines = html! {
         @if reads.is_empty() { span.quiet { "No read is known." } }

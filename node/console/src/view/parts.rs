@@ -7,7 +7,7 @@ use super::format;
 use crate::error::PageError;
 use crate::query::link;
 
-/// Selects a color. The text beside it must say the same.
+/// The severity of a status, which selects its color. For accessibility, the text must convey the severity too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StatusTone {
     Bad,
@@ -76,7 +76,7 @@ pub(crate) fn notes(warnings: &[String]) -> Markup {
     html! { @for warning in warnings { (notice(StatusTone::Neutral, sentence(warning))) } }
 }
 
-/// Stands in the place of a part that failed or was refused.
+/// The placeholder for a part of a page that failed or was refused.
 pub(crate) fn missing_part(part: &str, error: &PageError) -> Markup {
     notice(StatusTone::Neutral, html! { (part) " cannot be shown: " (sentence(&error.message)) })
 }
@@ -99,7 +99,7 @@ pub(crate) fn fact(label: &str, value: impl Render) -> Markup {
     html! { div { dt { (label) } dd { (value) } } }
 }
 
-/// The script fills it with the rate at which the counter grows.
+/// An element that `console.js` fills with the rate at which the counter grows.
 pub(crate) fn rate(name: &str, counter: u64) -> Markup {
     html! { span.rate data-rate=(name) data-count=(counter) {} }
 }

@@ -1,4 +1,4 @@
-//! Tables, and the division of long lists into pages.
+//! Renders HTML tables, and paginates long lists.
 
 use maud::{Markup, html};
 
@@ -14,7 +14,7 @@ const NARROW_COLUMNS_MAX: usize = 3;
 pub(crate) enum TableColumn {
     Left(&'static str),
     Right(&'static str),
-    /// For long text. On a narrow screen it has a line of its own.
+    /// A column for long text, which gets a line of its own on a narrow screen.
     Wide(&'static str),
 }
 
@@ -33,7 +33,7 @@ impl TableColumn {
     }
 }
 
-/// `id` is also the parameter that selects a page of it.
+/// Renders one page of `items`. `id` is both the element id and the query parameter that selects the page.
 pub(crate) fn table<T, const COLUMNS: usize>(
     query: &PageQuery,
     id: &str,
@@ -42,7 +42,7 @@ pub(crate) fn table<T, const COLUMNS: usize>(
     cells: impl Fn(&T) -> [Markup; COLUMNS],
 ) -> Markup {
     let (items, pager) = paged(query, id, items);
-    let stacks = COLUMNS > NARROW_COLUMNS_MAX || columns.iter().any(|it| matches!(it, TableColumn::Wide(_)));
+    let stacks = COLUMNS > NARROW_COLUMNS_MAX || columns.iter().any(|column| matches!(column, TableColumn::Wide(_)));
     html! {
         .scrolls tabindex="0" role="group" aria-label=(id.replace('-', " ")) {
             table.stacks[stacks] id=(id) {
@@ -68,6 +68,7 @@ pub(crate) fn paged<'i, T>(query: &PageQuery, parameter: &str, items: &'i [T]) -
     let page = query.number(parameter).ok().flatten().unwrap_or(1).clamp(1, pages);
     let start = (page - 1) * ROWS_PER_PAGE;
     let end = items.len().min(start + ROWS_PER_PAGE);
+
     let link = |page: usize| query.with(parameter, &page.to_string()).link("");
     let [first, last, all] = [start + 1, end, items.len()].map(|number| format::count(number as u64));
     let pager = html! {

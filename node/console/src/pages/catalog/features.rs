@@ -22,16 +22,16 @@ pub(super) struct ListedFeature<'d> {
     usage: Option<&'d FeatureUsage>,
 }
 
-/// Its name is also its parameter.
+/// A filter of the list. `name` is both its label and its query parameter.
 struct FeatureFilter {
     name: &'static str,
     holds: fn(&ListedFeature<'_>) -> bool,
 }
 
 const FILTERS: [FeatureFilter; 3] = [
-    FeatureFilter { name: "drifted", holds: |it| it.health.is_some_and(|health| health.has_drifted) },
-    FeatureFilter { name: "unread", holds: |it| it.usage.is_some_and(is_unread) },
-    FeatureFilter { name: "deprecated", holds: |it| !it.metadata.deprecated.is_empty() },
+    FeatureFilter { name: "drifted", holds: |feature| feature.health.is_some_and(|health| health.has_drifted) },
+    FeatureFilter { name: "unread", holds: |feature| feature.usage.is_some_and(is_unread) },
+    FeatureFilter { name: "deprecated", holds: |feature| !feature.metadata.deprecated.is_empty() },
 ];
 
 pub(super) fn all<'d>(
@@ -40,8 +40,9 @@ pub(super) fn all<'d>(
     usage: &'d [FeatureUsage],
 ) -> Vec<ListedFeature<'d>> {
     let name = |view: &'d str, feature: &'d str| FeatureName { view, feature };
-    let health: HashMap<_, _> = health.iter().map(|it| (name(&it.view, &it.feature), it)).collect();
-    let usage: HashMap<_, _> = usage.iter().map(|it| (name(&it.view, &it.feature), it)).collect();
+    let health: HashMap<_, _> = health.iter().map(|entry| (name(&entry.view, &entry.feature), entry)).collect();
+    let usage: HashMap<_, _> = usage.iter().map(|entry| (name(&entry.view, &entry.feature), entry)).collect();
+
     let mut features = Vec::new();
     for view in definitions.views() {
         for described in view.features {
@@ -65,17 +66,19 @@ pub(super) fn section(
     mut features: Vec<ListedFeature<'_>>,
 ) -> Markup {
     let owners = owner_choices(query, &features);
-    features.retain(|it| query.get("owner").is_none_or(|owner| owner == it.metadata.owner));
+    features.retain(|feature| query.get("owner").is_none_or(|owner| owner == feature.metadata.owner));
+
     let chosen = FILTERS.iter().find(|filter| query.get(filter.name).is_some());
     let unfiltered = FILTERS.iter().fold(query.clone(), |query, filter| query.with(filter.name, ""));
     let choices = html! {
         (choice(&unfiltered.link(""), chosen.is_none(), format!("all {}", features.len())))
         @for FeatureFilter { name, holds } in FILTERS {
-            @let label = format!("{name} {}", features.iter().filter(|it| holds(it)).count());
-            (choice(&unfiltered.with(name, "yes").link(""), chosen.is_some_and(|it| it.name == name), label))
+            @let label = format!("{name} {}", features.iter().filter(|feature| holds(feature)).count());
+            (choice(&unfiltered.with(name, "yes").link(""), chosen.is_some_and(|filter| filter.name == name), label))
         }
     };
-    features.retain(|it| chosen.is_none_or(|filter| (filter.holds)(it)));
+
+    features.retain(|feature| chosen.is_none_or(|filter| (filter.holds)(feature)));
     html! { (owners) (card("Features", choices, feature_table(query, definitions, &features))) }
 }
 
@@ -85,7 +88,7 @@ fn is_unread(usage: &FeatureUsage) -> bool {
 
 fn owner_choices(query: &PageQuery, features: &[ListedFeature<'_>]) -> Markup {
     let chosen = query.get("owner");
-    let owners = features.iter().map(|it| it.metadata.owner.as_str()).filter(|owner| !owner.is_empty());
+    let owners = features.iter().map(|feature| feature.metadata.owner.as_str()).filter(|owner| !owner.is_empty());
     let owners: BTreeSet<_> = owners.chain(chosen).collect();
     html! {
         @if !owners.is_empty() {
@@ -109,24 +112,25 @@ fn feature_table(query: &PageQuery, definitions: &CurrentDefinitions, features: 
         Right("Missing"),
         Right("PSI"),
     ];
-    table(query, "features", columns, features, |it| {
-        let FeatureName { view, feature } = it.name;
-        let served = it.health.and_then(|it| it.served.as_ref());
-        let psi = it
-            .health
-            .and_then(|it| Some(html! { @if it.has_drifted { (badge("drifted")) " " } (format!("{:.2}", it.psi?)) }));
-        let last_read = it.usage.map(|usage| match usage.reads.first() {
+    table(query, "features", columns, features, |listed| {
+        let FeatureName { view, feature } = listed.name;
+        let served = listed.health.and_then(|health| health.served.as_ref());
+        let psi = listed.health.and_then(|health| {
+            let psi = health.psi?;
+            Some(html! { @if health.has_drifted { (badge("drifted")) " " } (format!("{psi:.2}")) })
+        });
+        let last_read = listed.usage.map(|usage| match usage.reads.first() {
             Some(read) => html! { span title={ "by " (read.identity) } { (format::ago(read.time_micros)) } },
             None => badge("unread"),
         });
         [
             feature_link(view, feature),
-            html! { p { (code(definitions.written.result(view, feature))) } (metadata::summary(&it.metadata)) },
-            html! { span.quiet.unbroken { (format::type_of(it.described)) } },
-            metadata::owner(&it.metadata),
+            html! { p { (code(definitions.written.result(view, feature))) } (metadata::summary(&listed.metadata)) },
+            html! { span.quiet.unbroken { (format::type_of(listed.described)) } },
+            metadata::owner(&listed.metadata),
             or_dash(last_read),
-            or_dash(served.map(|it| count(it.rows))),
-            or_dash(served.and_then(|it| it.missing_ratio).map(format::percent)),
+            or_dash(served.map(|summary| count(summary.rows))),
+            or_dash(served.and_then(|summary| summary.missing_ratio).map(format::percent)),
             or_dash(psi),
         ]
     })

@@ -1,4 +1,4 @@
-//! Keys to choose from: those with the newest and the most events at the end of a view's source.
+//! Suggests keys for the Entity page: the most recent and the busiest keys among the last records of a view's source.
 
 use featuregrid_protocol::wire::v1::RecentKey;
 use maud::{Markup, html};
@@ -27,13 +27,14 @@ pub(super) async fn section(
         Ok(reply) => reply,
         Err(error) => return missing_part("Recent keys", &error),
     };
+
     let list = |id, keys: &[RecentKey]| {
-        table(query, id, [Left("Key"), Right("Events"), Right("Newest")], keys, |it| {
-            let target = explain::target(query, view.name, query.get("feature").unwrap_or_default(), &it.keys);
+        table(query, id, [Left("Key"), Right("Events"), Right("Newest")], keys, |key| {
+            let target = explain::target(query, view.name, query.get("feature").unwrap_or_default(), &key.keys);
             [
-                html! { a href=(target.link("entity")) { (explain::key_list(&it.keys)) } },
-                count(it.events),
-                or_dash(format::dated(it.newest_event_micros).map(format::ago)),
+                html! { a href=(target.link("entity")) { (explain::key_list(&key.keys)) } },
+                count(key.events),
+                or_dash(format::dated(key.newest_event_micros).map(format::ago)),
             ]
         })
     };

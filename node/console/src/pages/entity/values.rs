@@ -1,4 +1,4 @@
-//! The values of an entity in the selected view, and in all other views that its keys identify it in.
+//! Shows an entity's values in the selected view, and in all other views whose join keys are among the selected view's.
 
 use featuregrid_protocol::wire::v1::ExplainResponse;
 use futures_util::future::join_all;
@@ -28,11 +28,12 @@ impl<'d> ViewValues<'d> {
         selected: DescribedView<'d>,
     ) -> Vec<Self> {
         let mut others: Vec<_> = definitions.views().collect();
-        others.retain(|it| {
-            it.name != selected.name
-                && it.join_keys.is_empty() == selected.join_keys.is_empty()
-                && it.join_keys.iter().all(|key| selected.join_keys.contains(key))
+        others.retain(|other| {
+            other.name != selected.name
+                && other.join_keys.is_empty() == selected.join_keys.is_empty()
+                && other.join_keys.iter().all(|key| selected.join_keys.contains(key))
         });
+
         let mut values = Vec::new();
         for views in others.chunks(CALLS_AT_A_TIME) {
             values.extend(join_all(views.iter().map(|view| Self::fetch(calls, query, *view))).await);
@@ -48,11 +49,12 @@ impl<'d> ViewValues<'d> {
             let name = format!("request.{}", value.name);
             query = query.with(&name, page.get(&name).unwrap_or_default());
         }
+
         let reply = async { calls.explain(explain::request(&query)?).await }.await;
         Self { view, query, reply }
     }
 
-    /// A caller may see a view in the catalog, and lack `operate` for it.
+    /// Whether access was denied. A caller may see a view in the catalog, but lack the role `operate` for it.
     pub(super) fn is_refused(&self) -> bool {
         self.reply.as_ref().is_err_and(PageError::is_refusal)
     }
@@ -75,17 +77,20 @@ pub(super) fn age(view: DescribedView<'_>, reply: &ExplainResponse) -> Markup {
     }
 }
 
-/// Only the query of the selected view names a feature.
+/// Renders the values of one view. The query's feature is highlighted; only the selected view's query has one.
 pub(super) fn grid(query: &PageQuery, reply: &ExplainResponse) -> Markup {
     let chosen = query.get("feature");
     let (values, pager) = paged(query, "page", &reply.values);
     html! {
         dl.values id=[chosen.map(|_| "values")] data-view=[query.get("view")] {
-            @for it in values {
-                @let query = query.with("feature", &it.feature);
-                div.chosen[chosen == Some(&it.feature)] {
-                    dt { a.name href=(query.link("entity")) title="Show its tiles" { (it.feature) } }
-                    dd { (remarks(it)) " " a href=(query.link("explain")) title="Explain this value" { (it.value) } }
+            @for entry in values {
+                @let query = query.with("feature", &entry.feature);
+                div.chosen[chosen == Some(&entry.feature)] {
+                    dt { a.name href=(query.link("entity")) title="Show its tiles" { (entry.feature) } }
+                    dd {
+                        (remarks(entry)) " "
+                        a href=(query.link("explain")) title="Explain this value" { (entry.value) }
+                    }
                 }
             }
         }

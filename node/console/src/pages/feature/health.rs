@@ -1,4 +1,5 @@
-//! The served values of one feature: their distribution beside the reference, and the last 48 hours.
+//! The health section of the Feature page: the distribution of served values beside a reference, and the last 48 hours.
+//! Drift between the two distributions is measured as the population stability index (PSI).
 
 use featuregrid_protocol::wire::v1::{FeatureHealth, GetFeatureHealthResponse, HealthHour};
 use maud::{Markup, html};
@@ -28,7 +29,7 @@ pub(super) fn section(query: &PageQuery, reply: &GetFeatureHealthResponse) -> Ma
 
 fn figures(reply: &GetFeatureHealthResponse, health: &FeatureHealth) -> Markup {
     let served = health.served.clone().unwrap_or_default();
-    let reference_missing = health.reference.as_ref().and_then(|it| it.missing_ratio).map(format::percent);
+    let reference_missing = health.reference.as_ref().and_then(|summary| summary.missing_ratio).map(format::percent);
     let psi = html! {
         (or_dash(health.psi.map(|psi| format!("{psi:.2}")))) @if health.has_drifted { " " (badge("drifted")) }
     };
@@ -60,8 +61,10 @@ fn distribution(query: &PageQuery, reply: &GetFeatureHealthResponse, health: &Fe
         span.swatch {} "served "
         @if let Some(reference) = reference { span.swatch.reference {} "reference: " (reference) }
     };
+
     let summaries = [("served", &health.served), ("reference", &health.reference)];
-    let summaries: Vec<_> = summaries.into_iter().filter_map(|(name, it)| Some((name, it.as_ref()?))).collect();
+    let summaries: Vec<_> =
+        summaries.into_iter().filter_map(|(name, summary)| Some((name, summary.as_ref()?))).collect();
     let columns = [
         Left("Values"),
         Right("Rows"),
@@ -73,11 +76,13 @@ fn distribution(query: &PageQuery, reply: &GetFeatureHealthResponse, health: &Fe
         Right("p95"),
         Right("p99"),
     ];
-    let quantiles = table(query, "quantiles", columns, &summaries, |(name, it)| {
-        let p = |percent: u32| or_dash(it.quantiles.get(&percent).copied().map(format::estimate));
-        [text(name), count(it.rows), p(1), p(5), p(25), p(50), p(75), p(95), p(99)]
+    let quantiles = table(query, "quantiles", columns, &summaries, |(name, summary)| {
+        let p = |percent: u32| or_dash(summary.quantiles.get(&percent).copied().map(format::estimate));
+        [text(name), count(summary.rows), p(1), p(5), p(25), p(50), p(75), p(95), p(99)]
     });
-    let mut statuses: Vec<_> = health.served.iter().flat_map(|it| it.statuses.iter().chain(&it.flags)).collect();
+
+    let mut statuses: Vec<_> =
+        health.served.iter().flat_map(|summary| summary.statuses.iter().chain(&summary.flags)).collect();
     statuses.sort();
     let title = match health.measure.as_str() {
         "text" => "Distribution of texts by hash",
@@ -99,26 +104,29 @@ fn distribution(query: &PageQuery, reply: &GetFeatureHealthResponse, health: &Fe
 fn histogram(health: &FeatureHealth) -> Markup {
     let width = 1.0 / health.bars.len() as f64;
     let mut bars = Vec::new();
-    for (index, it) in health.bars.iter().enumerate() {
-        let [from, to] = [it.from, it.to].map(format::estimate);
-        let [served, reference] = [it.share, it.reference_share].map(format::percent);
+    for (index, bucket) in health.bars.iter().enumerate() {
+        let [from, to] = [bucket.from, bucket.to].map(format::estimate);
+        let [served, reference] = [bucket.share, bucket.reference_share].map(format::percent);
         let title = format!("{from} to {to}: {served} served, {reference} in the reference");
         let bar = |left, width, value, class| ChartBar { left, width, value, class, title: title.clone(), link: None };
         let left = index as f64 * width;
         match health.reference {
             Some(_) => bars.extend([
-                bar(left + width * 0.05, width * 0.45, it.reference_share, "reference"),
-                bar(left + width * 0.5, width * 0.45, it.share, ""),
+                bar(left + width * 0.05, width * 0.45, bucket.reference_share, "reference"),
+                bar(left + width * 0.5, width * 0.45, bucket.share, ""),
             ]),
-            None => bars.push(bar(left, width, it.share, "")),
+            None => bars.push(bar(left, width, bucket.share, "")),
         }
     }
+
     let ticks = health.bars.iter().enumerate().step_by(health.bars.len().div_ceil(TICKS));
-    let ticks = html! { @for (index, it) in ticks { (tick(index as f64 * width, &format::estimate(it.from))) } };
+    let ticks =
+        html! { @for (index, bucket) in ticks { (tick(index as f64 * width, &format::estimate(bucket.from))) } };
     bar_chart(&bars, |share| format!("{} of the rows", format::percent(share)), 1, ticks)
 }
 
 fn hours(query: &PageQuery, reply: &GetFeatureHealthResponse, hours: &[HealthHour]) -> Markup {
+    // `since_micros` is the start of the previous hour, and the chart ends with the current one.
     let first = reply.since_micros - (HOURS - 2) * HOUR_MICROS;
     let chart = |label: &str, value: fn(&HealthHour) -> Option<f64>, shown: fn(f64) -> String, alarming: f64| {
         let bar = |hour: &HealthHour| {
@@ -139,19 +147,20 @@ fn hours(query: &PageQuery, reply: &GetFeatureHealthResponse, hours: &[HealthHou
         };
         bar_chart(&bars, scale, 1, ticks)
     };
+
     let psi = |psi: f64| format!("{psi:.2}");
-    let rows = table(query, "hours", [Left("Hour"), Right("Rows"), Right("Missing"), Right("PSI")], hours, |it| {
+    let rows = table(query, "hours", [Left("Hour"), Right("Rows"), Right("Missing"), Right("PSI")], hours, |hour| {
         [
-            text(format::time(it.start_micros)),
-            count(it.rows),
-            text(format::percent(it.missing_ratio)),
-            or_dash(it.psi.map(psi)),
+            text(format::time(hour.start_micros)),
+            count(hour.rows),
+            text(format::percent(hour.missing_ratio)),
+            or_dash(hour.psi.map(psi)),
         ]
     });
     let content = html! {
         .columns {
-            (chart("Missing", |it| Some(it.missing_ratio), format::percent, f64::INFINITY))
-            (chart("PSI", |it| it.psi, psi, reply.drift_threshold))
+            (chart("Missing", |hour| Some(hour.missing_ratio), format::percent, f64::INFINITY))
+            (chart("PSI", |hour| hour.psi, psi, reply.drift_threshold))
         }
         details { summary { "As a table" } (rows) }
     };

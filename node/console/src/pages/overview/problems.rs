@@ -1,4 +1,4 @@
-//! What is wrong in the cluster, each with its remedy.
+//! Collects the problems of the cluster for the Overview page, each with its remedy.
 
 use std::collections::BTreeSet;
 
@@ -10,15 +10,15 @@ use crate::view::format;
 use crate::view::parts::StatusTone::{self, Bad, Good, Neutral, Warning};
 use crate::view::parts::{feature_link, notice, sentence, separated};
 
-/// One change of a producer can make all features of a view drift.
+/// How many drifted features are named. One change of a producer can make all features of a view drift.
 const DRIFTED_NAMED_MAX: usize = 3;
 const PROBLEMS_MAX: usize = 100;
-/// As in the alert of the chart.
+/// One day, as in the alert rule of the Helm chart.
 const ERASURE_OVERDUE_MICROS: i64 = 86_400_000_000;
 
 #[derive(Default)]
 pub(super) struct ProblemList {
-    /// The worst first. What several nodes report is listed a single time.
+    /// The messages, worst first. A problem that several nodes report appears only one time.
     messages: BTreeSet<(StatusTone, String)>,
     drift: Option<Markup>,
 }
@@ -38,38 +38,42 @@ impl ProblemList {
     }
 
     fn add_node(&mut self, name: &str, status: &GetStatusResponse, may_quote_records: bool) {
-        for it in &status.obstacles {
-            let time = format::duration(format::now_micros().saturating_sub(it.since_micros));
+        for obstacle in &status.obstacles {
+            let time = format::duration(format::now_micros().saturating_sub(obstacle.since_micros));
             // A node of 0.2.0 does not hide the error that follows the name of a sink, which may quote a record.
-            let sink = it.waiting_for.split(": ").next().filter(|_| it.cause == "sink" && !may_quote_records);
-            let help = if it.help.is_empty() { String::new() } else { format!("; {}", it.help) };
-            self.add(Bad, format!("{name} has waited {time} for {}{help}", sink.unwrap_or(&it.waiting_for)));
+            let sink =
+                obstacle.waiting_for.split(": ").next().filter(|_| obstacle.cause == "sink" && !may_quote_records);
+            let help = if obstacle.help.is_empty() { String::new() } else { format!("; {}", obstacle.help) };
+            self.add(Bad, format!("{name} has waited {time} for {}{help}", sink.unwrap_or(&obstacle.waiting_for)));
         }
-        for it in &status.partitions {
-            let partition = format!("`{}` {}", it.source, it.partition);
-            if !it.halted.is_empty() {
-                self.add(Bad, format!("{partition} is halted: {}", it.halted));
+
+        for progress in &status.partitions {
+            let partition = format!("`{}` {}", progress.source, progress.partition);
+            if !progress.halted.is_empty() {
+                self.add(Bad, format!("{partition} is halted: {}", progress.halted));
             }
-            if it.behind_transaction > 0 {
+            if progress.behind_transaction > 0 {
                 self.add(Warning, format!("{partition} has records behind an open transaction; check its producer"));
             }
         }
+
         if !status.accounting_holds {
             self.add(Bad, format!("The counters of {name} do not add up; report this as a bug"));
         }
         if status.paused {
             self.add(Bad, format!("{name} has paused consumption; `featuregrid status` shows its memory"));
         }
-        if status.durability.is_some_and(|it| it.alarm) {
+        if status.durability.is_some_and(|durability| durability.alarm) {
             self.add(Bad, format!("The snapshots of {name} fail; check the object store"));
         }
-        if let Some(history) = status.history.filter(|it| it.missing > 0) {
+        if let Some(history) = status.history.filter(|history| history.missing > 0) {
             let offsets = format::count(history.missing);
             self.add(Warning, format!("The event history lacks {offsets} offsets; raise the retention of the topic"));
         }
-        if let Some(it) = status.backfill.as_ref().filter(|it| it.state == "failed") {
-            self.add(Bad, format!("Backfill {} has failed: {}", it.control_index, it.failure));
+        if let Some(backfill) = status.backfill.as_ref().filter(|backfill| backfill.state == "failed") {
+            self.add(Bad, format!("Backfill {} has failed: {}", backfill.control_index, backfill.failure));
         }
+
         for id in &status.schema_conflicts {
             self.add(
                 Warning,
@@ -86,39 +90,44 @@ impl ProblemList {
     }
 
     pub(super) fn add_tables(&mut self, tables: &[TableSummary]) {
-        for it in tables {
-            let kind = if it.derived.is_some() { "Source" } else { "Table" };
-            for line in [&it.reason].into_iter().chain(&it.warnings).filter(|line| !line.is_empty()) {
-                self.add(if it.state == "refused" { Bad } else { Warning }, format!("{kind} `{}`: {line}", it.name));
+        for table in tables {
+            let kind = if table.derived.is_some() { "Source" } else { "Table" };
+            for line in [&table.reason].into_iter().chain(&table.warnings).filter(|line| !line.is_empty()) {
+                self.add(
+                    if table.state == "refused" { Bad } else { Warning },
+                    format!("{kind} `{}`: {line}", table.name),
+                );
             }
         }
     }
 
     pub(super) fn add_sinks(&mut self, sinks: &[SinkSummary]) {
-        for it in sinks {
-            let state = match it.state.as_str() {
+        for sink in sinks {
+            let state = match sink.state.as_str() {
                 "stopped" => "has stopped",
                 "holding_ingest" => "holds up ingest",
                 _ => continue,
             };
-            self.add(Bad, format!("Sink `{}` {state}; `featuregrid sinks` shows its last error", it.name));
+            self.add(Bad, format!("Sink `{}` {state}; `featuregrid sinks` shows its last error", sink.name));
         }
     }
 
     pub(super) fn add_erasures(&mut self, erasures: &[ErasureStatus]) {
-        for it in erasures.iter().filter(|it| !it.complete) {
-            let age = format::now_micros().saturating_sub(it.time_micros);
-            let state = format!("has been pending for {}: {}", format::duration(age), it.pending.join(", "));
+        for erasure in erasures.iter().filter(|erasure| !erasure.complete) {
+            let age = format::now_micros().saturating_sub(erasure.time_micros);
+            let state = format!("has been pending for {}: {}", format::duration(age), erasure.pending.join(", "));
             let tone = if age > ERASURE_OVERDUE_MICROS { Warning } else { Neutral };
-            self.add(tone, format!("Erasure {} {state}; `featuregrid erase status` shows why", it.control_index));
+            self.add(tone, format!("Erasure {} {state}; `featuregrid erase status` shows why", erasure.control_index));
         }
     }
 
     pub(super) fn add_drift(&mut self, features: &[FeatureHealth]) {
-        let mut drifted: Vec<_> = features.iter().filter(|it| it.has_drifted).collect();
+        let mut drifted: Vec<_> = features.iter().filter(|health| health.has_drifted).collect();
         drifted.sort_by(|a, b| b.psi().total_cmp(&a.psi()));
         let named = drifted.iter().take(DRIFTED_NAMED_MAX);
-        let named = named.map(|it| html! { (feature_link(&it.view, &it.feature)) (format!(" (PSI {:.2})", it.psi())) });
+        let named = named.map(
+            |health| html! { (feature_link(&health.view, &health.feature)) (format!(" (PSI {:.2})", health.psi())) },
+        );
         self.drift = (!drifted.is_empty()).then(|| {
             html! {
                 "Drift in " (separated(named))
@@ -131,7 +140,8 @@ impl ProblemList {
     }
 
     pub(super) fn into_markup(self) -> Markup {
-        let (serious, notes): (Vec<_>, Vec<_>) = self.messages.iter().take(PROBLEMS_MAX).partition(|it| it.0 < Neutral);
+        let (serious, notes): (Vec<_>, Vec<_>) =
+            self.messages.iter().take(PROBLEMS_MAX).partition(|(tone, _)| *tone < Neutral);
         html! {
             @if serious.is_empty() && self.drift.is_none() {
                 (notice(Good, "All nodes answer, and none waits for anything."))

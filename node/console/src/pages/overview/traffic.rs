@@ -15,10 +15,10 @@ use crate::view::table::table;
 const MINUTE_MICROS: i64 = 60_000_000;
 const MINUTES: i64 = 60;
 
-/// `replies` are those of some of so many `nodes`.
+/// Renders the traffic cards. `nodes` counts all nodes, including those that have not replied.
 pub(super) fn section(query: &PageQuery, replies: &[&GetTrafficResponse], nodes: usize) -> Markup {
     let scope = html! { @if replies.len() < nodes { ", on " (replies.len()) " of " (nodes) " nodes" } };
-    let reads: Vec<_> = replies.iter().filter_map(|it| it.reads).collect();
+    let reads: Vec<_> = replies.iter().filter_map(|reply| reply.reads).collect();
     html! {
         .columns {
             @if !reads.is_empty() { (card("Reads", html! { "In the last minute" (scope) }, read_figures(&reads))) }
@@ -30,34 +30,35 @@ pub(super) fn section(query: &PageQuery, replies: &[&GetTrafficResponse], nodes:
 fn read_figures(nodes: &[ReadTraffic]) -> Markup {
     let sum = |of: fn(&ReadTraffic) -> u64| nodes.iter().map(of).sum::<u64>();
     let slowest = |of: fn(&ReadTraffic) -> Option<i64>| or_dash(nodes.iter().filter_map(of).max().map(latency));
-    let rate = nodes.iter().map(|it| it.count as f64 / it.seconds.max(1.0)).sum();
-    let all = sum(|it| it.count);
+    let rate = nodes.iter().map(|node| node.count as f64 / node.seconds.max(1.0)).sum();
+    let all = sum(|node| node.count);
     let errors = |label, count: u64| {
         figure(label, format::count(count), format!("{} of all", format::percent(count as f64 / all.max(1) as f64)))
     };
     html! {
         dl #reads.figures {
             (figure("Rate", format!("{}/s", format::estimate(rate)), format!("{} in all", format::count(all))))
-            (figure("Latency p99", slowest(|it| it.latency_micros_p99), html! {
-                "p50 " (slowest(|it| it.latency_micros_p50)) @if nodes.len() > 1 { ", on the slowest node" }
+            (figure("Latency p99", slowest(|node| node.latency_micros_p99), html! {
+                "p50 " (slowest(|node| node.latency_micros_p50)) @if nodes.len() > 1 { ", on the slowest node" }
             }))
-            (errors("Failed", sum(|it| it.failed)))
-            (errors("Invalid requests", sum(|it| it.invalid)))
+            (errors("Failed", sum(|node| node.failed)))
+            (errors("Invalid requests", sum(|node| node.invalid)))
         }
     }
 }
 
-/// A node knows only the upper edge of the bucket.
+/// Formats a latency as a bound, because a node knows only the upper edge of its histogram bucket.
 fn latency(micros: i64) -> String {
     if micros == i64::MAX { "> 1 s".to_owned() } else { format!("≤ {} ms", micros as f64 / 1e3) }
 }
 
 fn lag(query: &PageQuery, replies: &[&GetTrafficResponse]) -> Markup {
     let mut peaks: BTreeMap<i64, u64> = BTreeMap::new();
-    for minute in replies.iter().flat_map(|it| &it.lag) {
+    for minute in replies.iter().flat_map(|reply| &reply.lag) {
         let peak = peaks.entry(minute.start_micros).or_default();
         *peak = minute.records.max(*peak);
     }
+
     let first = peaks.keys().next_back().map_or(0, |last| last - (MINUTES - 1) * MINUTE_MICROS);
     let minutes: Vec<_> = peaks.split_off(&first).into_iter().rev().collect();
     let bars = minutes.iter().map(|&(start, records)| ChartBar {
@@ -68,6 +69,7 @@ fn lag(query: &PageQuery, replies: &[&GetTrafficResponse]) -> Markup {
         title: format!("{}: {}", format::time(start), format::count(records)),
         link: None,
     });
+
     let ticks = html! { (tick(0.0, "1 h ago")) (tick(0.5, "30 min ago")) (tick(1.0, "now")) };
     let scale = |highest| format!("Records still to apply, up to {}", format::estimate(highest));
     let rows = table(query, "lag", [Left("Minute"), Right("Lag")], &minutes, |&(start, records)| {

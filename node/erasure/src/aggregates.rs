@@ -1,5 +1,7 @@
-//! Searches the objects that no pass rewrites. New bases take the place of snapshot parts. Health profiles have no
-//! entity, and of a served text only 32 bits of a hash, which tell less than the digest in the erasure itself.
+//! Searches for keys in snapshot parts and health profiles, the two kinds of objects that an erasure does not rewrite.
+//!
+//! Snapshot parts are superseded by new base snapshots instead. Health profiles contain no entities. They keep only a
+//! 32-bit hash of each served text, which reveals less than the key digest stored with the erasure itself.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +19,10 @@ use featuregrid_protocol::snapshot::{FOOTER_BYTES, PartFooter, PartIndex, Snapsh
 use crate::mentions::MentionSearch;
 use crate::store::{ObjectReport, PassStore};
 
-/// A few MiB.
+/// The number of snapshot blocks fetched per request, which amounts to a few MiB.
 const BLOCKS_PER_REQUEST: usize = 128;
 
-/// The entities of the searched keys, and the others that mention one.
+/// How many entities belong to the searched keys, and how many other entities contain the text of a key.
 #[derive(Default)]
 pub struct EntityCounts {
     pub found: u64,
@@ -28,7 +30,7 @@ pub struct EntityCounts {
 }
 
 impl EntityCounts {
-    /// Counts each entity one time, whatever its ladders are. Its pages must be adjacent.
+    /// Counts each entity one time, however many pages of state it has. The pages of an entity must be adjacent.
     pub fn of<'p>(
         pages: impl Iterator<Item = &'p SnapshotPage>,
         mentions: &MentionSearch,
@@ -50,6 +52,7 @@ pub(crate) struct AggregateSearch<'a> {
     pub(crate) mentions: MentionSearch,
     history: &'a ActivationHistory,
     keys: &'a [ErasureKey],
+    /// A cache, by plan, of the matchers that decide whether a page belongs to the keys.
     owners: RefCell<BTreeMap<ControlIndex, PageOwners>>,
     text_hashes: BTreeSet<u32>,
 }
@@ -65,7 +68,7 @@ impl<'a> AggregateSearch<'a> {
         }
     }
 
-    /// A part that is deleted meanwhile has nothing.
+    /// Searches one snapshot part. A part that is deleted during the search yields an empty report.
     pub(crate) fn part(
         &self,
         store: PassStore<'_>,
@@ -78,9 +81,11 @@ impl<'a> AggregateSearch<'a> {
         let footer = PartFooter::read(&footer, part.bytes)?;
         let Some(index) = get(footer.index())? else { return Ok(report) };
         let index = PartIndex::read(&footer, &index)?;
+
         let plan = self.history.plan(index.head.index).context("the control log lacks its definitions")?;
         let mut owners = self.owners.borrow_mut();
         let owners = owners.entry(plan.index).or_insert_with(|| PageOwners::new(plan, self.keys));
+
         for (first, blocks) in (0..).step_by(BLOCKS_PER_REQUEST).zip(index.blocks.chunks(BLOCKS_PER_REQUEST)) {
             let start = blocks[0].stored.start;
             let Some(bytes) = get(start..blocks[blocks.len() - 1].stored.end)? else {
@@ -102,8 +107,10 @@ impl<'a> AggregateSearch<'a> {
     /// Counts the features that have had a key as their value.
     pub(crate) fn profiles<T: ProfileRecord>(&self, content: &[u8]) -> anyhow::Result<ObjectReport> {
         let mut record = T::decode(content)?;
-        let mentions =
-            record.profiles().filter(|it| it.text_hashes().any(|hash| self.text_hashes.contains(&hash))).count();
+        let mentions = record
+            .profiles()
+            .filter(|profile| profile.text_hashes().any(|hash| self.text_hashes.contains(&hash)))
+            .count();
         Ok(ObjectReport { mentions: mentions as u64, ..ObjectReport::default() })
     }
 }

@@ -1,4 +1,10 @@
-//! Decides which objects a pass must read, and finds the records of the keys in each.
+//! Decides which stored objects an erasure pass must read, and finds the records of the keys in each.
+//!
+//! A pass either rewrites objects without the erased records, or only searches. A search also counts *mentions*:
+//! occurrences of a key's text in the data of other keys.
+//!
+//! A derived source *inherits* the records that its parent had before the derived source started. The values looked up
+//! for them are stored separately, in *fills*. So a parent's file is also examined for each such source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,14 +46,14 @@ pub(crate) struct ObjectExaminer<'a> {
     history: &'a ActivationHistory,
     plan: &'a Arc<Plan>,
     schemas: &'a SharedSchemas,
-    /// `None` if objects are rewritten.
+    /// The state of a search; `None` if the pass rewrites objects.
     pub(crate) search: Option<&'a AggregateSearch<'a>>,
     /// The time to which the ages of the current objects refer.
     pub(crate) listed_at: Timestamp,
     /// The sources whose records can belong to the keys, or must be read for mentions.
     concerned: BTreeSet<SourceId>,
     fills: BTreeMap<SourceId, SourceFills<'a>>,
-    /// By name; `None` for a sink whose objects need not be read.
+    /// The sinks seen so far, by name; `None` for a sink whose objects need not be read.
     sinks: BTreeMap<String, Option<SinkObjects<'a>>>,
     /// The index that was read last, which usually describes the next file too.
     import_index: Option<(ObjectKey, Bytes)>,
@@ -101,9 +107,11 @@ impl<'a> ObjectExaminer<'a> {
         self.plan.may_erase(partition, first, Timestamp::MIN) && self.concerned.contains(&partition.source())
     }
 
-    /// The derived partitions that have no records of their own for an object of their parent, each with its start.
+    /// The derived partitions that inherit records from the parent's object at `first`, each with the offset at which
+    /// its own records start.
     fn inheriting(&self, parent: PartitionId, first: Offset) -> BTreeMap<PartitionId, Offset> {
-        let is_child = |id: &&SourceId| self.plan.derived(**id).is_some_and(|it| it.parent == parent.source());
+        let is_child =
+            |id: &&SourceId| self.plan.derived(**id).is_some_and(|derived| derived.parent == parent.source());
         let starts = self.fills.keys().filter(is_child).filter_map(|id| {
             let partition = parent.in_source(*id);
             let past = &self.history.latest().plan.source(*id)?.past.derived;
@@ -116,11 +124,13 @@ impl<'a> ObjectExaminer<'a> {
         self.is_concerned(partition, first) || !self.inheriting(partition, first).is_empty()
     }
 
+    /// Registers the index or a block of a fill, if its source can be affected.
     pub(crate) fn note_fill(&mut self, key: &ObjectKey) -> anyhow::Result<()> {
         let (ObjectKey::FillIndex(name, _) | ObjectKey::LookupBlock(name, _)) = key else { return Ok(()) };
         let is_concerned =
             |id: &SourceId| self.fills.contains_key(id) || self.is_concerned(PartitionId::import(*id), 0);
         let Some(source) = self.plan.source_id(name).filter(is_concerned) else { return Ok(()) };
+
         let in_force = self.history.latest().plan.source(source).and_then(|source| source.past.derived.fill);
         let fills = self.fills.entry(source).or_insert_with(|| SourceFills::new(self.store, name));
         match *key {
@@ -154,7 +164,8 @@ impl<'a> ObjectExaminer<'a> {
         })
     }
 
-    /// Erases the entries of fills at once. The caller stores the replacement of the object itself.
+    /// Finds the records of the keys in one object. A rewrite erases the matching fill entries immediately, but the
+    /// caller must store the replacement of the object itself.
     pub(crate) fn examine(&mut self, object: &ListedObject, content: Bytes) -> anyhow::Result<ObjectReport> {
         match (&object.key, self.search) {
             (ObjectKey::History(name), _) => self.history_file(name, content),
@@ -182,7 +193,8 @@ impl<'a> ObjectExaminer<'a> {
         Ok(self.source(&file.source)?.and_then(|source| PartitionId::of(source, file.partition)))
     }
 
-    /// `None` for one that was added after the erasure, and so has never stored its records.
+    /// The id of a source; `None` if the source was added after the erasure, and so has never stored the erased
+    /// records.
     fn source(&self, name: &str) -> anyhow::Result<Option<SourceId>> {
         self.history.latest().plan.source_id(name).context("the definitions lack its source")?;
         Ok(self.plan.source_id(name))
@@ -192,8 +204,9 @@ impl<'a> ObjectExaminer<'a> {
         Arc::new(self.plan.as_under(self.history.plan_at(partition, offset)))
     }
 
-    /// `read` passes the records to a finder: first for each derived source that inherits them, and then for their own.
-    /// The entries of fills are erased before the records, without which a search could not attribute them.
+    /// Calls `read` to pass an object's records to a finder: first for each derived source that inherits them, and last
+    /// for their own source, whose result is returned. Fill entries are erased before the records, because without the
+    /// records a search could not tell whose they are.
     fn find(
         &mut self,
         plan: &Arc<Plan>,
@@ -211,12 +224,18 @@ impl<'a> ObjectExaminer<'a> {
             finder.sequence = import.map_or(finder.sequence, RecordSequence::Import);
             finder.inherited_until = inherited_until;
             read(&mut finder)?;
-            finder.fills.filter(|_| finder.search.is_none()).map_or(Ok(()), SourceFills::erase_found)?;
+
+            if finder.search.is_none()
+                && let Some(fills) = finder.fills
+            {
+                fills.erase_found()?;
+            }
             found = FoundRecords { replacements: finder.found, mentions: finder.mentions };
         }
         Ok(found)
     }
 
+    /// Builds the report for an object. `encode` is called only if the object must be replaced.
     fn report(
         &self,
         FoundRecords { replacements, mentions }: FoundRecords,
@@ -232,6 +251,7 @@ impl<'a> ObjectExaminer<'a> {
         let plan = self.plan_at(partition, name.from);
         let listed = ListedHistoryFile { name: name.clone(), bytes: content.len() as u64 };
         let file = listed.check(self.store.objects, content)?;
+
         let found = self.find(&plan, partition, None, name.from, |finder| {
             file.clone().for_each_block(&plan, finder.source(), |block| block.read(0..block.row_count(), finder))
         })?;
@@ -240,6 +260,8 @@ impl<'a> ObjectExaminer<'a> {
 
     fn segment(&mut self, partition: PartitionId, first: Offset, content: &[u8]) -> anyhow::Result<ObjectReport> {
         let mut segment = TableSegment::decode(content)?;
+
+        // The definitions may have changed within the segment, so each interval is decoded under its own plan.
         let mut all = FoundRecords::default();
         let mut from = first;
         while from < segment.head.end {
@@ -254,10 +276,13 @@ impl<'a> ObjectExaminer<'a> {
             all.mentions += found.mentions;
             from = until;
         }
+
         let feeds_others = self.plan.has_row_key(partition.source()) || self.plan.derived(partition.source()).is_some();
         self.report(all, |mut new| {
             if feeds_others {
-                new.values_mut().for_each(|record| record.add_header(RecordHeaders::REWRITTEN, ""));
+                for record in new.values_mut() {
+                    record.add_header(RecordHeaders::REWRITTEN, "");
+                }
             }
             let records =
                 segment.records_from(0).map(|(at, old)| new.remove(&at.offset).unwrap_or_else(|| old.clone()));
@@ -277,39 +302,46 @@ impl<'a> ObjectExaminer<'a> {
         let Some(source) = self.source(name)? else {
             return Ok(ObjectReport::default());
         };
-        let then = plan_of_import(self.history, source, id);
+        let import_plan = plan_of_import(self.history, source, id);
+
         let index_key = ObjectKey::Import(name.to_owned(), id, None);
         if self.import_index.as_ref().is_none_or(|(key, _)| *key != index_key) {
             self.import_index = self.store.get(&index_key, None)?.map(|index| (index_key.clone(), index));
         }
-        let Some((_, index)) = &self.import_index else { return self.without_index(object, then.is_some()) };
+        let Some((_, index)) = &self.import_index else { return self.without_index(object, import_plan.is_some()) };
         let index: ImportIndex = codec::decode(index).map_err(|error| self.store.damaged(&index_key, error))?;
         let listed = index.files.iter().find(|file| file.first_row == first).context("its index lacks it")?;
-        let plan = &Arc::new(self.plan.as_under(then.unwrap_or(self.plan)));
+
+        let plan = &Arc::new(self.plan.as_under(import_plan.unwrap_or(self.plan)));
         let eraser = ImportFileEraser { plan, source, tables: &index.tables, schemas: self.schemas };
         ensure!(rewritten::has_checksum(content, listed.checksum), "its checksum is wrong");
-        let own = eraser.open(first, content)?;
-        let mut found =
-            self.find(plan, PartitionId::import(source), Some(id), first, |finder| match finder.source() {
-                derived if derived != source => ImportFileEraser { source: derived, ..eraser }
-                    .open(first, content)?
-                    .read(0..own.row_count(), finder),
-                _ => own.read(0..own.row_count(), finder),
-            })?;
-        // A row of a table also has the cells that no field reads.
+        let block = eraser.open(first, content)?;
+        let mut found = self.find(plan, PartitionId::import(source), Some(id), first, |finder| {
+            let rows = 0..block.row_count();
+            if finder.source() == source {
+                return block.read(rows, finder);
+            }
+            let derived_eraser = ImportFileEraser { source: finder.source(), ..eraser };
+            derived_eraser.open(first, content)?.read(rows, finder)
+        })?;
+
+        // A row from a tabular file also stores the cells that no field reads, and these may mention a key.
         if let Some(search) = self.mentions() {
-            let others = (0..own.row_count()).filter(|row| !found.replacements.contains_key(&(first + *row as Offset)));
+            let others =
+                (0..block.row_count()).filter(|row| !found.replacements.contains_key(&(first + *row as Offset)));
             found.mentions +=
-                others.filter(|row| own.cells(*row).into_iter().any(|it| search.is_in_cell(it))).count() as u64;
+                others.filter(|row| block.cells(*row).into_iter().any(|cell| search.is_in_cell(cell))).count() as u64;
         }
-        self.report(found, |new| import_file::encode(content, &own, &new))
+        self.report(found, |new| import_file::encode(content, &block, &new))
     }
 
-    /// Only the index has the names of the columns. An upload that has not ended can be repeated, so its files go.
+    /// Handles an import file that is unreadable because its index, which has the column names, is missing. If the file
+    /// belongs to an unfinished upload that may predate the erasure, it is deleted, since the upload can be repeated.
     fn without_index(&self, object: &ListedObject, was_in_force: bool) -> anyhow::Result<ObjectReport> {
         if was_in_force || self.search.is_some() {
             return self.store.update(&object.key, |_| bail!("the index of its import is gone, or is not written yet"));
         }
+
         let written = self.listed_at - object.age;
         if self.plan.erasures.all().last().is_some_and(|last| written < last.request.time + ERASURE_KNOWN_AFTER) {
             self.store.delete(&object.key)?;
@@ -320,26 +352,30 @@ impl<'a> ObjectExaminer<'a> {
 
 /// The first definitions that have read an import.
 fn plan_of_import(history: &ActivationHistory, source: SourceId, id: ImportId) -> Option<&Plan> {
-    let mut plans =
-        history.iter().flat_map(|it| [&*it.plan].into_iter().chain(it.plan.backfill().map(|it| &it.target)));
+    let mut plans = history.iter().flat_map(|activation| {
+        let backfill_target = activation.plan.backfill().map(|backfill| &backfill.target);
+        [&*activation.plan].into_iter().chain(backfill_target)
+    });
     plans.find(|plan| {
         let import = plan.source(source).and_then(|source| source.past.import.as_ref());
         import.is_some_and(|import| import.intervals().any(|interval| interval.id == id))
     })
 }
 
-/// Whether a write-once object that has changed can be the work of a pass, and not of damage.
+/// Whether the changed content of a write-once object can be the result of an erasure, as opposed to damage.
 #[must_use]
 pub fn is_valid_replacement(key: &ObjectKey, content: &Arc<[u8]>) -> bool {
     let content = Bytes::from_owner(Arc::clone(content));
     match key {
-        ObjectKey::History(name) => checksums::check_file(&content).is_ok_and(|it| it.from.start() == name.start()),
+        ObjectKey::History(name) => {
+            checksums::check_file(&content).is_ok_and(|footer| footer.from.start() == name.start())
+        }
         ObjectKey::Import(..) | ObjectKey::LookupBlock(..) => rewritten::unseal(&content).is_some(),
         ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first) => {
-            TableSegment::decode(&content).is_ok_and(|it| it.head.first == *first)
+            TableSegment::decode(&content).is_ok_and(|segment| segment.head.first == *first)
         }
         ObjectKey::SinkFile(..) => {
-            StoredParquet::open(content).and_then(|file| file.batches()?.try_for_each(|it| it.map(drop))).is_ok()
+            StoredParquet::open(content).and_then(|file| file.batches()?.try_for_each(|batch| batch.map(drop))).is_ok()
         }
         _ => false,
     }

@@ -1,4 +1,8 @@
-//! The stored lookups of one derived source. An entry has no key: only its record tells to whom it belongs.
+//! Finds and erases entries in the fills of one derived source.
+//!
+//! A fill stores the values that were looked up for past records, in blocks that each cover one interval of records (a
+//! *place*). Several fills may have a block for the same place. An entry contains no entity key, so only its record
+//! tells whom it belongs to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +20,9 @@ pub(crate) struct SourceFills<'a> {
     store: PassStore<'a>,
     source: String,
     places: BTreeMap<BlockId, BlockPlace>,
-    /// Those of the fill that backfills read.
+    /// The blocks of the current fill, which is the one that backfills read.
     in_force: BTreeSet<BlockId>,
+    /// The place whose blocks are loaded in `open`.
     open_place: Option<BlockPlace>,
     open: BTreeMap<BlockId, LookupBlock>,
     /// The entries that belong to the keys, and are still stored.
@@ -29,7 +34,7 @@ pub(crate) struct FillEntry {
     block: BlockId,
     offset: Offset,
     pub(crate) is_in_force: bool,
-    /// Empty if it was erased.
+    /// The encoded lookups; empty if the entry was erased.
     pub(crate) lookups: Vec<u8>,
 }
 
@@ -56,12 +61,14 @@ impl<'a> SourceFills<'a> {
         };
         for (place, block) in codec::decode::<FillIndex>(&bytes)?.blocks {
             self.places.insert(block, place);
-            self.in_force.extend(is_in_force.then_some(block));
+            if is_in_force {
+                self.in_force.insert(block);
+            }
         }
         Ok(())
     }
 
-    /// Must follow the indexes. A fill that has not ended has left blocks that none of them names.
+    /// Registers a block, which no index lists if its fill is unfinished. Must be called after all indexes were added.
     pub(crate) fn add_block(&mut self, block: BlockId) -> anyhow::Result<()> {
         if !self.places.contains_key(&block)
             && let Some(bytes) = self.store.get(&self.key(block), None)?
@@ -72,13 +79,15 @@ impl<'a> SourceFills<'a> {
         Ok(())
     }
 
-    /// Only the blocks of one place are in memory, so records should come in their order.
+    /// The entries of all fills for one record. Only the blocks of one place are cached, so calls should be in offset
+    /// order.
     pub(crate) fn entries(&mut self, sequence: RecordSequence, offset: Offset) -> anyhow::Result<Vec<FillEntry>> {
         let (place, offset) = BlockPlace::in_sequence(sequence, offset);
         if self.open_place != Some(place) {
             self.open = self.load(place)?;
             self.open_place = Some(place);
         }
+
         let entries = self.open.iter().filter_map(|(&block, entries)| {
             let lookups = entries.0.get(&offset)?.clone();
             Some(FillEntry { block, offset, is_in_force: self.in_force.contains(&block), lookups })
@@ -88,7 +97,7 @@ impl<'a> SourceFills<'a> {
 
     fn load(&self, place: BlockPlace) -> anyhow::Result<BTreeMap<BlockId, LookupBlock>> {
         let mut blocks = BTreeMap::new();
-        for (&block, _) in self.places.iter().filter(|(_, own)| **own == place) {
+        for (&block, _) in self.places.iter().filter(|(_, block_place)| **block_place == place) {
             if let Some(bytes) = self.store.get(&self.key(block), None)? {
                 let decoded = LookupBlock::decode(block, &bytes);
                 blocks.insert(block, decoded.map_err(|error| self.store.damaged(&self.key(block), error))?);
@@ -115,7 +124,7 @@ impl<'a> SourceFills<'a> {
         Ok(())
     }
 
-    /// Must follow all records.
+    /// Reports the matches and mentions in one block. Must be called after all records were examined.
     pub(crate) fn search(
         &mut self,
         id: BlockId,

@@ -4,31 +4,35 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Counts by place. No text in it has a key.
+/// The counts of a search, by storage location. None of the texts contains a searched key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErasureFindings {
     /// The records and entities that belong to a key.
     pub found: BTreeMap<String, u64>,
-    /// Those of others that have the text of a key.
+    /// The records and entities of other keys that contain the text of a searched key.
     pub mentions: BTreeMap<String, u64>,
-    /// What could not be read, and so may have more.
+    /// The objects that could not be read, and so may contain further matches.
     pub problems: Vec<String>,
 }
 
 impl ErasureFindings {
-    /// A count of 0 does not list the place.
+    /// Adds to the matches at `place`. A count of 0 creates no entry.
     pub fn add_found(&mut self, place: impl ToString, count: u64) {
         add(&mut self.found, place, count);
     }
 
-    /// A count of 0 does not list the place.
+    /// Adds to the mentions at `place`. A count of 0 creates no entry.
     pub fn add_mentions(&mut self, place: impl ToString, count: u64) {
         add(&mut self.mentions, place, count);
     }
 
     pub fn merge(&mut self, other: Self) {
-        other.found.into_iter().for_each(|(place, count)| self.add_found(place, count));
-        other.mentions.into_iter().for_each(|(place, count)| self.add_mentions(place, count));
+        for (place, count) in other.found {
+            self.add_found(place, count);
+        }
+        for (place, count) in other.mentions {
+            self.add_mentions(place, count);
+        }
         self.problems.extend(other.problems);
     }
 }

@@ -1,4 +1,5 @@
-//! Writes a file of the event history with other records in some of its lines. Every line keeps its place and times.
+//! Rewrites a Parquet file of the event history, replacing erased records with their *remains*: the line keeps its
+//! offset and its times, but loses its content.
 
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use crate::records::RemainsByOffset;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ColumnRole {
+    /// Offsets and times, which are always preserved.
     Position,
     /// The payload, the key, and what was decoded from them.
     Content,
@@ -25,7 +27,7 @@ enum ColumnRole {
 }
 
 impl ColumnRole {
-    /// A declared field may have the name of another column, but then not its type.
+    /// Classifies a column. The type is checked where a user's field may have the same name as a built-in column.
     fn of(column: &Field) -> Self {
         match (column.name().as_str(), column.data_type()) {
             ("event_timestamp" | "partition" | "offset" | "log_timestamp" | "applied_at" | "admit", _)
@@ -36,22 +38,27 @@ impl ColumnRole {
     }
 }
 
-/// A replacement with a payload differs only in its headers.
+/// Returns the rewritten file. If a replacement still has a payload, only the record's headers change.
 pub(crate) fn rewrite(content: Bytes, replacements: &RemainsByOffset) -> anyhow::Result<Vec<u8>> {
     let file = StoredParquet::open(content)?;
     let schema = Arc::new(with_room_for_remains(&file.schema));
     let mut writer = file.writer(Arc::clone(&schema), history_format::properties()?)?;
+
     let mut last_replaced = None;
     for batch in file.batches()? {
         let (_, mut columns, lines) = batch?.into_parts();
         columns.extend(schema.fields()[columns.len()..].iter().map(|added| new_null_array(added.data_type(), lines)));
         let batch = RecordBatch::try_new(Arc::clone(&schema), columns)?;
         let offsets = batch.column_by_name("offset").and_then(|column| column.as_primitive_opt::<Int64Type>());
+
+        // Unchanged lines are copied in slices, between the replaced ones.
         let mut written = 0;
         for (line, offset) in offsets.context("it has no column `offset`")?.values().iter().enumerate() {
             let Some(new) = replacements.get(&(*offset as Offset)) else { continue };
-            // An exploded record is stored in its first line.
-            let is_first = last_replaced.replace(*offset) != Some(*offset);
+            // A record that was exploded into several events has several lines, and is stored in the first.
+            let is_first = last_replaced != Some(*offset);
+            last_replaced = Some(*offset);
+
             let cells =
                 schema.fields().iter().zip(batch.columns()).map(|(column, cells)| match ColumnRole::of(column) {
                     ColumnRole::Headers if is_first => header_cell(column, new),
@@ -68,9 +75,11 @@ pub(crate) fn rewrite(content: Bytes, replacements: &RemainsByOffset) -> anyhow:
     Ok(checksums::insert(writer.into_inner()?))
 }
 
-/// The files of the first release have no headers, and require a payload.
+/// Adapts a schema so that it can hold remains. Files of the first release have no headers, and require a payload.
 fn with_room_for_remains(stored: &Schema) -> Schema {
-    let relaxed = |it: &Field| it.clone().with_nullable(it.is_nullable() || ColumnRole::of(it) != ColumnRole::Position);
+    let relaxed = |field: &Field| {
+        field.clone().with_nullable(field.is_nullable() || ColumnRole::of(field) != ColumnRole::Position)
+    };
     let mut columns = Vec::from_iter(stored.fields().iter().map(|column| relaxed(column)));
     if columns.iter().all(|column| ColumnRole::of(column) != ColumnRole::Headers) {
         let mut name = "headers".to_owned();
@@ -86,7 +95,8 @@ fn with_room_for_remains(stored: &Schema) -> Schema {
     Schema::new(columns)
 }
 
-/// It takes the type from the column, because other tools name the parts of a list differently.
+/// Builds the cell with a record's headers. The type comes from the column, because other tools name the parts of a
+/// list differently.
 fn header_cell(column: &Field, TableRecord { headers, .. }: &TableRecord) -> anyhow::Result<ArrayRef> {
     if let DataType::List(item) = column.data_type()
         && let DataType::Struct(members) = item.data_type()

@@ -20,20 +20,22 @@ pub struct ImportFileEraser<'a> {
 
 pub struct RewrittenObject {
     pub content: Vec<u8>,
-    /// The number of erased ones.
+    /// The number of erased records.
     pub records: u64,
 }
 
 impl<'a> ImportFileEraser<'a> {
-    /// For a file that is not stored yet; `None` if it has no erased row. Blocks.
+    /// Erases rows from a file that is not stored yet. Returns `None` if no row is affected. Blocks the thread.
     pub fn rewrite(self, first_row: Offset, file: &[u8]) -> anyhow::Result<Option<RewrittenObject>> {
         let mut finder = RecordFinder::new(self.plan, PartitionId::import(self.source), self.schemas);
         let block = self.open(first_row, file)?;
         block.read(0..block.row_count(), &mut finder)?;
+
         let records = finder.found.len() as u64;
-        (records > 0)
-            .then(|| Ok(RewrittenObject { content: encode(file, &block, &finder.found)?, records }))
-            .transpose()
+        if records == 0 {
+            return Ok(None);
+        }
+        Ok(Some(RewrittenObject { content: encode(file, &block, &finder.found)?, records }))
     }
 
     pub(crate) fn open(self, first_row: Offset, file: &[u8]) -> anyhow::Result<ImportBlock<'a>> {
@@ -46,6 +48,7 @@ impl<'a> ImportFileEraser<'a> {
     }
 }
 
+/// Encodes the new file, and seals it with the original checksum, which the unchanged index still lists.
 pub(crate) fn encode(file: &[u8], block: &ImportBlock<'_>, replacements: &RemainsByOffset) -> anyhow::Result<Vec<u8>> {
     Ok(rewritten::seal(block.encode_with(replacements)?, rewritten::checksum(file)))
 }

@@ -1,7 +1,7 @@
 //! Finds the records of keys in the object store, and removes those of erased keys (PROTOCOLS X R5).
 //!
-//! Both are one [`ObjectPass`]: a search is an erasure of everything that the keys have, which writes nothing. Which
-//! records belong to a key is decided only by the decoder, so a reader gets the same rows before and after a rewrite.
+//! [`ObjectPass`] does both: a search is a dry run of erasing all data of the keys. Only the decoder decides which
+//! records belong to a key, so a reader gets the same rows before and after a rewrite.
 //!
 //! | file | content |
 //! |---|---|

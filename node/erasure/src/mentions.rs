@@ -6,7 +6,8 @@ use featuregrid_actors::decode::RawRecord;
 use featuregrid_files::input::cell::TableCell;
 use featuregrid_protocol::erasure::ErasureKey;
 
-/// Its cost grows with the number of different lengths among the keys, and hardly with their number.
+/// A search for many keys at a time. The cost grows with the number of distinct key lengths, and hardly with the number
+/// of keys.
 #[derive(Clone, Default)]
 pub struct MentionSearch {
     by_length: BTreeMap<usize, BTreeSet<Vec<u8>>>,
@@ -22,7 +23,7 @@ impl MentionSearch {
         search
     }
 
-    /// Only whole tokens count: `u12` does not mention `u1`.
+    /// Whether `bytes` contain one of the keys as a whole token: `u12` does not mention `u1`.
     #[must_use]
     pub fn is_in(&self, bytes: &[u8]) -> bool {
         let is_edge = |at: usize| {
@@ -38,11 +39,15 @@ impl MentionSearch {
         !matches!(cell, TableCell::Time(_) | TableCell::Date(_)) && self.is_in(cell.into_text().as_bytes())
     }
 
-    /// In its key, its payload or the value of a header.
+    /// Whether the record's key, its payload or a header value mentions one of the keys.
     #[must_use]
     pub fn is_in_record(&self, record: &RawRecord<'_>) -> bool {
         let mut is_found = [record.key, record.payload].into_iter().flatten().any(|bytes| self.is_in(bytes));
-        record.headers.for_each(|_, value| is_found |= value.is_some_and(|value| self.is_in(value)));
+        record.headers.for_each(|_, value| {
+            if value.is_some_and(|value| self.is_in(value)) {
+                is_found = true;
+            }
+        });
         is_found
     }
 }

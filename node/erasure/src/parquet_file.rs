@@ -1,5 +1,5 @@
-//! Reads a Parquet file in batches, and writes one with the same metadata. Nothing encoded is taken over, so no
-//! dictionary and no statistic has a value of a row that was left out.
+//! Reads a Parquet file in batches, and writes a new one with the same metadata. Everything is encoded afresh, so that
+//! no dictionary or statistic retains a value of an erased row.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use parquet::file::properties::WriterProperties;
 
 pub(crate) struct StoredParquet {
     content: Bytes,
-    /// With the metadata of the file.
+    /// The Arrow schema, including the file's key-value metadata.
     pub(crate) schema: SchemaRef,
 }
 

@@ -1,5 +1,7 @@
-//! One pass over the object store. It lists a few folders at a time, reads and writes in batches, and visits objects in
-//! the order of their paths, so that it can resume after any interruption.
+//! One pass over the object store, which either removes the records of erased keys or only searches for keys.
+//!
+//! The pass lists a few folders at a time, and reads and writes in batches. It visits objects in the order of their
+//! paths, so that it can resume from a checkpoint after any interruption.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -32,7 +34,8 @@ use crate::store::{ObjectReport, PassStore, REMEDY};
 const CHECKPOINT_OBJECTS_MIN: u64 = 100;
 const CHECKPOINT_DIVISOR: u64 = 20;
 
-/// Its methods block. They fail if the store does not answer, and list an unreadable object among the problems.
+/// Runs passes. The methods block, and fail if the store does not answer. An unreadable object is only listed as a
+/// problem.
 pub struct ObjectPass<'a> {
     pub objects: &'a Arc<dyn ObjectStore>,
     pub runtime: &'a Handle,
@@ -44,7 +47,7 @@ pub struct ObjectPass<'a> {
 pub struct PassCheckpoints<'a> {
     /// The path up to which an earlier pass for the same erasure has done all objects; empty at first.
     pub done: &'a str,
-    /// Stores such a path. An error ends the pass.
+    /// Stores a new value for `done`. An error ends the pass.
     pub save: &'a dyn Fn(String) -> Result<(), PastError>,
     /// Receives the number of records that a write has removed.
     pub on_erased: &'a dyn Fn(u64),
@@ -107,11 +110,14 @@ struct PendingWrite {
 
 impl RunningPass<'_> {
     fn run(&mut self) -> anyhow::Result<()> {
+        // Register the stored lookups of derived sources first: their indexes, and then their blocks.
         let is_block = |object: &ListedObject| matches!(object.key, ObjectKey::LookupBlock(..));
         let mut fills = self.store.run(list(self.store.objects, ObjectPrefix::Lookups))?;
         fills.sort_by_key(is_block);
         for object in &fills {
-            self.examiner.note_fill(&object.key).or_else(|error| self.note_problem(&object.key, error))?;
+            if let Err(error) = self.examiner.note_fill(&object.key) {
+                self.note_problem(&object.key, error)?;
+            }
         }
 
         for folders in self.remaining_folders()?.chunks(LISTINGS_MAX) {
@@ -120,6 +126,7 @@ impl RunningPass<'_> {
             listed.retain(|object| !is_block(object) && *object.key.path() > *self.checkpoints.done);
             self.visit_all(listed)?;
         }
+
         // Only the records tell to whom the entries of a block belong, so a search visits the blocks last.
         self.visit_all(fills)?;
         self.write_all()
@@ -176,6 +183,7 @@ impl RunningPass<'_> {
         let Some(replacement) = report.as_mut().ok().and_then(|report| report.replacement.take()) else {
             return Ok(self.note(&object.key, report)?);
         };
+
         let write = PendingWrite {
             object: object.clone(),
             version: found.etag,
@@ -188,7 +196,7 @@ impl RunningPass<'_> {
         if is_full_batch(self.unwritten.len(), bytes) { self.write_all() } else { Ok(()) }
     }
 
-    /// An object that another writer has changed since it was read is examined again.
+    /// Stores the pending replacements. An object that another writer has changed since it was read is examined again.
     fn write_all(&mut self) -> anyhow::Result<()> {
         let store = self.store;
         let writes = std::mem::take(&mut self.unwritten);
@@ -229,10 +237,11 @@ impl RunningPass<'_> {
         Ok(())
     }
 
+    /// Records an unreadable object as a problem. An outage or a cancellation is returned instead, and ends the pass.
     fn note_problem(&mut self, key: &ObjectKey, error: anyhow::Error) -> Result<(), PastError> {
         let problem = match PastError::of(error) {
             error @ (PastError::StoreUnavailable(_) | PastError::Cancelled) => return Err(error),
-            // The reader of the history advises an option of backfills.
+            // Replace the history reader's remedy, which recommends an option that only backfills have.
             PastError::Damaged(damaged)
                 if matches!(key, ObjectKey::History(_)) && damaged.object == key.to_string() =>
             {
@@ -241,6 +250,7 @@ impl RunningPass<'_> {
             PastError::Damaged(damaged) => damaged.to_string(),
             other => self.store.damaged(key, other).to_string(),
         };
+
         if !self.findings.problems.contains(&problem) {
             self.findings.problems.push(problem);
         }

@@ -1,8 +1,10 @@
-//! Decides on the records of one object, as those of one source.
+//! Decides which records of one object belong to the erased keys, by decoding them as records of one source.
 //!
-//! A derived record may have several versions of its lookups: its own, and one in each stored fill. Those that a
-//! backfill sees decide on the record, and all go with it. The entry of a replaced fill that belongs to a key goes
-//! alone, so that the rows of a backfill do not depend on the progress of a pass.
+//! In a derived source, the answer can depend on looked-up values. A record may have several versions of them: one in
+//! its header, and one in each stored *fill* (lookups computed later for past records). The version that a backfill
+//! would use decides whether the record is erased, and then all versions are erased with it. If only the entry of a
+//! superseded fill belongs to a key, that entry alone is erased. So the rows of a backfill do not depend on the
+//! progress of a pass.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,17 +20,17 @@ use featuregrid_protocol::table_log::TableRecord;
 use crate::fills::SourceFills;
 use crate::mentions::MentionSearch;
 
-/// What takes the place of the records at some offsets.
+/// The replacements for erased records, by offset.
 pub(crate) type RemainsByOffset = BTreeMap<Offset, TableRecord>;
 
 pub(crate) struct RecordFinder<'a, 's> {
     decoder: RecordDecoder,
     schemas: &'a SharedSchemas,
-    /// Set in a search.
+    /// The matcher for mentions of the keys; `None` if the pass rewrites objects.
     pub(crate) search: Option<&'a MentionSearch>,
     pub(crate) fills: Option<&'a mut SourceFills<'s>>,
     pub(crate) sequence: RecordSequence,
-    /// Set for the records of a parent: the offset from which the derived source has its own.
+    /// If a parent's records are read for a derived source: the offset at which the derived source's own records start.
     pub(crate) inherited_until: Option<Offset>,
     pub(crate) found: RemainsByOffset,
     pub(crate) mentions: u64,
@@ -56,7 +58,7 @@ impl<'a> RecordFinder<'a, '_> {
         self.decoder.partition().source()
     }
 
-    /// For a record of a segment.
+    /// Examines a record of a log segment.
     pub(crate) fn logged(&mut self, record: &RawRecord<'_>) -> anyhow::Result<()> {
         self.schemas.load(&mut self.decoder, record)?;
         self.raw(record)
@@ -65,11 +67,15 @@ impl<'a> RecordFinder<'a, '_> {
     fn raw(&mut self, record: &RawRecord<'_>) -> anyhow::Result<()> {
         self.decide(record, |decoder| decoder.remains(record))?;
 
-        let counts = self.inherited_until.is_none() && !self.found.contains_key(&record.offset);
-        self.mentions += u64::from(counts && self.search.is_some_and(|search| search.is_in_record(record)));
+        let may_be_mention = self.inherited_until.is_none() && !self.found.contains_key(&record.offset);
+        if may_be_mention && self.search.is_some_and(|search| search.is_in_record(record)) {
+            self.mentions += 1;
+        }
         Ok(())
     }
 
+    /// Notes the record and its fill entries if they belong to the keys. `remains_of` returns the record's replacement
+    /// if the decoder, with its current lookups, attributes the record to a key.
     fn decide(
         &mut self,
         record: &RawRecord<'_>,
@@ -78,6 +84,7 @@ impl<'a> RecordFinder<'a, '_> {
         if self.inherited_until.is_some_and(|end| record.offset >= end) {
             return Ok(());
         }
+
         let has_own_lookups = self.inherited_until.is_none() && self.decoder.source_plan().derived.is_some();
         let recorded = has_own_lookups.then(|| record.headers.last(RecordLookups::HEADER)).flatten();
         let mut remains_with = |lookups: Option<&[u8]>| {
@@ -85,21 +92,27 @@ impl<'a> RecordFinder<'a, '_> {
             remains_of(&mut self.decoder)
         };
         let Some(fills) = &mut self.fills else {
-            self.found.extend(remains_with(recorded).map(|remains| (record.offset, remains)));
+            if let Some(remains) = remains_with(recorded) {
+                self.found.insert(record.offset, remains);
+            }
             return Ok(());
         };
-        // What is erased already may have belonged to any key, so it tells a search nothing.
+
+        // An entry that is already erased may have belonged to any key, so a search ignores it.
         let is_rewrite = self.search.is_none();
         let entries = fills.entries(self.sequence, record.offset)?;
         let filled = entries.iter().find(|entry| entry.is_in_force && (is_rewrite || !entry.lookups.is_empty()));
         let remains = remains_with(filled.map(|entry| &entry.lookups[..]).or(recorded));
-        let takes_all = remains.is_some() || is_rewrite && record.is_erased();
+
+        let erases_all_entries = remains.is_some() || is_rewrite && record.is_erased();
         for entry in entries.iter().filter(|entry| !entry.lookups.is_empty()) {
-            if takes_all || !entry.is_in_force && remains_with(Some(&entry.lookups)).is_some() {
+            if erases_all_entries || !entry.is_in_force && remains_with(Some(&entry.lookups)).is_some() {
                 fills.mark_found(entry);
             }
         }
-        self.found.extend(remains.map(|remains| (record.offset, remains)));
+        if let Some(remains) = remains {
+            self.found.insert(record.offset, remains);
+        }
         Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! The Parquet files and the dead letters of one sink, also of a removed one. Erased records leave nothing there.
+//! Searches and rewrites the Parquet files and the dead letters of one sink, which may since have been removed from the
+//! definitions. Erased records are deleted entirely, without a placeholder.
 
 use std::collections::BTreeSet;
 
@@ -24,19 +25,19 @@ pub(crate) struct SinkObjects<'a> {
     history: &'a ActivationHistory,
     name: String,
     search: Option<&'a MentionSearch>,
-    /// Those with an erased value, under all definitions that the sink has had.
+    /// The sink's join keys for which a value was erased, under all definitions that the sink has had.
     keys: Vec<SinkKey<'a>>,
 }
 
 impl<'a> SinkObjects<'a> {
-    /// `None` if there is no reason to read them.
+    /// Returns `None` if the sink's objects need not be read.
     pub(crate) fn new(
         plan: &'a Plan,
         history: &'a ActivationHistory,
         name: &str,
         search: Option<&'a MentionSearch>,
     ) -> Option<Self> {
-        let all = history.iter().filter_map(|then| Some(then.plan.sink_keys(then.plan.sink(name)?))).flatten();
+        let all = history.iter().filter_map(|past| Some(past.plan.sink_keys(past.plan.sink(name)?))).flatten();
         let mut keys = Vec::new();
         for key in all.filter(|key| plan.erasures.join_keys().contains(key.name)) {
             if !keys.contains(&key) {
@@ -50,6 +51,7 @@ impl<'a> SinkObjects<'a> {
         let mut stored: SinkDeadLetters = codec::decode(content)?;
         let erased = stored.0.extract_if(.., |dead| is_erased_dead_letter(self.plan, self.history, &self.name, dead));
         let mut report = ObjectReport { found: erased.count() as u64, ..ObjectReport::default() };
+
         match self.search {
             Some(search) => report.mentions = stored.0.iter().filter(|dead| mentions(dead, search)).count() as u64,
             None if report.found > 0 => report.replacement = Some(codec::encode(&stored)?),
@@ -60,31 +62,37 @@ impl<'a> SinkObjects<'a> {
 
     pub(crate) fn file(&self, content: Bytes) -> anyhow::Result<ObjectReport> {
         let file = StoredParquet::open(content)?;
-        let applied = ControlIndex(file.schema.metadata().get(SinkPlan::LAST_ERASURE).map_or(Ok(0), |it| it.parse())?);
+        let applied =
+            ControlIndex(file.schema.metadata().get(SinkPlan::LAST_ERASURE).map_or(Ok(0), |text| text.parse())?);
+
         let mut report = ObjectReport::default();
         for batch in file.batches()? {
             let batch = batch?;
             let erased = self.erased_rows(&batch, applied);
             report.found += erased.len() as u64;
+
             let Some(search) = self.search else { continue };
-            let is_mention = |row: &usize| batch.columns().iter().any(|it| search.is_in_cell(TableCell::of(it, *row)));
+            let is_mention =
+                |row: &usize| batch.columns().iter().any(|column| search.is_in_cell(TableCell::of(column, *row)));
             report.mentions +=
                 (0..batch.num_rows()).filter(|row| !erased.contains(row)).filter(is_mention).count() as u64;
         }
+
         if report.found > 0 && self.search.is_none() {
             report.replacement = Some(self.rewrite(&file, applied)?);
         }
         Ok(report)
     }
 
-    /// The writer has left out the rows from before the erasures up to `applied`, so their keys are new entities here.
+    /// The rows to remove. The file's writer has already applied the erasures up to `applied`, so rows with those keys
+    /// belong to new entities and stay.
     fn erased_rows(&self, batch: &RecordBatch, applied: ControlIndex) -> BTreeSet<usize> {
         let mut rows = BTreeSet::new();
         for key in &self.keys {
             let Some(column) = batch.column_by_name(key.name) else { continue };
             let erasure =
                 |row| key.erasure(&self.plan.erasures, &TableCell::of(column, row).with_whole_floats().into_text());
-            rows.extend((0..batch.num_rows()).filter(|row| erasure(*row).is_some_and(|it| it.index > applied)));
+            rows.extend((0..batch.num_rows()).filter(|row| erasure(*row).is_some_and(|found| found.index > applied)));
         }
         rows
     }

@@ -1,4 +1,4 @@
-//! The object store as a pass uses it. Its requests block, except for `replace`.
+//! Cancellable object store requests for an erasure pass. All methods block, except for `replace`.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -20,9 +20,11 @@ use tokio::runtime::Handle;
 
 /// Long enough for two attempts to write the largest object.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
-/// The other writer is the pass of an earlier coordinator, which writes an object one time.
+/// The attempts to update an object. Few are needed: the only other writer is the pass of an earlier coordinator, which
+/// writes each object one time.
 const ATTEMPTS_MAX: usize = 4;
-/// A new erasure ends the pause after a failed pass.
+/// The advice for a damaged object. Running `erase` again helps because a new erasure ends the pause after a failed
+/// pass.
 pub(crate) const REMEDY: &str =
     "restore it from a copy of the object store, or delete it if nothing needs it; then run `featuregrid erase` again";
 
@@ -33,13 +35,14 @@ pub(crate) struct PassStore<'a> {
     pub(crate) is_cancelled: &'a AtomicBool,
 }
 
-/// What one object has of the keys.
+/// The result of examining one object.
 #[derive(Default)]
 pub(crate) struct ObjectReport {
+    /// The number of records or entities that belong to the keys.
     pub(crate) found: u64,
-    /// Only a search counts them.
+    /// The number of others that contain the text of a key. Only a search counts them.
     pub(crate) mentions: u64,
-    /// `None` in a search, and if nothing was found.
+    /// The object's new content; `None` in a search, or if nothing was found.
     pub(crate) replacement: Option<Vec<u8>>,
 }
 
@@ -96,7 +99,8 @@ impl PassStore<'_> {
             };
             let mut report = examine(Bytes::from_owner(object.bytes))?;
             let Some(body) = report.replacement.take() else { return Ok(report) };
-            if self.run(self.replace(key, body.into(), object.etag))? {
+            let is_replaced = self.run(self.replace(key, body.into(), object.etag))?;
+            if is_replaced {
                 return Ok(report);
             }
         }

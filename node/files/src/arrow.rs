@@ -1,4 +1,4 @@
-//! Values as Arrow arrays, where training sets and sinks need the same.
+//! Converts feature values to Arrow arrays, for training sets and sinks.
 
 use std::sync::Arc;
 
@@ -15,27 +15,28 @@ use featuregrid_protocol::expression::{ResultType, ValueType};
 use featuregrid_protocol::number::WIDE_DIGITS;
 use featuregrid_protocol::value::Value;
 
-/// Histograms are JSON text, and so are the lists that are not native by their type or by `has_native_lists`.
-pub fn array(of: ResultType, has_native_lists: bool, values: &[&Value]) -> anyhow::Result<ArrayRef> {
-    match of {
-        ResultType::Scalar(of) => scalars(of, values),
+/// Builds one column. Histograms become JSON text. Lists do too, unless their type or `has_native_lists` asks for Arrow
+/// lists.
+pub fn array(result_type: ResultType, has_native_lists: bool, values: &[&Value]) -> anyhow::Result<ArrayRef> {
+    match result_type {
+        ResultType::Scalar(value_type) => scalars(value_type, values),
         ResultType::Vector(_) => Ok(vectors(values)),
         ResultType::List(list) if list.is_native || has_native_lists => lists(list.item, values),
         ResultType::List(_) | ResultType::Counts(_) => scalars(ValueType::Text, values),
     }
 }
 
-/// A whole number in the value that a column of this type cannot hold.
+/// Finds an integer in `value` that does not fit into a 64-bit column.
 #[must_use]
-pub fn unfit_int(of: ResultType, value: &Value) -> Option<i128> {
+pub fn unfit_int(result_type: ResultType, value: &Value) -> Option<i128> {
     match value {
-        Value::Int(int) if of.item() == ValueType::Int => i64::try_from(*int).is_err().then_some(*int),
-        Value::List(items) => items.iter().find_map(|item| unfit_int(of, item)),
+        Value::Int(int) if result_type.item() == ValueType::Int => i64::try_from(*int).is_err().then_some(*int),
+        Value::List(items) => items.iter().find_map(|item| unfit_int(result_type, item)),
         _ => None,
     }
 }
 
-fn scalars(of: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
+fn scalars(value_type: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
     let values = values.iter().map(|value| Some(*value).filter(|value| **value != Value::Null));
     let unscaled = |value: Option<&Value>| match value? {
         Value::Int(int) | Value::Decimal { unscaled: int, .. } => Some(*int),
@@ -43,7 +44,8 @@ fn scalars(of: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
         _ => None,
     };
     let int = |value| unscaled(value).map(i64::try_from).transpose().context("a whole number does not fit 64 bits");
-    Ok(match of {
+
+    Ok(match value_type {
         ValueType::Bool => Arc::new(values.map(|value| Some(*value? == Value::Bool(true))).collect::<BooleanArray>()),
         ValueType::Int => Arc::new(values.map(int).collect::<Result<Int64Array, _>>()?),
         ValueType::Float => Arc::new(values.map(|value| to_float(value?)).collect::<Float64Array>()),
@@ -57,9 +59,9 @@ fn scalars(of: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
     })
 }
 
-fn lists(of: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
+fn lists(value_type: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
     let lists = || values.iter().map(|value| if let Value::List(items) = value { Some(&**items) } else { None });
-    let items = scalars(of, &lists().flatten().flatten().collect::<Vec<_>>())?;
+    let items = scalars(value_type, &lists().flatten().flatten().collect::<Vec<_>>())?;
     let offsets = OffsetBuffer::from_lengths(lists().map(|list| list.unwrap_or_default().len()));
     let field = Field::new_list_field(items.data_type().clone(), true);
     Ok(Arc::new(ListArray::try_new(field.into(), offsets, items, Some(lists().map(|list| list.is_some()).collect()))?))

@@ -15,34 +15,38 @@ const NO_DEFINITIONS: &str = "there are no definitions; add a file named *.yaml 
 pub struct DefinitionInput {
     /// Files and folders.
     pub paths: Vec<PathBuf>,
-    /// `NAME=VALUE`. They win over the files of variables, of which the last one wins.
+    /// Variable assignments of the form `NAME=VALUE`. These override the variable files, and a later file overrides an
+    /// earlier one.
     pub assignments: Vec<String>,
     pub variable_files: Vec<PathBuf>,
-    /// Whether the files stand only for the objects of their owner.
+    /// Whether the files define only the objects of their owning team (`--only`).
     pub is_only: bool,
 }
 
-/// What a [`DefinitionInput`] had when it was read.
+/// The content of a [`DefinitionInput`] at the time when it was read.
 #[derive(Clone, Debug)]
 pub struct LoadedDefinitions {
     pub set: DefinitionSet,
-    /// About empty files, and unused values in a file of variables, which may serve several teams.
+    /// Warnings about empty files, and about unused values in a variable file, which several teams may share.
     pub warnings: Vec<String>,
     files: Vec<DefinitionFile>,
     values: VariableValues,
 }
 
 impl DefinitionInput {
-    /// For messages.
+    /// The paths as one text, for messages.
     #[must_use]
     pub fn name(&self) -> String {
         self.paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ")
     }
 
+    /// Reads and merges the files, and substitutes the variables.
+    ///
     /// # Errors
     /// A file cannot be read, or the files cannot be merged.
     pub fn load(&self) -> anyhow::Result<LoadedDefinitions> {
         let files = self.files()?;
+
         let mut values = VariableValues::new();
         let mut places = VariableValues::new();
         for path in &self.variable_files {
@@ -58,10 +62,12 @@ impl DefinitionInput {
             places.remove(name);
             values.insert(name.to_owned(), value.to_owned());
         }
+
         let set = DefinitionSet::merge(&self.name(), &files, &values, self.is_only)?;
         let empty = files.iter().filter(|file| files.len() > 1 && file.text.trim().is_empty());
         let mut warnings: Vec<_> = empty.map(|file| format!("{}: warning: the file is empty", file.name)).collect();
         for name in values.keys() {
+            // An unused variable is an error on the command line, but only a warning in a file.
             let Err(why) = set.require_variable(name) else { continue };
             let place = places.get(name).ok_or_else(|| anyhow!("--var {name}: {why}"))?;
             warnings.push(format!("{place}: warning: {why}"));
@@ -72,7 +78,11 @@ impl DefinitionInput {
 
     /// Like [`Self::load`], and prints the warnings.
     pub fn load_and_warn(&self) -> anyhow::Result<LoadedDefinitions> {
-        self.load().inspect(|loaded| loaded.warnings.iter().for_each(|warning| remark!("{warning}")))
+        let loaded = self.load()?;
+        for warning in &loaded.warnings {
+            remark!("{warning}");
+        }
+        Ok(loaded)
     }
 
     /// Like [`Self::load_and_warn`], for the definitions alone.
@@ -89,7 +99,8 @@ impl DefinitionInput {
         let mut paths = Vec::new();
         for path in &self.paths {
             let mut found = files_below(path)?;
-            // A shell makes several paths of `*.yaml`. A single file may have any name.
+            // Several paths may come from the shell's expansion of `*.yaml`, so they are filtered like a folder. A
+            // single file may have any name.
             if path.is_dir() || self.paths.len() > 1 {
                 found.retain(|file| !is_test(file) && !has_suffix(file, ".vars"));
             }
@@ -97,7 +108,8 @@ impl DefinitionInput {
             paths.extend(found);
         }
         ensure!(!paths.is_empty(), "{}: {NO_DEFINITIONS}", self.name());
-        // A file of variables has no definitions, whatever its name.
+
+        // Skip duplicates and the variable files, whatever their names are.
         let mut seen: BTreeSet<_> = self.variable_files.iter().flat_map(|path| path.canonicalize()).collect();
         paths.retain(|path| seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone())));
         paths
@@ -108,7 +120,8 @@ impl DefinitionInput {
 }
 
 impl LoadedDefinitions {
-    /// A node merges the files again, so that its errors name them. One of an earlier release takes the merged text.
+    /// Builds the request. The node merges the files again, so that its errors can name them. A node of an earlier
+    /// release uses the merged text.
     #[must_use]
     pub fn request(&self) -> v1::ApplyRequest {
         let only = self.set.owner().is_some();
@@ -132,6 +145,7 @@ pub fn files_below(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
+
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
     let mut waiting = BTreeSet::from([path.to_owned()]);
@@ -140,11 +154,19 @@ pub fn files_below(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
         // A broken link may have been a folder, whose objects an `apply` would remove.
         let target = next.canonicalize().with_context(name)?;
         if !target.is_dir() {
-            found.extend(has_suffix(&next, "").then_some(next));
-        } else if seen.insert(target) {
+            if has_suffix(&next, "") {
+                found.push(next);
+            }
+            continue;
+        }
+
+        let is_new_folder = seen.insert(target);
+        if is_new_folder {
             for entry in next.read_dir().with_context(name)? {
                 let entry = entry.with_context(name)?;
-                waiting.extend((!entry.file_name().as_encoded_bytes().starts_with(b".")).then(|| entry.path()));
+                if !entry.file_name().as_encoded_bytes().starts_with(b".") {
+                    waiting.insert(entry.path());
+                }
             }
         }
     }
@@ -157,7 +179,7 @@ pub fn is_test(path: &Path) -> bool {
     has_suffix(path, ".test")
 }
 
-/// Whether it is named as YAML, with `suffix` before the extension.
+/// Whether the path has a YAML extension, preceded by `suffix`.
 fn has_suffix(path: &Path, suffix: &str) -> bool {
     let name = path.to_string_lossy().to_lowercase();
     name.strip_suffix(".yaml").or(name.strip_suffix(".yml")).is_some_and(|stem| stem.ends_with(suffix))

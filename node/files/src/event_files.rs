@@ -1,9 +1,9 @@
 //! Reads files of events as blocks of records, for training sets, imports and backfills.
 //!
-//! A row is a log record if it has `payload` and `offset`, and otherwise an event. `json`, `tabular` and `imported` split a
-//! file into blocks, and pass them to a `feed`. Any thread can interpret a `block`, with `log_record`, `tabular_layout`,
-//! `columns`, `nested` and `added_members`. `source_files` does both on one thread, and `row_payload` turns a row into a
-//! payload.
+//! A row is a log record if it has `payload` and `offset`, and otherwise an event. `json`, `tabular` and `imported`
+//! split a file into blocks, and pass them to a `feed`. Any thread can interpret a `block`, with `log_record`,
+//! `tabular_layout`, `columns`, `nested` and `added_members`. `source_files` does both on one thread, and `row_payload`
+//! turns a row into a payload.
 
 mod added_members;
 mod block;
@@ -37,7 +37,7 @@ pub use self::source_files::SourceFiles;
 pub use self::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::{self, ExpectedRows, FileRows, InputFile, ParquetTable, ParquetTypes};
 
-/// What kcat writes beside each [`LogColumn`].
+/// The members that kcat writes in addition to the [`LogColumn`]s.
 const KCAT_COLUMNS: [&str; 4] = ["topic", "ts", "tstype", "broker"];
 
 /// A file and the default source of its records.
@@ -45,7 +45,8 @@ pub struct EventFile<'p> {
     input: InputFile,
     plan: &'p Plan,
     id: SourceId,
-    /// For a derived source, its parent: no file has a column for a lookup.
+    /// The source that defines the columns. For a derived source this is its parent, because files have no looked-up
+    /// fields.
     source: &'p SourcePlan,
 }
 
@@ -72,11 +73,13 @@ impl<'p> EventFile<'p> {
         input::open(self.path(), &expected)
     }
 
-    /// For the file of a table, which may have columns `offset` and `payload` of its own. It is recognized by the others.
+    /// Whether a table's file holds log records rather than plain rows. Plain rows may also have columns named `offset`
+    /// and `payload`, so they are recognized by the table's other declared columns.
     pub fn has_log_records(&self, rows: &mut FileRows) -> anyhow::Result<bool> {
         let has = |columns: &[String], name: &str| input::names::find(columns.iter(), name).is_some();
-        let is_log =
-            |columns: &[String]| [LogColumn::Payload, LogColumn::Offset].iter().all(|it| has(columns, it.name()));
+        let is_log = |columns: &[String]| {
+            [LogColumn::Payload, LogColumn::Offset].iter().all(|column| has(columns, column.name()))
+        };
         let columns: Vec<String> = match rows {
             FileRows::Json(rows) => match rows.peek()? {
                 Some(first) if json::is_log_record(self, first) => input::members(first)?.into_keys().collect(),
@@ -85,8 +88,10 @@ impl<'p> EventFile<'p> {
             FileRows::Csv(table) => table.names.clone(),
             FileRows::Parquet(table) => table.schema().fields().iter().map(|field| field.name().clone()).collect(),
         };
-        let is_of_log = |name: &str| LogColumn::ALL.iter().any(|it| it.name() == name) || KCAT_COLUMNS.contains(&name);
-        // The event history has the declared columns too.
+
+        let is_of_log =
+            |name: &str| LogColumn::ALL.iter().any(|column| column.name() == name) || KCAT_COLUMNS.contains(&name);
+        // History files also have the declared columns, but they have a log timestamp as well.
         let has_rows = self.source.columns().into_iter().any(|name| !is_of_log(name) && has(&columns, name))
             && !has(&columns, LogColumn::LogTimestamp.name());
         Ok(!has_rows && (matches!(rows, FileRows::Json(_)) || is_log(&columns)))

@@ -1,8 +1,10 @@
-//! Reads files of rows, such as events and spines, and detects their format from their content.
+//! Reads files of rows, such as events and spines (the keys and times of a training set), and detects their format from
+//! their content.
 //!
-//! Parts: `folder` lists the files of a `disk_tree` or a `bucket_tree`. `stream` decompresses and transcodes one, and `json`, `csv` and `parquet` split it
-//! into rows. `cell` and `column` read the values of a table, and `names` finds its columns. `notation` rewrites the
-//! numbers and dates of spreadsheets. `text_signs` notes what suggests a cut or damaged text, and `lines` bounds a line.
+//! Parts: `folder` lists the files of a `disk_tree` or a `bucket_tree`. `stream` decompresses and transcodes one, and
+//! `json`, `csv` and `parquet` split it into rows. `cell` and `column` read the values of a table, and `names` finds
+//! its columns. `notation` rewrites the numbers and dates of spreadsheets. `text_signs` notes what suggests a cut or
+//! damaged text, and `lines` bounds a line.
 
 mod bucket_tree;
 pub mod cell;
@@ -95,13 +97,16 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
         }
         return Ok(FileRows::Parquet(Box::new(ParquetTable::open(file, expected.types)?)));
     }
-    let is_marked = stream.head().starts_with("\u{feff}".as_bytes()) && !expected.plain_lines;
+
+    let has_byte_order_mark = stream.head().starts_with("\u{feff}".as_bytes()) && !expected.plain_lines;
     let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
     let signs = Rc::<TextSigns>::default();
     let text = stream.decompressed(&extension)?.into_utf8(Rc::clone(&signs))?;
     if extension == "parquet" {
         bail!("it is not a Parquet file; export it again, or correct its name");
     }
+
+    // Text that does not begin like JSON is CSV, unless it has no known header and seems to hold one record per line.
     let head = text.head().trim_ascii();
     let layout = if expected.plain_lines { JsonLayout::Lines } else { JsonLayout::detect(head) };
     if !head.is_empty() && !head.starts_with(b"{") && layout == JsonLayout::Lines {
@@ -112,10 +117,16 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
             || head.starts_with(b"[")
             || head.windows(2).any(|pair| pair == b"\n{");
         if csv.known_columns > 1 || !has_lines {
-            return Ok(FileRows::Csv(Box::new(CsvTable::open(path, text.into_reader(), csv, is_marked, signs)?)));
+            return Ok(FileRows::Csv(Box::new(CsvTable::open(
+                path,
+                text.into_reader(),
+                csv,
+                has_byte_order_mark,
+                signs,
+            )?)));
         }
     }
-    Ok(FileRows::Json(JsonRows::new(path, text.into_reader(), layout, is_marked, signs)))
+    Ok(FileRows::Json(JsonRows::new(path, text.into_reader(), layout, has_byte_order_mark, signs)))
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ const BATCH_NAME: &str = "a batch of events";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct FileEvent {
-    /// Its file and line.
+    /// The file and line that the event came from.
     pub place: String,
     pub payload: Vec<u8>,
     pub key: Option<Vec<u8>>,
@@ -38,15 +38,16 @@ pub struct FileEvent {
 pub struct PreparedPush {
     pub events: u64,
     pub warnings: Vec<String>,
-    /// All batches, one after the other.
+    /// A temporary file with all encoded batches, one after the other.
     content: File,
-    /// Where each begins there, and where the last one ends.
+    /// The offset in `content` at which each batch begins, followed by the end of the last one.
     bounds: Vec<u64>,
+    /// The events of the batch that is being filled.
     open: Vec<FileEvent>,
     open_bytes: usize,
 }
 
-/// Records of the files that the user must hear of.
+/// Counts of the records that the user must be warned about.
 #[derive(Default)]
 struct UnusualRecords {
     tombstones: u64,
@@ -64,7 +65,8 @@ impl UnusualRecords {
 }
 
 impl PreparedPush {
-    /// Keeps the order of the paths and of their rows. `progress` gets the number of rows so far.
+    /// Reads the files into batches, in the order of the paths and of their rows. `progress` receives the number of
+    /// events so far.
     ///
     /// # Errors
     /// A file cannot be read, or its rows cannot be written in the format of the source.
@@ -78,6 +80,7 @@ impl PreparedPush {
         let content = tempfile::tempfile().context(NO_SPACE)?;
         let mut push =
             Self { events: 0, warnings: Vec::new(), content, bounds: vec![0], open: Vec::new(), open_bytes: 0 };
+
         let schemas = SharedSchemas::offline(OfflineSchemas::new(None, None));
         let mut unusual = UnusualRecords::default();
         push.warnings = SourceFiles { plan, source, notation, schemas }.read(paths, |block| {
@@ -86,6 +89,7 @@ impl PreparedPush {
             progress(push.events);
             Ok(())
         })?;
+
         push.warnings.extend(unusual.warnings());
         push.end_batch()?;
         Ok(push)
@@ -107,6 +111,7 @@ impl PreparedPush {
             bytes <= RECORD_BYTES_MAX,
             "the event has {bytes} bytes, and the limit is {RECORD_BYTES_MAX}; remove it"
         );
+
         self.events += 1;
         self.open_bytes += bytes;
         self.open.push(event);
@@ -141,6 +146,7 @@ impl RecordVisitor for BlockWriter<'_, '_> {
             return Ok(());
         };
         self.unusual.admitted += u64::from(record.admit);
+
         let advice =
             if matches!(declared.format, RecordFormat::Csv(_)) { "push CSV, Parquet or a frame" } else { USE_RECORDS };
         ensure!(
@@ -151,6 +157,7 @@ impl RecordVisitor for BlockWriter<'_, '_> {
             record.log_timestamp.is_none() || declared.event_timestamp.from != RecordPart::Record,
             "the event time is the timestamp of the record, which a push sets to now; add the file with `featuregrid import`"
         );
+
         self.push.add(FileEvent {
             place: row.at.to_string(),
             payload: payload.to_vec(),
@@ -172,6 +179,7 @@ impl RecordVisitor for BlockWriter<'_, '_> {
             !self.plan.sources[usize::from(source.0)].rows_share_ids(),
             "rows with the same event id would be duplicates; export one row for each record, with the list of `explode` in a column"
         );
+
         let payload = block.payload(row.index, fields)?.into_bytes();
         self.push.add(FileEvent { place: row.at.to_string(), payload, key: None, headers: Vec::new(), admit: false })
     }

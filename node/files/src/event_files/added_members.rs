@@ -1,4 +1,5 @@
-//! Completes the JSON payloads of a file before they are decoded.
+//! Adds missing members to the JSON payloads of a file before they are decoded. The value comes from a member with a
+//! similar name, or from a `name=value` folder in the file's path.
 
 use featuregrid_protocol::plan::{PathStep, RecordPart};
 
@@ -13,15 +14,17 @@ use crate::input::{members, names};
 #[derive(Default)]
 pub(super) struct AddedMembers<'a> {
     declared: Vec<DeclaredMember<'a>>,
-    /// Whether the first row needs any. Otherwise a row that mentions all declared names is not parsed here.
+    /// Whether the first row needs added members. If not, rows whose text contains all declared names are not parsed
+    /// here.
     is_usual: bool,
 }
 
 struct DeclaredMember<'a> {
     name: &'a str,
     quoted: String,
-    /// The name of its field, under which a table may have it.
+    /// The name of the field that reads the member. A tabular file may use this name instead.
     field: Option<&'a str>,
+    /// The value from a folder name, if any.
     constant: Option<TableCell<'a>>,
 }
 
@@ -36,7 +39,7 @@ impl<'a> AddedMembers<'a> {
             let (RecordPart::Payload, [PathStep::Name(step), rest @ ..]) = (field.from, &*field.path) else {
                 return None;
             };
-            let value = file.input.constants.iter().find(|(own, _)| names::are_alike(own, step));
+            let value = file.input.constants.iter().find(|(constant_name, _)| names::are_alike(constant_name, step));
             let constant = value.and_then(|(_, value)| value.clone()).map(|value| {
                 FieldUse::of(file.plan, file.id, file.source, slot).typed(TableCell::Text(value.into()), field)
             });
@@ -44,22 +47,26 @@ impl<'a> AddedMembers<'a> {
             Some(DeclaredMember { name: step, quoted: format!("\"{step}\""), field, constant })
         });
         let added = Self { declared: declared.collect(), is_usual: false };
+
         for member in added.declared.iter().filter(|member| !is_table && !first.contains_key(member.name)) {
             if let Some(alias) = added.alias(member, first) {
                 let warning = format!("`{alias}` is read as `{}`; in a topic, names must match exactly", member.name);
                 feed.warn(file.path(), warning)?;
             }
         }
+
         let is_usual = !added.missing_in(first).is_empty();
         Ok(Self { is_usual, ..added })
     }
 
+    /// The undeclared member of `row` whose name resembles the name of `member` or of its field.
     fn alias<'r>(&self, member: &DeclaredMember<'_>, row: &'r JsonMembers<'_>) -> Option<&'r String> {
         let unused = row.keys().filter(|name| self.declared.iter().all(|declared| declared.name != *name));
         let find = |name: &str| unused.clone().nth(names::find(unused.clone(), name)?);
         find(member.name).or_else(|| find(member.field?))
     }
 
+    /// The declared members that `row` lacks and for which a value is available.
     fn missing_in<'r>(&'r self, row: &JsonMembers<'r>) -> Vec<(&'r str, TableCell<'r>)> {
         let missing = self.declared.iter().filter(|member| !row.contains_key(member.name));
         let value = |member: &'r DeclaredMember<'a>| match self.alias(member, row) {
@@ -69,15 +76,16 @@ impl<'a> AddedMembers<'a> {
         missing.filter_map(|member| Some((member.name, value(member)?))).collect()
     }
 
-    /// The payload with the members, or `None` if it stays as it is. Writers such as Spark leave out null members, so
-    /// the first row does not tell the names of the others.
+    /// The payload with the added members, or `None` if none are added. Every row is checked, because writers such as
+    /// Spark omit null members, so the first row need not show all names.
     pub(super) fn extend(&self, payload: &str) -> Option<String> {
         if !self.is_usual && self.declared.iter().all(|member| payload.contains(&member.quoted)) {
             return None;
         }
+
         let row = members(payload).ok()?;
         let added = Some(self.missing_in(&row)).filter(|added| !added.is_empty())?;
-        let own = row.iter().map(|(name, value)| (name.as_str(), TableCell::Nested(value.get().into())));
-        Some(json_object(added.into_iter().chain(own)))
+        let existing = row.iter().map(|(name, value)| (name.as_str(), TableCell::Nested(value.get().into())));
+        Some(json_object(added.into_iter().chain(existing)))
     }
 }

@@ -41,7 +41,7 @@ impl RecordBlock<'_> {
         }
     }
 
-    /// Stops at the first error, which names the file and the row.
+    /// Passes the rows to `visitor`. Stops at the first error, which names the file and the row.
     pub fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
         match &self.rows {
             BlockRows::Json(block) => block.read(rows, visitor),
@@ -62,13 +62,19 @@ impl SharedSchemas {
     }
 
     pub fn offline(mut schemas: OfflineSchemas) -> Self {
-        // Without these, each block in flight would wait for the same timeout before the error is reported.
+        // Failures are cached. Otherwise each block in flight would wait for the same timeout before the error is
+        // reported.
         let mut failures: BTreeMap<SchemaId, ClassifiedError> = BTreeMap::new();
         Self::new(move |needed| {
             if let Some(failure) = failures.get(&needed.id) {
                 bail!(failure.clone());
             }
-            schemas.get(needed).inspect_err(|error| _ = failures.insert(needed.id, ClassifiedError::of(error)))
+
+            let schema = schemas.get(needed);
+            if let Err(error) = &schema {
+                failures.insert(needed.id, ClassifiedError::of(error));
+            }
+            schema
         })
     }
 

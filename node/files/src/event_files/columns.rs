@@ -1,4 +1,7 @@
 //! Finds the fields of a source among the columns of a table, and converts their cells for the decoder.
+//!
+//! The decoder takes one value for each *slot* of a source: the declared fields, then the event timestamp, then the
+//! event id if there is one.
 
 use std::borrow::Cow;
 
@@ -49,15 +52,15 @@ pub(super) enum FieldUse {
 }
 
 impl FieldUse {
+    /// Infers the use of a slot from all keys and expressions that read it.
     pub(super) fn of(plan: &Plan, id: SourceId, source: &SourcePlan, slot: usize) -> Self {
         let mut expressions = Vec::new();
-        let mut is_key = false;
         // Derived sources read the same cells.
         let is_related =
             |other: SourceId| plan.root_source(other) == plan.root_source(id) && slot < source.fields.len();
         let mut keys: Vec<&JoinKey> = Vec::new();
-        for derived in plan.derived_sources().into_iter().filter(|it| is_related(*it)).filter_map(|it| plan.derived(it))
-        {
+        let related_ids = plan.derived_sources().into_iter().filter(|other| is_related(*other));
+        for derived in related_ids.filter_map(|other| plan.derived(other)) {
             keys.extend(derived.lookups.iter().flat_map(|lookup| &lookup.key));
             expressions.extend(derived.lookups.iter().flat_map(|lookup| lookup.request.values()));
         }
@@ -78,31 +81,36 @@ impl FieldUse {
                 expressions.extend(measure.value.iter().map(|(value, _)| value));
             }
         }
+
+        let is_key = keys.iter().any(|key| matches!(key, JoinKey::Field(key_slot) if *key_slot == slot));
         for key in keys {
-            match key {
-                JoinKey::Field(own) => is_key |= *own == slot,
-                JoinKey::Computed(expression) => expressions.push(expression),
+            if let JoinKey::Computed(expression) = key {
+                expressions.push(expression);
             }
         }
+
         let inputs = expressions.iter().flat_map(|expression| expression.inputs());
-        let types: Vec<ValueType> = inputs.filter(|(own, _)| *own == slot).map(|(_, of)| of).collect();
-        let is_read_as = |of| types.contains(&of);
+        let types: Vec<ValueType> =
+            inputs.filter(|(input_slot, _)| *input_slot == slot).map(|(_, value_type)| value_type).collect();
+        let is_read_as = |value_type| types.contains(&value_type);
         let kind = source.fields.get(slot).and_then(|field| field.kind);
-        if is_key || slot > source.fields.len() {
+        let is_event_time = slot == source.fields.len();
+        let is_event_id = slot > source.fields.len();
+        if is_key || is_event_id {
             Self::Key
-        } else if slot == source.fields.len() || kind == Some(FieldKind::Timestamp) || is_read_as(ValueType::Timestamp)
-        {
+        } else if is_event_time || kind == Some(FieldKind::Timestamp) || is_read_as(ValueType::Timestamp) {
             Self::Time
         } else if kind == Some(FieldKind::Bool) || is_read_as(ValueType::Bool) {
             Self::Bool
-        } else if !types.is_empty() && types.iter().all(|of| of.is_number()) {
+        } else if !types.is_empty() && types.iter().all(|value_type| value_type.is_number()) {
             Self::Number
         } else {
             Self::Other
         }
     }
 
-    /// Types a text from CSV or from the name of a folder. The decoder itself reads numbers from texts.
+    /// Converts untyped text, from CSV or a folder name, to a boolean or a numeric time. The decoder parses other
+    /// numbers itself.
     pub(super) fn typed<'a>(self, cell: TableCell<'a>, field: &FieldPlan) -> TableCell<'a> {
         let TableCell::Text(text) = cell else { return cell };
         let is_among = |words: [&str; 4]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
@@ -125,7 +133,7 @@ pub(super) struct FieldColumn<'p> {
 }
 
 impl<'p> FieldColumn<'p> {
-    /// One for each slot of the source.
+    /// Finds the column for each slot of the source, and fails if one is missing.
     pub(super) fn all(
         plan: &Plan,
         id: SourceId,
@@ -140,7 +148,7 @@ impl<'p> FieldColumn<'p> {
         Self::each(plan, id, source, columns).into_iter().map(|found| found.map_err(missing)).collect()
     }
 
-    /// For each slot of the source, its place, or else the name of the column that it lacks.
+    /// For each slot of the source, returns its column, or else the name of the missing column.
     pub(super) fn each(
         plan: &Plan,
         id: SourceId,
@@ -153,7 +161,8 @@ impl<'p> FieldColumn<'p> {
             .collect()
     }
 
-    /// The places of the fields that follow the slots, and that only erasures need.
+    /// The columns of the key fields of earlier definitions. These fields follow the slots, and only erasures need
+    /// them.
     pub(super) fn former(plan: &'p Plan, id: SourceId, source: &SourcePlan, columns: &[String]) -> Vec<Option<Self>> {
         let fields = plan.sources[usize::from(id.0)].past.keys.former_fields.iter();
         fields.map(|field| Self::find(source, columns, &field.name, field, FieldUse::Key).ok()).collect()
@@ -174,6 +183,8 @@ impl<'p> FieldColumn<'p> {
         {
             candidates.retain(|(candidate, _)| candidate == name);
         }
+
+        // An exact match for any candidate wins over a loosely matching name.
         let place = candidates
             .iter()
             .find_map(|(name, rest)| Some((exact(name)?, *rest)))
@@ -182,7 +193,8 @@ impl<'p> FieldColumn<'p> {
         Ok(Self { column, field, rest, usage })
     }
 
-    /// `None` if its cells must stay as they are written.
+    /// The kind of number or time notation to convert in this column; `None` if its cells must stay as they are
+    /// written.
     pub(super) fn notation(&self, is_event_time: bool) -> Option<ColumnKind> {
         let rules = &self.field.rules;
         match self.usage {
@@ -242,7 +254,7 @@ impl<'p> FieldColumn<'p> {
         self.inside(TableCell::of(array, row), rest, is_untyped)
     }
 
-    /// The field in a cell that was taken out of its column. A struct is JSON there.
+    /// Reads the field from a cell that is no longer part of an Arrow column. Such a cell holds a struct as JSON.
     pub(super) fn read_cell<'a>(&self, mut cell: TableCell<'a>, is_untyped: bool) -> DecodedField<'a> {
         let mut rest = self.rest;
         while let ([PathStep::Name(name), inner @ ..], TableCell::Nested(Cow::Borrowed(json))) = (rest, &cell)
@@ -257,9 +269,11 @@ impl<'p> FieldColumn<'p> {
         self.inside(cell, rest, is_untyped)
     }
 
+    /// Follows the remaining path inside a cell.
     fn inside<'a>(&self, cell: TableCell<'a>, rest: &[PathStep], is_untyped: bool) -> DecodedField<'a> {
         match self.typed(cell, is_untyped) {
-            // A plain value where the path goes on is the field's own column, if that has the name of the first step.
+            // If the path continues but the cell is not JSON, the cell is the value itself: the field's own column just
+            // has the name of the path's first step.
             TableCell::Nested(json) | TableCell::Text(json) if !rest.is_empty() && json.starts_with(['{', '[']) => {
                 follow_json(&json, rest)
             }
@@ -279,7 +293,7 @@ impl<'p> FieldColumn<'p> {
             TableCell::Nested(json) => DecodedField::Composite(json),
             TableCell::Bytes(bytes) if self.field.rules.encoding.is_some() => DecodedField::Bytes(bytes),
             TableCell::Time(time) | TableCell::Date(time) if self.usage == FieldUse::Time => {
-                // A declared unit would replace that of the count.
+                // Pass the time as text, because a declared unit would override the microseconds of a count.
                 if self.field.rules.unit.is_some() {
                     return DecodedField::Text(time.to_string().into());
                 }

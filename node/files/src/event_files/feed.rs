@@ -1,4 +1,4 @@
-//! What the thread that reads the files sends to those that decode them.
+//! The messages from the thread that reads event files to the threads that decode them.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,8 @@ use crate::input::TableNotation;
 pub enum InputPiece<'p> {
     /// The order of the records that follow.
     Order(EventOrder),
-    /// A partition that tokens may name even if it has no records, and where it continues.
+    /// Declares a partition, so that offset tokens may name it even if it has no records, and optionally where it
+    /// starts.
     Partition(PartitionId, Option<PartitionStart>),
     /// The input lacks events of this source, of which none is newer than this time.
     Missing(SourceId, Timestamp),
@@ -24,13 +25,13 @@ pub enum InputPiece<'p> {
     Records(Box<RecordBlock<'p>>),
 }
 
-/// Its methods fail once the pieces are no longer consumed.
+/// The reading options, and the receiver of the pieces. The methods fail when the pieces are no longer consumed.
 pub struct EventFeed<'a, 'p> {
     pub plan: &'p Plan,
     pub mode: TrainingMode,
     /// Whether the rows of tables have the columns that no field needs.
     pub reads_all_columns: bool,
-    /// `None` selects the default of each file.
+    /// The order of events that the user requested; `None` selects the default for each file.
     pub order: Option<EventOrder>,
     pub notation: &'a TableNotation,
     pub schemas: SharedSchemas,
@@ -62,7 +63,7 @@ impl<'p> EventFeed<'_, 'p> {
         (self.send)(InputPiece::Warning { path: path.to_owned(), text })
     }
 
-    /// `order` is that of their file.
+    /// Sends a block of rows. `order` is the order of the file that they come from.
     pub fn records(&mut self, rows: BlockRows<'p>, order: EventOrder) -> anyhow::Result<()> {
         (self.send)(InputPiece::Records(Box::new(RecordBlock { rows, order, schemas: self.schemas.clone() })))
     }

@@ -36,7 +36,7 @@ pub(crate) enum ImportedRow<'a> {
         log_timestamp: Option<Timestamp>,
     },
     Cells {
-        /// Its index in the tables of the import.
+        /// The index of the row's column layout in the import's `tables`.
         table: usize,
         #[serde(borrow)]
         cells: Vec<TableCell<'a>>,
@@ -54,6 +54,7 @@ impl<'a> ImportedRow<'a> {
         }
     }
 
+    /// Encodes `new` in place of a stored row, and keeps that row's payload format and log timestamp.
     fn replace(encoded: &'a [u8], new: &'a TableRecord) -> anyhow::Result<Vec<u8>> {
         let (is_json, log_timestamp) = match codec::decode_body(encoded, ROW)? {
             Self::Record { is_json, log_timestamp, .. } => (is_json, log_timestamp),
@@ -80,10 +81,13 @@ pub struct ImportReader<'p> {
     tables: Vec<TablePlaces<'p>>,
 }
 
+/// Where the fields of a source are among the columns of one table.
 struct TablePlaces<'p> {
-    /// The number of typed columns.
+    /// The number of leading typed columns. Further columns are untyped text.
     typed: usize,
+    /// The column of each field, or the name of the missing column.
     slots: Vec<Result<FieldColumn<'p>, String>>,
+    /// The columns of the key fields of earlier definitions, which erasures need.
     former: Vec<Option<FieldColumn<'p>>>,
 }
 
@@ -103,7 +107,7 @@ impl<'p> ImportReader<'p> {
         self.tables.iter().flat_map(|table| &table.slots).filter_map(|place| place.as_ref().err())
     }
 
-    /// Passes on row number `offset` of the import, which is known from `time` on.
+    /// Decodes row number `offset` of the import and passes it to `visitor`. The row counts as known from `time` on.
     pub fn read(
         &self,
         encoded: &[u8],
@@ -119,6 +123,7 @@ impl<'p> ImportReader<'p> {
             admit: true,
             ..FileRecord::default()
         };
+
         match codec::decode_body(encoded, ROW)? {
             ImportedRow::Record { payload, is_json, key, headers, log_timestamp } => {
                 let [payload, key] = [payload, key].map(|bytes| bytes.map(Into::into));
@@ -152,6 +157,7 @@ impl<'p> ImportBlock<'p> {
     pub fn new(reader: ImportReader<'p>, path: PathBuf, first_row: Offset, file: &[u8]) -> anyhow::Result<Self> {
         let damaged = || format!("{} is damaged", path.display());
         let frames = zstd::decode_all(file).with_context(damaged)?;
+
         let mut rows = Vec::new();
         let mut rest = &frames[..];
         while let Some((time, after)) = rest.split_first_chunk() {
@@ -163,7 +169,7 @@ impl<'p> ImportBlock<'p> {
         Ok(Self { reader, path, first_row, frames, rows })
     }
 
-    /// Only these of its rows, the first of which then has the number of the block's first row.
+    /// Keeps only these rows. The first of them takes over the number of the block's first row.
     pub fn slice(mut self, rows: Range<usize>) -> Self {
         self.rows.truncate(rows.end);
         self.rows.drain(..rows.start.min(self.rows.len()));
@@ -174,7 +180,7 @@ impl<'p> ImportBlock<'p> {
         self.rows.len()
     }
 
-    /// Empty unless the row is from a table.
+    /// The cells of a row; empty unless the row came from a tabular file.
     #[must_use]
     pub fn cells(&self, row: usize) -> Vec<TableCell<'_>> {
         match codec::decode_body(&self.frames[self.rows[row].1.clone()], ROW) {
@@ -183,7 +189,7 @@ impl<'p> ImportBlock<'p> {
         }
     }
 
-    /// The file with other records in some rows, which keep their times.
+    /// Encodes the file again with some rows replaced. Replaced rows keep their times.
     pub fn encode_with(&self, replacements: &BTreeMap<Offset, TableRecord>) -> anyhow::Result<Vec<u8>> {
         let mut frames = Vec::with_capacity(self.frames.len());
         for (number, (time, place)) in (self.first_row..).zip(&self.rows) {

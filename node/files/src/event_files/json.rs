@@ -31,6 +31,7 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     let is_log = is_log_record(&file, &first.1);
     let is_table = rows.layout == JsonLayout::Array && !is_log;
     let order = feed.begin_file(is_table)?;
+
     let added =
         if is_log { AddedMembers::default() } else { AddedMembers::new(&file, &first_members, is_table, feed)? };
     let is_json = match file.source.format {
@@ -40,9 +41,11 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
         RecordFormat::Csv(_) => !first_members.is_empty(),
         RecordFormat::Json | RecordFormat::Binary(_) => true,
     };
-    // A producer that sends the file line by line sends the mark too, so `reading` determines its effect, as in a topic.
+    // A producer that sends the file line by line also sends its byte order mark. So the mark is restored, and the
+    // source's `reading` setting decides its effect, as in a topic.
     let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !is_log;
     let reader = Arc::new(JsonReader { file, order, is_log, is_json, restores_mark, added });
+
     let mut rows = [Ok(first)].into_iter().chain(rows).peekable();
     while rows.peek().is_some() {
         let mut block = JsonBlock { reader: Arc::clone(&reader), text: String::new(), rows: Vec::new() };
@@ -80,9 +83,11 @@ impl<'p> PayloadSender<'p> {
 struct JsonReader<'p> {
     file: EventFile<'p>,
     order: EventOrder,
+    /// Whether the rows are log records, with an offset and a payload, rather than bare payloads.
     is_log: bool,
     /// The payloads are JSON, whatever the format of their source is.
     is_json: bool,
+    /// Whether the file's byte order mark is put back in front of the first line.
     restores_mark: bool,
     added: AddedMembers<'p>,
 }
@@ -121,6 +126,7 @@ impl JsonBlock<'_> {
             if restores_mark && line == 1 {
                 text.to_mut().insert(0, '\u{feff}');
             }
+
             let record = if is_log { log_record(&text, order) } else { payload_record(&text, file) };
             record
                 .and_then(|record| {
@@ -132,8 +138,9 @@ impl JsonBlock<'_> {
     }
 }
 
+/// The JSON text of a member. An exact name is preferred to one that differs in case.
 fn member<'a>(row: &JsonMembers<'a>, name: &str) -> Option<&'a str> {
-    let value = row.get(name).or_else(|| Some(row.iter().find(|(own, _)| own.eq_ignore_ascii_case(name))?.1));
+    let value = row.get(name).or_else(|| Some(row.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?.1));
     value.map(|value| value.get())
 }
 
@@ -142,7 +149,8 @@ fn has_offset_and_payload(row: &JsonMembers<'_>) -> bool {
     has(LogColumn::Offset) && [LogColumn::Payload, LogColumn::PayloadBase64].into_iter().any(has)
 }
 
-/// An event may have members `offset` and `payload` of its own. It is recognized by its time.
+/// Whether a row is a log record. A bare event may also have members `offset` and `payload`, but is recognized by its
+/// event time.
 pub(super) fn is_log_record(file: &EventFile<'_>, text: &str) -> bool {
     let row = &members(text).unwrap_or_default();
     let time = &file.source.event_timestamp;
@@ -152,11 +160,14 @@ pub(super) fn is_log_record(file: &EventFile<'_>, text: &str) -> bool {
     has_offset_and_payload(row) && (is_of_kcat || !has_others || !has_time)
 }
 
-/// A change of a row may have its time beside its fields, as in a table.
+/// Wraps a bare payload. In a source with `row_key`, the payload may also carry the log timestamp, as a tabular file
+/// can.
 fn payload_record<'t>(text: &'t str, file: &EventFile<'_>) -> anyhow::Result<FileRecord<'t>> {
     let mut record = FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() };
     let time = file.source.row_key().and_then(|_| member(&members(text).ok()?, LogColumn::LogTimestamp.name()));
-    time.map_or(Ok(()), |time| record.set(LogColumn::LogTimestamp, TableCell::of_json(time)))?;
+    if let Some(time) = time {
+        record.set(LogColumn::LogTimestamp, TableCell::of_json(time))?;
+    }
     Ok(record)
 }
 
@@ -165,6 +176,7 @@ fn log_record(text: &str, order: EventOrder) -> anyhow::Result<FileRecord<'_>> {
     if member(&row, LogColumn::Offset.name()).is_none() {
         bail!("`offset` is missing; the first row is a log record, so all rows must be");
     }
+
     let mut record = FileRecord::default();
     let columns = LogColumn::ALL.into_iter().filter(|column| column.applies_to(order));
     for column in columns {

@@ -50,7 +50,8 @@ impl LogColumn {
     ];
     pub const PAYLOADS: [Self; 3] = [Self::Payload, Self::PayloadBytes, Self::PayloadBase64];
 
-    /// In order of time, it does not matter when a record arrived.
+    /// Whether the column is used. When events are ordered by event time, the columns that describe their arrival are
+    /// ignored.
     pub(crate) fn applies_to(self, order: EventOrder) -> bool {
         order == EventOrder::Arrival || !matches!(self, Self::Offset | Self::AppliedAt)
     }
@@ -89,7 +90,7 @@ pub struct FileRecord<'a> {
 }
 
 impl<'a> FileRecord<'a> {
-    /// The source that it names, or else `default`.
+    /// The source that the record names, or else `default`.
     pub fn source(&self, plan: &Plan, default: SourceId) -> anyhow::Result<SourceId> {
         let Some(name) = &self.source else { return Ok(default) };
         let source = plan
@@ -98,7 +99,7 @@ impl<'a> FileRecord<'a> {
         plan.sources[usize::from(source.0)].require_own_events().map(|()| source).map_err(anyhow::Error::msg)
     }
 
-    /// Supplies the parts that it lacks. `next` gives the offset if it has none.
+    /// Converts the record for the decoder, with defaults for missing parts. `next` supplies a missing offset.
     #[inline]
     pub fn to_raw(
         &self,
@@ -108,7 +109,9 @@ impl<'a> FileRecord<'a> {
     ) -> anyhow::Result<(PartitionId, RawRecord<'_>)> {
         let number = self.partition;
         let partition = PartitionId::of(source, number).with_context(|| format!("there is no partition {number}"))?;
-        let by_append_time = plan.source(source).is_some_and(|it| it.lateness_clock == LatenessClock::AppendTime);
+        let by_append_time =
+            plan.source(source).is_some_and(|declared| declared.lateness_clock == LatenessClock::AppendTime);
+
         let raw = RawRecord {
             offset: self.offset.unwrap_or_else(|| next(partition)),
             // Without a log timestamp, a record is neither in the future nor late by append time.
@@ -141,12 +144,16 @@ impl<'a> FileRecord<'a> {
         self.parse(column, cell).with_context(|| format!("column `{}`", column.name()))
     }
 
-    /// Like [`Self::set`], with short cuts for the types of the event history.
+    /// Like [`Self::set`], with fast paths for the column types of the event history.
     #[inline(always)]
     pub(crate) fn set_from(&mut self, column: LogColumn, cells: &'a TableColumn, row: usize) -> anyhow::Result<()> {
-        if column == LogColumn::Headers && self.set_header_list(&*cells.array, row) {
-            return Ok(());
+        if column == LogColumn::Headers {
+            let was_list = self.set_header_list(&*cells.array, row);
+            if was_list {
+                return Ok(());
+            }
         }
+
         cells.with_cell(
             row,
             #[inline(always)]
@@ -165,13 +172,15 @@ impl<'a> FileRecord<'a> {
         )
     }
 
-    /// Reads a list of headers without the detour through JSON, which cannot hold bytes. Returns whether it is one.
+    /// Reads headers directly from an Arrow list, because JSON cannot hold bytes. Returns whether the cell is such a
+    /// list.
     fn set_header_list(&mut self, array: &dyn Array, row: usize) -> bool {
         let Some(lists) = array.as_list_opt::<i32>() else { return false };
         // Most records have no headers, and slicing a list allocates.
         if lists.value_length(row) == 0 {
             return true;
         }
+
         let list = lists.value(row);
         let Some([names, values]) = list.as_struct_opt().map(|headers| headers.columns()) else { return false };
         let header =
@@ -197,7 +206,7 @@ impl<'a> FileRecord<'a> {
                 }
             }
             LogColumn::Payload => self.payload = bytes(cell),
-            // Next to a payload, a column of this name is a field, such as a size.
+            // If there already is a payload, a column with this name is a user's field, such as a size.
             LogColumn::PayloadBytes | LogColumn::PayloadBase64 if self.payload.is_some() => {}
             LogColumn::PayloadBytes => self.payload = bytes(cell),
             LogColumn::PayloadBase64 => self.payload = Some(BASE64_STANDARD.decode(&*cell.into_text())?.into()),
@@ -231,7 +240,7 @@ fn timestamp(cell: TableCell<'_>) -> anyhow::Result<Timestamp> {
     Ok(time.or_else(|error| civil::parse_exported(&text).ok_or(error))?)
 }
 
-/// A text loses its quotes; any other JSON value stays as written.
+/// The bytes of a cell. A text loses its quotes; any other JSON value stays as written.
 fn bytes(cell: TableCell<'_>) -> Option<Cow<'_, [u8]>> {
     Some(match cell {
         TableCell::Null => return None,
@@ -243,7 +252,7 @@ fn bytes(cell: TableCell<'_>) -> Option<Cow<'_, [u8]>> {
     })
 }
 
-/// An object, or names and values in turn as kcat prints them.
+/// Parses headers from a JSON object, or from an array of alternating names and values as kcat prints them.
 fn headers(json: &str) -> Option<HeaderList> {
     let header =
         |name: &str, value: &Json| (name.to_owned(), bytes(TableCell::of_json(&value.to_string())).map(Vec::from));

@@ -1,4 +1,5 @@
-//! Turns the rows of a table into JSON payloads if a column holds the list that the source explodes.
+//! Turns the rows of a tabular file into JSON payloads, for a source whose `explode` setting makes one event from each
+//! item of a list column.
 
 use anyhow::bail;
 use featuregrid_protocol::plan::{PathStep, RecordPart, SourcePlan};
@@ -15,7 +16,7 @@ pub(super) struct ListColumn<'p> {
 }
 
 impl<'p> ListColumn<'p> {
-    /// `None` if each row is a single event.
+    /// Finds the list column. Returns `None` if each row is a single event.
     pub(super) fn find(
         source: &'p SourcePlan,
         columns: &[String],
@@ -23,7 +24,11 @@ impl<'p> ListColumn<'p> {
     ) -> anyhow::Result<Option<Self>> {
         let Some([PathStep::Name(name), ..]) = source.explode.as_deref() else { return Ok(None) };
         let Some(column) = names::find(columns.iter(), name) else { return Ok(None) };
-        if fields.iter().any(|it| it.field.from != RecordPart::Payload || it.field.path.len() != it.rest.len() + 1) {
+
+        let is_top_level_member = |place: &FieldColumn<'_>| {
+            place.field.from == RecordPart::Payload && place.field.path.len() == place.rest.len() + 1
+        };
+        if !fields.iter().all(is_top_level_member) {
             bail!(
                 "column `{name}` can be exploded only if the table has the shape of a JSON payload; write one row per event"
             );
@@ -31,7 +36,8 @@ impl<'p> ListColumn<'p> {
         Ok(Some(Self { column, name }))
     }
 
-    /// The columns from index `typed` on are untyped text. Those with `names` are added even if no field needs them.
+    /// Builds the payload of one row. The columns from index `typed` on are untyped text. The columns listed in `names`
+    /// are added even if no field needs them.
     pub(super) fn payload(
         &self,
         fields: &[FieldColumn<'_>],
@@ -43,14 +49,15 @@ impl<'p> ListColumn<'p> {
         let mut members = vec![(self.name, unquoted(columns[self.column].cell(row)))];
         for place in fields {
             if let Some(PathStep::Name(name)) = place.field.path.first()
-                && members.iter().all(|(own, _)| own != name)
+                && members.iter().all(|(added, _)| added != name)
             {
                 let cell = place.typed(columns[place.column].cell(row), place.column >= typed);
                 members.push((name, if place.rest.is_empty() { cell } else { unquoted(cell) }));
             }
         }
+
         for (name, column) in names.iter().zip(columns) {
-            if members.iter().all(|(own, _)| own != name) {
+            if members.iter().all(|(added, _)| added != name) {
                 members.push((name, column.cell(row)));
             }
         }
@@ -58,6 +65,7 @@ impl<'p> ListColumn<'p> {
     }
 }
 
+/// Treats a text that looks like a JSON array or object as nested JSON.
 fn unquoted(cell: TableCell<'_>) -> TableCell<'_> {
     match cell {
         TableCell::Text(json) if json.starts_with(['[', '{']) => TableCell::Nested(json),

@@ -1,4 +1,4 @@
-//! Writes a row of a table as the payload from which its source reads the same values.
+//! Converts a row of a CSV or Parquet file to a record payload, from which the source decodes the same field values.
 
 use std::borrow::Cow;
 
@@ -23,12 +23,14 @@ enum PayloadValue<'a> {
 struct PayloadObject<'a>(Vec<(&'a str, PayloadValue<'a>)>);
 
 impl<'a> PayloadObject<'a> {
-    /// Returns false if the path is empty, or has another value on it.
+    /// Sets the value at `path`. Returns false if the path is empty, or conflicts with an existing value.
     fn insert(&mut self, path: &[&'a str], cell: TableCell<'a>) -> bool {
         let Some((name, rest)) = path.split_first() else { return false };
-        match self.0.iter_mut().find(|(own, _)| own == name) {
+        match self.0.iter_mut().find(|(existing, _)| existing == name) {
             Some((_, PayloadValue::Object(inner))) => inner.insert(rest, cell),
-            Some((_, PayloadValue::Cell(own))) => rest.is_empty() && own.clone().into_text() == cell.into_text(),
+            Some((_, PayloadValue::Cell(existing))) => {
+                rest.is_empty() && existing.clone().into_text() == cell.into_text()
+            }
             None => {
                 let nest = |value, name: &&'a str| PayloadValue::Object(Self(vec![(*name, value)]));
                 self.0.push((name, rest.iter().rev().fold(PayloadValue::Cell(cell), nest)));
@@ -45,7 +47,7 @@ impl<'a> PayloadObject<'a> {
     }
 }
 
-/// `values` are those that the slots of the source have in `cells`.
+/// Builds the payload for the row `cells`. `values` are the source's fields as they were read from that row.
 pub(super) fn write(
     layout: &TableLayout<'_>,
     cells: Vec<TableCell<'_>>,
@@ -62,6 +64,7 @@ pub(super) fn write(
             "{} has a `pattern`, but its column has timestamps; write them as texts in that pattern, or use `featuregrid import`",
             field.location()
         );
+
         let (path, cell) = match &cells[place.column] {
             TableCell::Nested(json) | TableCell::Text(json)
                 if !place.rest.is_empty() && json.starts_with(['{', '[']) =>
@@ -79,18 +82,22 @@ pub(super) fn write(
             _ => (&field.path[..], cell_of(place, value).with_context(unwritable)?),
         };
         let path: Vec<&str> = path.iter().map(PathStep::name).collect::<Option<_>>().with_context(unwritable)?;
-        ensure!(payload.insert(&path, cell), unwritable());
+        let is_inserted = payload.insert(&path, cell);
+        ensure!(is_inserted, unwritable());
     }
-    // Later definitions may declare the other columns.
+
+    // Keep the undeclared columns too, because later definitions may use them.
     for (column, (name, cell)) in layout.names.iter().zip(cells).enumerate() {
-        if layout.fields.iter().all(|place| place.column != column) {
-            // An empty cell loses nothing, as where pandas has flattened an object that some rows lack.
+        // Skipping an empty cell loses nothing, as where pandas has flattened an object that some rows lack.
+        if layout.fields.iter().all(|place| place.column != column) && cell != TableCell::Null {
+            let is_inserted = payload.insert(&name.split('.').collect::<Vec<_>>(), cell);
             ensure!(
-                cell == TableCell::Null || payload.insert(&name.split('.').collect::<Vec<_>>(), cell),
+                is_inserted,
                 "column `{name}` has the place of another column in the event; rename or remove one of them"
             );
         }
     }
+
     match &layout.file.source.format {
         RecordFormat::Json => Ok(json_object(payload.into_cells())),
         RecordFormat::Csv(format) => csv_row(format, &payload.into_cells().collect::<Vec<_>>()),

@@ -10,7 +10,7 @@ use featuregrid_protocol::plan::Plan;
 use super::EventFile;
 use super::block::{RecordBlock, SharedSchemas};
 use super::feed::{EventFeed, InputPiece};
-use crate::input::{InputFile, TableNotation, list_files};
+use crate::input::{TableNotation, list_files};
 
 pub struct SourceFiles<'a> {
     pub plan: &'a Plan,
@@ -36,6 +36,7 @@ impl SourceFiles<'_> {
             }
             Ok(())
         };
+
         let order = Some(EventOrder::Time);
         let feed = &mut EventFeed {
             plan,
@@ -46,12 +47,16 @@ impl SourceFiles<'_> {
             schemas,
             send,
         };
+
         let mut seen = BTreeSet::new();
         for path in paths {
-            // A pipe has no canonical path.
-            let is_new = |file: &InputFile| seen.insert(file.path.canonicalize().unwrap_or_else(|_| file.path.clone()));
-            let mut files = list_files(path)?.into_iter().filter(is_new);
-            files.try_for_each(|file| EventFile::new(plan, source, file).read(feed))?;
+            for file in list_files(path)? {
+                // A pipe has no canonical path.
+                let is_new = seen.insert(file.path.canonicalize().unwrap_or_else(|_| file.path.clone()));
+                if is_new {
+                    EventFile::new(plan, source, file).read(feed)?;
+                }
+            }
         }
         Ok(warnings.iter().map(|(text, path)| format!("{}: {text}", path.display())).collect())
     }

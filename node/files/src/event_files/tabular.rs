@@ -31,9 +31,13 @@ pub(super) fn read_csv<'p>(
     let layout = TableLayout::new(file, table.names.clone(), Vec::new(), feed)?;
     let selected = (0..table.names.len()).collect();
     table.rewrite(layout.notations(), feed.notation);
+
     let reader = Arc::new(TableReader { layout, selected, location: |path, line| RowLocation::Line(path, line) });
     reader.send(&mut table, feed)?;
-    table.warning().map_or(Ok(()), |text| feed.warn(reader.layout.file.path(), text))
+    if let Some(text) = table.warning() {
+        feed.warn(reader.layout.file.path(), text)?;
+    }
+    Ok(())
 }
 
 pub(super) fn read_parquet<'p>(
@@ -75,7 +79,7 @@ impl<'p> TableReader<'p> {
 pub struct TableBlock<'p> {
     reader: Arc<TableReader<'p>>,
     batch: TableBatch,
-    /// Parallel to the names of the layout. Built by the first thread that reads rows.
+    /// One column for each name in the layout. Built by the first thread that reads rows.
     columns: OnceCell<Vec<TableColumn>>,
 }
 
@@ -92,11 +96,12 @@ impl TableBlock<'_> {
         self.columns.get_or_init(|| self.all_columns()).iter().map(|column| column.cell(row)).collect()
     }
 
-    /// `fields` are those that a visitor has got for the row.
+    /// Converts a row to a record payload. `fields` are the values that a visitor has received for the row.
     pub(crate) fn payload(&self, row: usize, fields: &[DecodedField<'_>]) -> anyhow::Result<String> {
         row_payload::write(&self.reader.layout, self.cells(row), fields)
     }
 
+    /// The file's columns, with nulls for those that were not read, followed by the constants from folder names.
     fn all_columns(&self) -> Vec<TableColumn> {
         let TableLayout { names, constants, .. } = &self.reader.layout;
         let mut arrays = vec![Arc::new(NullArray::new(self.len())) as ArrayRef; names.len() - constants.len()];
@@ -114,6 +119,7 @@ impl TableBlock<'_> {
         let columns = self.columns.get_or_init(|| self.all_columns());
         let mut fields = Vec::with_capacity(places.len());
         let others = if self.reader.layout.reads_all_columns { &self.reader.layout.names[..] } else { &[] };
+
         for index in rows {
             let at = &(self.reader.location)(file.path(), self.batch.numbers[index]);
             let row = RowOfBlock { index, at };
@@ -121,10 +127,13 @@ impl TableBlock<'_> {
             for (part, column) in log {
                 record.set_from(*part, &columns[*column], index).with_context(|| at.to_string())?;
             }
+
+            // A history file has one row per event of an exploded record, and only the first has the payload.
             let is_further_row = |column: usize| matches!(columns[column].cell(index), TableCell::Int(1..));
             if record.payload.is_none() && row_number.is_some_and(is_further_row) {
                 continue;
             }
+
             if let Some(list) = list {
                 record.payload = Some(list.payload(places, others, columns, types.len(), index).into_bytes().into());
                 record.is_json = true;
@@ -133,6 +142,7 @@ impl TableBlock<'_> {
                 visitor.record(file.id, &record, row).with_context(|| at.to_string())?;
                 continue;
             }
+
             if record.source.as_ref().and_then(|name| file.plan.source_id(name)).is_some_and(|id| id != file.id) {
                 bail!("{at}: the row is of another source than its file; write one file for each, as SOURCE=FILE");
             }

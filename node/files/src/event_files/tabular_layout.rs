@@ -1,4 +1,5 @@
-//! Finds the meaning of the columns of a table of events.
+//! Works out what each column of a CSV or Parquet event file means. The rows are either log records with a payload
+//! column, or events with one column for each field of the source.
 
 use std::collections::BTreeMap;
 
@@ -22,12 +23,15 @@ pub(super) struct TableLayout<'p> {
     pub(super) names: Vec<String>,
     /// The types of the Parquet columns. All further columns are untyped text.
     pub(super) types: Vec<DataType>,
+    /// The values of the columns that come from folder names.
     pub(super) constants: Vec<Option<String>>,
-    /// By slot; empty if the rows have payloads.
+    /// The column of each field that the decoder needs; empty if the rows have payloads.
     pub(super) fields: Vec<FieldColumn<'p>>,
-    /// See [`FieldColumn::former`].
+    /// The columns of the key fields of earlier definitions; see [`FieldColumn::former`].
     pub(super) former: Vec<Option<FieldColumn<'p>>>,
+    /// The parts of a log record that are read, each with its column index.
     pub(super) log: Vec<(LogColumn, usize)>,
+    /// The column with the list that the source explodes into events, if any.
     pub(super) list: Option<ListColumn<'p>>,
     /// The event history has a line for each row of an exploded record. This column numbers them.
     pub(super) row_number: Option<usize>,
@@ -42,7 +46,7 @@ impl<'p> TableLayout<'p> {
     ) -> anyhow::Result<Self> {
         let mut constants = Vec::new();
         for (name, value) in &file.input.constants {
-            if !names.iter().any(|own| names::are_alike(own, name)) {
+            if !names.iter().any(|existing| names::are_alike(existing, name)) {
                 names.push(name.clone());
                 constants.push(value.clone());
             }
@@ -53,6 +57,7 @@ impl<'p> TableLayout<'p> {
             names.push("event_timestamp".to_owned());
             constants.push(None);
         }
+
         let mut layout = Self {
             file,
             order: EventOrder::Arrival,
@@ -67,6 +72,8 @@ impl<'p> TableLayout<'p> {
             row_number: None,
         };
         let path = layout.file.path();
+
+        // A payload with an offset means log records. Otherwise field columns are preferred, if all are present.
         let has_payload = LogColumn::PAYLOADS.iter().any(|column| layout.find(*column).is_some());
         if !has_payload || layout.find(LogColumn::Offset).is_none() {
             match FieldColumn::all(feed.plan, layout.file.id, source, &layout.names) {
@@ -75,6 +82,7 @@ impl<'p> TableLayout<'p> {
                 Err(missing) => return Err(missing.context(path.display().to_string())),
             }
         }
+
         if layout.fields.is_empty() {
             layout.row_number = layout
                 .names
@@ -92,9 +100,12 @@ impl<'p> TableLayout<'p> {
         if source.rows_share_ids() && !feed.reads_all_columns && !layout.fields.is_empty() && layout.list.is_none() {
             feed.warn(path, "each row is a record, so rows with the same `event_id` and key are duplicates".into())?;
         }
+
         let has_offset = layout.find(LogColumn::Offset).is_some();
         let order = feed.begin_file(!has_offset)?;
         layout.order = order;
+
+        // Select the columns with record metadata, and warn about missing ones that fields depend on.
         for column in LogColumn::ALL.into_iter().filter(|column| column.applies_to(order)) {
             let is_log = layout.fields.is_empty();
             let is_declared = |part| is_log && source.slots().any(|field| field.from == part);
@@ -118,7 +129,7 @@ impl<'p> TableLayout<'p> {
 
     /// The index of a column of the log. A declared field takes precedence.
     fn find(&self, column: LogColumn) -> Option<usize> {
-        let has = |name: &str| self.names.iter().any(|own| own == name);
+        let has = |name: &str| self.names.iter().any(|existing| existing == name);
         // The event history has columns for fields too. If one has the name, the record's column begins with `_`.
         let is_history = !self.types.is_empty() && ["payload", "applied_at", "event_timestamp"].into_iter().all(has);
         let is_binary =
@@ -138,10 +149,12 @@ impl<'p> TableLayout<'p> {
         let event_time = self.file.source.fields.len();
         let mut kinds = BTreeMap::new();
         for (slot, field) in self.fields.iter().enumerate() {
-            let own = field.notation(slot == event_time);
+            let notation = field.notation(slot == event_time);
             // A column that is also a key or a text stays as it is written.
-            kinds.entry(field.column).and_modify(|kind: &mut Option<_>| *kind = kind.and(own)).or_insert(own);
+            let kind = kinds.entry(field.column).or_insert(notation);
+            *kind = Option::and(*kind, notation);
         }
+
         let log_times =
             self.log.iter().filter(|(part, _)| matches!(part, LogColumn::LogTimestamp | LogColumn::AppliedAt));
         let log_times = log_times.map(|(_, column)| (*column, ColumnKind::TimeWithoutZone { is_required: false }));
@@ -150,7 +163,7 @@ impl<'p> TableLayout<'p> {
 
     pub(super) fn uses(&self, column: usize) -> bool {
         self.fields.iter().chain(self.former.iter().flatten()).any(|field| field.column == column)
-            || self.log.iter().any(|(_, own)| *own == column)
+            || self.log.iter().any(|(_, index)| *index == column)
             || self.list.as_ref().is_some_and(|list| list.column == column)
             || self.row_number == Some(column)
     }

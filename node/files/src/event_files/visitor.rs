@@ -13,10 +13,10 @@ pub struct RowOfBlock<'a> {
 }
 
 pub trait RecordVisitor {
-    /// A record with its payload. It is of the `default` source unless it names one.
+    /// Receives a record with a payload. The record belongs to the `default` source unless it names another.
     fn record(&mut self, default: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()>;
 
-    /// A record with a value for each slot of its source.
+    /// Receives a record whose fields were already read from columns, so that it has no payload.
     fn event(
         &mut self,
         source: SourceId,

@@ -1,9 +1,10 @@
-//! Finds a time without events in an export that is too long to be a pause, such as a month that a query left out.
+//! Detects *holes* in exported events: gaps that are too long to be natural pauses, such as a month that a query left
+//! out.
 
 use featuregrid_protocol::import::HOLE_MIN;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-/// Random arrivals do not leave a gap of so many times their mean distance.
+/// A hole is more than this many times as long as the mean of the other gaps. Random arrivals leave no such gap.
 const MEAN_GAPS_MIN: i64 = 20;
 
 #[derive(Debug)]
@@ -12,22 +13,25 @@ pub(super) struct HoleFinder {
     first: Option<Timestamp>,
     last: Timestamp,
     gaps: i64,
-    /// The start and the end of those of at least `length_min`.
+    /// The start and the end of each gap that lasts at least `length_min`.
     long_gaps: Vec<[Timestamp; 2]>,
 }
 
 impl HoleFinder {
-    /// In an interval of one day, half of it is a hole: that is how a file looks that was cut off.
+    /// `interval` is the length of the imported period, if bounded. In a short period such as one day, half of it
+    /// already counts as a hole, because that is how a truncated file looks.
     pub(super) fn new(interval: Option<Span>) -> Self {
         let length_min = interval.map_or(HOLE_MIN, |interval| Span(interval.0 / 2).min(HOLE_MIN));
         Self { length_min, first: None, last: Timestamp::MIN, gaps: 0, long_gaps: Vec::new() }
     }
 
-    /// Takes the times in order.
+    /// Adds an event time. Times must be added in ascending order.
     pub(super) fn add(&mut self, time: Timestamp) {
         if self.first.is_some() {
             self.gaps += 1;
-            self.long_gaps.extend((time - self.last >= self.length_min).then_some([self.last, time]));
+            if time - self.last >= self.length_min {
+                self.long_gaps.push([self.last, time]);
+            }
         }
         self.first.get_or_insert(time);
         self.last = time;
@@ -39,6 +43,7 @@ impl HoleFinder {
             let length = (*to - *from).0;
             self.gaps > 1 && length / MEAN_GAPS_MIN > (all - length) / (self.gaps - 1)
         };
+
         let holes = self.long_gaps.iter().filter(is_hole);
         let [from, to] = holes.clone().max_by_key(|[from, to]| *to - *from)?;
         let others = match holes.count() - 1 {

@@ -1,4 +1,5 @@
-//! Turns files of events into the files of an import, on the local disk.
+//! Prepares an import on the local disk: checks the user's event files, sorts their rows by time, and packs them into
+//! compressed files for upload.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -25,16 +26,17 @@ use crate::schemas::OfflineSchemas;
 pub struct PreparedImport {
     pub index: ImportIndex,
     pub counts: ImportCounts,
-    /// Why rows do not count, and what else suggests a mistake in the files.
+    /// The reasons why rows were skipped, and other signs of a mistake in the files.
     pub warnings: Vec<String>,
-    /// All files, one after the other.
+    /// A temporary file with all packed files, one after the other.
     content: File,
-    /// Where each begins there, and where the last one ends.
+    /// The offset in `content` at which each packed file begins, followed by the end of the last one.
     bounds: Vec<u64>,
 }
 
 impl PreparedImport {
-    /// Reads files and folders in the order of their names, and each file once. `progress` gets the number of rows so far.
+    /// Reads files and folders in the order of their names, and each file once. `progress` gets the number of rows so
+    /// far.
     ///
     /// # Errors
     /// A file cannot be read, a row is invalid (the error names file and line), or no row lies in the interval.
@@ -54,12 +56,14 @@ impl PreparedImport {
                 progress(checker.counts.rows);
                 Ok(())
             })?;
+
         warnings.extend(checker.report().lines());
         warnings.extend(checker.take_rounding());
         if let Some(failure) = checker.report().failure().or_else(|| nothing_to_import(&checker.counts, options)) {
             warnings.push(failure);
             bail!(ClassifiedError::invalid(warnings.join("\n")));
         }
+
         let index = ImportIndex { until: options.until, files: Vec::new(), tables: checker.tables };
         let content = tempfile::tempfile().context(NO_SPACE)?;
         let mut import = Self { index, counts: checker.counts, warnings, content, bounds: vec![0] };
@@ -70,6 +74,7 @@ impl PreparedImport {
         if is_interval {
             holes.add(options.from);
         }
+
         let pack = |time, row: &[u8]| {
             holes.add(time);
             write_frame(&mut frames, time, row)?;
@@ -80,6 +85,7 @@ impl PreparedImport {
             Ok(())
         };
         checker.sorter.finish(pack).context(NO_SPACE)?;
+
         if is_interval {
             holes.add(options.until);
             import.warnings.extend(left_out(&import.counts, options));
@@ -100,7 +106,8 @@ impl PreparedImport {
     /// The bytes of the file with this number in the index.
     pub fn file(&self, number: usize) -> io::Result<Vec<u8>> {
         let mut file = vec![0; (self.bounds[number + 1] - self.bounds[number]) as usize];
-        self.content.read_exact_at(&mut file, self.bounds[number]).map(|()| file)
+        self.content.read_exact_at(&mut file, self.bounds[number])?;
+        Ok(file)
     }
 }
 
@@ -122,6 +129,7 @@ pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, Classified
             "`{name}` is a table, which gets its rows from its topic or its files"
         )));
     }
+
     let source = plan.source_id(name).ok_or_else(|| {
         ClassifiedError::not_found(format!("there is no source `{name}`; available: {}", plan.source_names()))
     })?;
@@ -144,7 +152,7 @@ fn nothing_to_import(counts: &ImportCounts, options: &ImportOptions) -> Option<S
     })
 }
 
-/// No topic need have the rows of a daily file that belong to another day.
+/// Warns about rows outside the interval. A daily file may contain rows of another day, which may not be in any topic.
 fn left_out(counts: &ImportCounts, options: &ImportOptions) -> Option<String> {
     let ImportOptions { from, until, .. } = *options;
     let rows = counts.before_from + counts.after_until;

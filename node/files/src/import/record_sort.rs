@@ -1,4 +1,4 @@
-//! The sort on disk for the rows of a table.
+//! The external sort that the loader of a table uses. It adapts the time-ordered sorter of imports to `u64` sort keys.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::sort::RowSorter;
 
-/// The memory of each sort. A load has two at a time.
+/// The memory limit of one sort. A table load runs two at a time.
 const SORT_BYTES_MAX: usize = 32 << 20;
 
 pub struct DiskSort(RowSorter);
@@ -29,13 +29,14 @@ impl RecordSort for DiskSort {
     }
 }
 
+/// Unwraps an error of the caller's callback, and treats any other error as a lack of temporary space.
 fn no_space(error: io::Error) -> LoadError {
     error.downcast().unwrap_or_else(|error| {
         LoadError::Waiting(format!("a temporary file: {error}; set TMPDIR to a folder with space for the source"))
     })
 }
 
-/// The sorter orders signed times.
+/// Flips the sign bit, so that unsigned keys keep their order when the sorter compares them as signed times.
 fn flip(order: u64) -> u64 {
     order ^ 1 << 63
 }

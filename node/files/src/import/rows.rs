@@ -22,7 +22,8 @@ use crate::event_files::{
 use crate::input::TableNotation;
 use crate::schemas::RegistryClient;
 
-/// The ids of so many rows are compared. If rows share ids at all, some of them are closer than that.
+/// The number of recent event ids that are checked for duplicates. If rows share ids at all, some are closer together
+/// than this.
 const RECENT_IDS_MAX: usize = 1 << 16;
 
 #[derive(Clone, Debug)]
@@ -119,20 +120,25 @@ impl<'p> RowChecker<'p> {
         Ok(())
     }
 
+    /// The index of this column layout in `tables`, where it is added if it is new.
     fn table_number(&mut self, header: ImportTable) -> usize {
-        self.tables.iter().position(|known| *known == header).unwrap_or_else(|| {
-            self.tables.push(header);
-            self.reader = ImportReader::new(self.plan, self.trial.decoder.partition().source(), &self.tables);
-            self.tables.len() - 1
-        })
+        if let Some(number) = self.tables.iter().position(|known| *known == header) {
+            return number;
+        }
+
+        self.tables.push(header);
+        self.reader = ImportReader::new(self.plan, self.trial.decoder.partition().source(), &self.tables);
+        self.tables.len() - 1
     }
 
+    /// Decodes and counts one row, and passes it to the sorter if it has an event in the imported interval.
     fn add(&mut self, imported: &ImportedRow<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
         let Self { trial, counts, options: ImportOptions { from, until, skip_invalid, .. }, .. } = self;
         let encoded = imported.encode()?;
         trial.times.clear();
         self.reader.read(&encoded, counts.rows, Timestamp::MIN, row, trial)?;
         counts.rows += 1;
+
         let too_large =
             || (encoded.len() > RECORD_BYTES_MAX).then(|| format!("it has more than {RECORD_BYTES_MAX} bytes"));
         let problem = trial.problem.take().or_else(too_large);
@@ -144,6 +150,7 @@ impl<'p> RowChecker<'p> {
             counts.invalid += 1;
             return Ok(());
         }
+
         for time in &trial.times {
             counts.times = Some(counts.times.map_or((*time, *time), |(old, new)| (old.min(*time), new.max(*time))));
         }
@@ -155,23 +162,27 @@ impl<'p> RowChecker<'p> {
             }
             return Ok(());
         };
+
         counts.oldest = inside.chain(counts.oldest).min();
         counts.imported += 1;
         counts.last_hour += u64::from(time >= *until - Span::seconds(3600));
         self.sorter.push(time, &encoded).context(NO_SPACE)
     }
 
-    /// Each row of a flat table is a record, so rows of one record would count as duplicates.
+    /// Rejects a repeated event id if the events of an exploded record share theirs. Each row of a flat table is a
+    /// separate record, so such rows would be dropped as duplicates.
     fn check_id(&mut self, fields: &[DecodedField<'_>]) -> anyhow::Result<()> {
         let source = self.trial.decoder.source_plan();
         let plan = source.event_id.as_ref().filter(|_| source.rows_share_ids());
         let Some(id) = plan.zip(fields.last()).and_then(|(plan, id)| id.text().or_else(|| id.key(plan))) else {
             return Ok(());
         };
+
         if self.recent_ids.len() == RECENT_IDS_MAX {
             self.recent_ids.clear();
         }
-        if !self.recent_ids.insert(xxh3_64(id.as_bytes())) {
+        let is_new = self.recent_ids.insert(xxh3_64(id.as_bytes()));
+        if !is_new {
             bail!(ClassifiedError::invalid(format!(
                 "an earlier row has the event id `{id}` too, so this one would be a duplicate; export one row for each record, with the list of `explode` in a column, or make the ids unique"
             )));
@@ -211,6 +222,7 @@ impl RecordVisitor for BlockChecker<'_, '_, '_> {
 }
 
 impl TrialDecoder<'_> {
+    /// Reports the outcome of decoding a row, and sets `problem` if the row is invalid or its time is implausible.
     fn judge(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>, row: RowOfBlock<'_>) {
         let Some(outcome) = outcome else { return };
         self.report.record(&self.decoder, record, outcome, || row.at.to_string());
@@ -231,7 +243,8 @@ impl RecordVisitor for TrialDecoder<'_> {
         let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
         self.schemas.prepare(&mut self.decoder, record, &raw)?;
         let outcome = self.decoder.record_and_inspect(&raw, |event| self.times.extend(event.event_time));
-        // A copy of an event history has remains, which are stored like those that the node makes.
+        // A copied event history contains the remains of erased records. These are stored like the remains that the
+        // node creates.
         self.times.extend(self.decoder.erased_times().map(|times| times.newest));
         self.judge(&raw, outcome, row);
         Ok(())

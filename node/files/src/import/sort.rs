@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use crate::event_files::write_frame;
 
-/// Bounds of the buffer of a run during the merge.
+/// The minimum and maximum size of each run's read buffer during the merge.
 const BUFFER_BYTES: (usize, usize) = (512, 1 << 20);
 
 pub(crate) struct RowSorter {
@@ -23,14 +23,16 @@ pub(crate) struct RowSorter {
     runs: Vec<Range<u64>>,
 }
 
-/// The rest of one run.
+/// Reads the remaining byte range of one run.
 struct RunReader<'f>(&'f File, Range<u64>);
 
 impl Read for RunReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Self(file, rest) = self;
         let length = buffer.len().min((rest.end - rest.start) as usize);
-        file.read_at(&mut buffer[..length], rest.start).inspect(|read| rest.start += *read as u64)
+        let read = file.read_at(&mut buffer[..length], rest.start)?;
+        rest.start += read as u64;
+        Ok(read)
     }
 }
 
@@ -48,33 +50,43 @@ impl RowSorter {
 
     fn end_run(&mut self) -> io::Result<()> {
         self.rows.sort_unstable_by_key(|(time, place)| (*time, place.start));
+
         let start = self.file.stream_position()?;
         let mut out = BufWriter::new(&self.file);
-        self.rows.drain(..).try_for_each(|(time, place)| write_frame(&mut out, time, &self.bytes[place]))?;
+        for (time, place) in self.rows.drain(..) {
+            write_frame(&mut out, time, &self.bytes[place])?;
+        }
         out.flush()?;
+
         self.runs.push(start..out.stream_position()?);
         self.bytes.clear();
         Ok(())
     }
 
-    /// Passes the rows to `take` by time. Those of one time stay in their order.
+    /// Passes the rows to `take` in order of time. Rows with equal times keep their insertion order.
     pub(crate) fn finish(mut self, mut take: impl FnMut(Timestamp, &[u8]) -> io::Result<()>) -> io::Result<()> {
         self.end_run()?;
         drop((self.bytes, self.rows));
+
         let capacity = (self.memory / self.runs.len()).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1);
         let open = |run| BufReader::with_capacity(capacity, RunReader(&self.file, run));
         let mut runs: Vec<_> = self.runs.into_iter().map(open).collect();
         let mut heads = BinaryHeap::new();
         for (number, run) in runs.iter_mut().enumerate() {
-            heads.extend(next_time(run)?.map(|time| Reverse((time, number))));
+            if let Some(time) = next_time(run)? {
+                heads.push(Reverse((time, number)));
+            }
         }
+
         let mut row = Vec::new();
         while let Some(Reverse((time, number))) = heads.pop() {
             let run = &mut runs[number];
             row.resize(u32::from_le_bytes(read_array(run)?) as usize, 0);
             run.read_exact(&mut row)?;
             take(time, &row)?;
-            heads.extend(next_time(run)?.map(|time| Reverse((time, number))));
+            if let Some(next) = next_time(run)? {
+                heads.push(Reverse((next, number)));
+            }
         }
         Ok(())
     }

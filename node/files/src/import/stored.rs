@@ -1,4 +1,7 @@
-//! Imports in the object store: writes and reads their files.
+//! Writes and reads the files of imports in the object store.
+//!
+//! Each upload stores files of rows in time order, and an index of these files. A source's imported past consists of
+//! *intervals* of time, each with a range of rows from one upload. `StoredImport` joins them into one sequence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +24,7 @@ use futures_util::future::join_all;
 use crate::event_files::{ImportBlock, ImportReader};
 use crate::stored::DamagedObject;
 
-/// The indexes that are requested at a time. Years of daily appends have thousands.
+/// The number of indexes that are requested concurrently. Years of daily appends produce thousands.
 const INDEX_REQUESTS_MAX: usize = 32;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -29,9 +32,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct StoredImport {
     source: String,
-    /// Its rows are numbered as in [`ImportedPast`], and its tables are those of all intervals.
+    /// The combined index of all intervals, with rows numbered as in [`ImportedPast`].
     pub index: ImportIndex,
-    /// By the first row of each file of `index`.
+    /// Where each file of `index` is stored, by its first row.
     origins: BTreeMap<Offset, FileOrigin>,
 }
 
@@ -39,9 +42,9 @@ pub struct StoredImport {
 #[derive(Debug)]
 struct FileOrigin {
     id: ImportId,
-    /// As its own index has it.
+    /// The file's first row, as numbered in the index of its own upload.
     first_row: Offset,
-    /// Its rows before those of the interval.
+    /// The number of rows in the file that precede the interval.
     skipped: usize,
     tables: Arc<[ImportTable]>,
 }
@@ -51,19 +54,20 @@ struct FileOrigin {
 pub struct ImportCut {
     /// The first row from that time on.
     pub row: Offset,
-    /// No earlier row is newer.
+    /// An upper bound on the times of all earlier rows.
     pub newest_before: Timestamp,
     /// The time of `row`, if a file was read to find it.
     pub oldest_after: Option<Timestamp>,
 }
 
 impl StoredImport {
-    /// Unless an error is a [`StoreTimeoutError`], an index is damaged or gone.
+    /// Reads the indexes of all intervals. Any error other than a [`StoreTimeoutError`] means that an index is damaged
+    /// or gone.
     pub async fn open(store: &dyn ObjectStore, source: &str, import: &ImportedPast) -> anyhow::Result<Self> {
         Self::open_intervals(store, source, import.intervals().collect(), None).await
     }
 
-    /// Has only the files of some intervals. `unstored` is the index of an import that is being checked.
+    /// Opens only the given intervals. `unstored` supplies the index of a new import that is still being checked.
     pub async fn open_intervals(
         store: &dyn ObjectStore,
         source: &str,
@@ -73,6 +77,7 @@ impl StoredImport {
         let until = intervals.last().map_or(Timestamp::MIN, |last| last.until);
         let index = ImportIndex { until, files: Vec::new(), tables: Vec::new() };
         let mut import = Self { source: source.to_owned(), index, origins: BTreeMap::new() };
+
         intervals.retain(|interval| interval.rows() > 0);
         for batch in intervals.chunks(INDEX_REQUESTS_MAX) {
             let indexes = join_all(batch.iter().map(|interval| read_index(store, source, interval.id, unstored))).await;
@@ -83,10 +88,12 @@ impl StoredImport {
         Ok(import)
     }
 
+    /// Appends the files of `index` that overlap the interval, trimmed to it and renumbered.
     fn add(&mut self, interval: &ImportInterval, index: ImportIndex) {
         let tables: Arc<[ImportTable]> = index.tables.into();
-        let new: Vec<ImportTable> = tables.iter().filter(|it| !self.index.tables.contains(it)).cloned().collect();
+        let new: Vec<ImportTable> = tables.iter().filter(|table| !self.index.tables.contains(table)).cloned().collect();
         self.index.tables.extend(new);
+
         for file in index.files {
             let start = file.first_row.max(interval.stored.start);
             let rows = (file.first_row + file.rows).min(interval.stored.end).saturating_sub(start);
@@ -101,33 +108,38 @@ impl StoredImport {
         }
     }
 
-    /// Divides the import that a source has in `plan`. That reads one file, unless the time lies between two intervals.
+    /// Finds where `time` divides the import of a source. Reads one file, unless the time lies between two intervals.
     pub async fn cut(store: &dyn ObjectStore, plan: &Plan, id: SourceId, time: Timestamp) -> anyhow::Result<ImportCut> {
         let source = &plan.sources[usize::from(id.0)];
         let import = source.past.import.as_ref().context("the source has no import")?;
         let mut cut = ImportCut { row: import.rows(), newest_before: time - Span::TICK, oldest_after: None };
-        let Some(interval) = import.intervals().find(|it| it.rows() > 0 && it.newest >= time) else {
+        let Some(interval) = import.intervals().find(|interval| interval.rows() > 0 && interval.newest >= time) else {
             return Ok(ImportCut { newest_before: import.newest(), ..cut });
         };
+
         cut.row = interval.first_row;
-        if import.oldest.is_some_and(|oldest| time <= oldest) || Timestamp::MIN < time && time <= interval.from {
+        let precedes_all_rows = import.oldest.is_some_and(|oldest| time <= oldest);
+        let precedes_interval = Timestamp::MIN < time && time <= interval.from;
+        if precedes_all_rows || precedes_interval {
             return Ok(cut);
         }
+
         let stored = Self::open_intervals(store, source.import_name(), vec![interval], None).await?;
         let (before, after) = stored.index.split_at(time);
         cut.newest_before = before.last().map_or(cut.newest_before, |file| file.newest);
         let Some(file) = after.first() else { return Ok(ImportCut { row: interval.end_row(), ..cut }) };
+
         cut.row = file.first_row;
-        for row in stored.block(plan, id, file, &stored.read(store, file).await?)?.times() {
-            if row >= time {
-                return Ok(ImportCut { oldest_after: Some(row), ..cut });
+        for row_time in stored.block(plan, id, file, &stored.read(store, file).await?)?.times() {
+            if row_time >= time {
+                return Ok(ImportCut { oldest_after: Some(row_time), ..cut });
             }
-            cut = ImportCut { row: cut.row + 1, newest_before: row, ..cut };
+            cut = ImportCut { row: cut.row + 1, newest_before: row_time, ..cut };
         }
         Ok(cut)
     }
 
-    /// `file` must be one of its index.
+    /// The object key of `file`, which must belong to `self.index`.
     pub fn key(&self, file: &ImportFile) -> ObjectKey {
         let FileOrigin { id, first_row, .. } = self.origins[&file.first_row];
         ObjectKey::Import(self.source.clone(), id, Some(first_row))
@@ -210,11 +222,13 @@ pub async fn damaged_imports(
         }
         Ok::<_, StoreTimeoutError>(Some(object.bytes))
     };
+
     let listed = list(store, ObjectPrefix::Imports).await?;
-    let unchecked = listed.into_iter().filter(|it| !checked.contains(&it.key)).filter_map(|it| match it.key {
-        ObjectKey::Import(source, id, _) => Some((source, id)),
-        _ => None,
-    });
+    let unchecked =
+        listed.into_iter().filter(|object| !checked.contains(&object.key)).filter_map(|object| match object.key {
+            ObjectKey::Import(source, id, _) => Some((source, id)),
+            _ => None,
+        });
     for (source, id) in unchecked.collect::<BTreeSet<_>>() {
         let index = read(ObjectKey::Import(source.clone(), id, None), id.0).await?;
         let index = index.and_then(|bytes| codec::decode::<ImportIndex>(&bytes).ok());

@@ -1,4 +1,4 @@
-//! The files at a key of a bucket. Everything here blocks.
+//! Lists and downloads a file or a folder in a user's S3 bucket. All methods block.
 
 use std::fs::File;
 use std::path::{Component, Path};
@@ -14,7 +14,7 @@ use super::folder::list_tree;
 
 pub struct BucketTree {
     bucket: UserBucket,
-    /// Of a file or a folder, without a final slash.
+    /// The key of the file or folder, without a trailing slash.
     key: String,
 }
 
@@ -26,8 +26,8 @@ impl BucketTree {
         Ok(Self { bucket, key: key.trim_end_matches('/').to_owned() })
     }
 
-    /// Saves the files that count below `folder`, under their keys and with their times. `progress` gets the size of
-    /// each piece.
+    /// Saves the data files and any success marker below `folder`, under their keys and with their modification times.
+    /// `progress` receives the size of each downloaded piece.
     ///
     /// # Errors
     /// The files are missing or refused, the server does not answer, or the disk is full.
@@ -37,6 +37,7 @@ impl BucketTree {
             let key = self.key_of(&file.name);
             let is_plain = Path::new(&key).components().all(|part| matches!(part, Component::Normal(_)));
             ensure!(is_plain, "{}: its name is no path of a file; rename it", self.bucket.url(&key));
+
             let path = folder.join(key);
             self.save(file, &path, &mut progress)?;
             let modified = SystemTime::UNIX_EPOCH + Duration::from_micros(file.modified.0.unsigned_abs());
@@ -52,6 +53,7 @@ impl BucketTree {
         background::handle().block_on(self.bucket.save(&object, path, progress))
     }
 
+    /// The key for a relative name, which may begin with `../`.
     fn key_of(&self, name: &str) -> String {
         let (levels, rest) = split_ascent(name);
         path_below(self.key.rsplitn(levels + 1, '/').nth(levels).unwrap_or_default(), rest)

@@ -11,13 +11,13 @@ use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-/// An object with a few members needs one allocation.
+/// The initial capacity for a JSON object, so that one with a few members needs a single allocation.
 const OBJECT_BYTES_USUAL: usize = 128;
 const DAY_MICROS: i64 = 86_400_000_000;
 /// From here on, a double no longer tells neighbouring whole numbers apart.
 pub const EXACT_FLOAT_LIMIT: f64 = (1u64 << f64::MANTISSA_DIGITS) as f64;
 
-/// Imports store these, so variants may only be appended.
+/// One value of a tabular file. Imports store cells in serialized form, so variants may only be appended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TableCell<'a> {
     Null,
@@ -59,6 +59,7 @@ impl<'a> TableCell<'a> {
             };
         }
         let time = |count: i64, micros: i64| Timestamp(count.saturating_mul(micros));
+
         match array.data_type() {
             _ if array.is_null(row) => Self::Null,
             DataType::Null => Self::Null,
@@ -72,7 +73,7 @@ impl<'a> TableCell<'a> {
             DataType::UInt32 => Self::Int(value!(UInt32Type).into()),
             DataType::UInt64 => Self::decimal(value!(UInt64Type).into(), 0),
             DataType::Float16 => Self::Float(value!(Float16Type).into()),
-            // Via the digits, so that 0.1 does not become 0.10000000149.
+            // Convert via decimal text, so that 0.1 does not become 0.10000000149.
             DataType::Float32 => Self::Float(value!(Float32Type).to_string().parse().unwrap_or(f64::NAN)),
             DataType::Float64 => Self::Float(value!(Float64Type)),
             DataType::Decimal32(_, scale) => Self::decimal(value!(Decimal32Type).into(), *scale),
@@ -145,7 +146,7 @@ impl<'a> TableCell<'a> {
     fn decimal(unscaled: i128, scale: i8) -> Self {
         match i64::try_from(unscaled) {
             Ok(whole) if scale == 0 => Self::Int(whole),
-            // Several times cheaper to print.
+            // An `i64` is several times cheaper to print than an `i128`.
             Ok(narrow) => Self::Number(scaled(narrow, scale).into()),
             Err(_) => Self::Number(scaled(unscaled, scale).into()),
         }
@@ -163,7 +164,7 @@ impl<'a> TableCell<'a> {
         Self::Text(time.to_string().trim_start_matches("1970-01-01T").trim_end_matches('Z').to_owned().into())
     }
 
-    /// In the notation of ISO 8601.
+    /// Formats a duration in ISO 8601. `count` is in units of `10^-scale` seconds.
     fn duration(count: i64, scale: i8) -> Self {
         let sign = if count < 0 { "-" } else { "" };
         Self::Text(format!("{sign}PT{}S", without_trailing_zeros(&scaled(count.unsigned_abs(), scale))).into())

@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::cell::{TableCell, insert_point};
 
-/// Gives the same cells as [`TableCell::of`].
+/// A column with a fast path for its type. Returns the same cells as [`TableCell::of`].
 pub(crate) struct TableColumn {
     pub(crate) array: ArrayRef,
     has_nulls: bool,
@@ -52,7 +52,8 @@ impl TableColumn {
         self.with_cell(row, |cell| cell)
     }
 
-    /// If `take` is inlined, it is compiled once for each type, and the cell never passes through memory.
+    /// Passes a cell to `take`. An inlined `take` is specialized for each column type, so the cell never passes through
+    /// memory.
     #[inline(always)]
     pub(crate) fn with_cell<'a, T>(&'a self, row: usize, take: impl FnOnce(TableCell<'a>) -> T) -> T {
         match &self.values {

@@ -1,5 +1,6 @@
 //! Reads CSV as batches of text columns. Detects the separator, and skips titles above the header, empty rows and
-//! repeated headers. `encoding` decodes the cells, `backslashes` rewrites Spark's quotes, and `quotes` finds stray ones.
+//! repeated headers. `encoding` decodes the cells, `backslashes` rewrites Spark's quotes, and `quotes` finds stray
+//! ones.
 
 mod backslashes;
 mod encoding;
@@ -29,7 +30,8 @@ use super::{BATCH_BYTES, BATCH_ROWS, RowLocation, TableBatch, names};
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The header is among this many rows.
 const HEADER_ROWS_MAX: usize = 32;
-/// Appended to the file. The parser accepts a quote that is never closed, but then these bytes end up in a cell.
+/// A marker that is appended to the input to detect an unclosed quote. The parser accepts such a quote, but the marker
+/// then ends up inside a cell.
 const SENTINEL: &[u8] = b"\n\xFF\0\xFF";
 
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +39,9 @@ pub(super) struct CsvLayout {
     separator: u8,
     /// False if lines end with a carriage return alone.
     has_line_feeds: bool,
+    /// The number of rows above the header.
     title_rows: usize,
+    /// The number of header cells that match an expected column name.
     pub(super) known_columns: usize,
 }
 
@@ -47,11 +51,13 @@ impl CsvLayout {
         let count = |wanted: u8| head.iter().filter(|byte| **byte == wanted).count();
         let has_line_feeds = 2 * count(b'\n') >= count(b'\r');
         let mut best = Self { separator: b',', has_line_feeds, title_rows: 0, known_columns: 0 };
+        // How much a candidate looks like a table: the number of rows as wide as the header, and then that width.
         let mut best_shape = (0, 0);
         let is_known = |cell: &&[u8]| {
             let cell = str::from_utf8(cell).map_or_else(|_| windows_1252(cell).unwrap_or_default().into(), Cow::from);
             expected.iter().any(|name| names::are_alike(name, unpadded(&cell)))
         };
+
         for separator in SEPARATORS {
             let rows = Self { separator, ..best }.parser(StandardQuotes::new(head, separator)).into_byte_records();
             let rows: Vec<ByteRecord> = rows.map_while(Result::ok).take(HEADER_ROWS_MAX).collect();
@@ -87,10 +93,11 @@ fn is_narrow_header(rows: &[ByteRecord]) -> bool {
         false => row.iter().take_while(|cell| !cell.trim_ascii().is_empty()).count(),
     };
     let [first, next, ..] = rows else { return false };
-    let own = names(first);
-    own > 1 && next.iter().take(own).any(is_value) && rows.iter().all(|row| names(row) <= own)
+    let name_count = names(first);
+    name_count > 1 && next.iter().take(name_count).any(is_value) && rows.iter().all(|row| names(row) <= name_count)
 }
 
+/// The parser's input: the file with standard quotes, followed by the sentinel. `Take` limits the length of each row.
 type BoundedInput = RecordedInput<Take<Chain<StandardQuotes<Box<dyn BufRead>>, &'static [u8]>>>;
 
 /// Yields batches in which empty cells are null.
@@ -105,13 +112,13 @@ pub struct CsvTable {
     /// Whether the header has a space after each separator. Otherwise spaces belong to the values.
     is_padded: bool,
     encoding: CsvEncoding,
-    /// As it is written.
+    /// The header cells as written, to recognize repeated headers.
     header: Vec<String>,
     rewriter: ColumnRewriter,
 }
 
 impl CsvTable {
-    /// `is_marked` tells that the file began with the byte order mark of UTF-8.
+    /// Reads up to and including the header. `is_marked` says whether the file began with a UTF-8 byte order mark.
     pub(super) fn open(
         path: &Path,
         input: Box<dyn BufRead>,
@@ -133,17 +140,20 @@ impl CsvTable {
             header: Vec::new(),
             rewriter: ColumnRewriter::default(),
         };
+
         for _ in 0..=layout.title_rows {
             table.advance().context("it cannot be read as CSV, JSON or Parquet")?;
         }
         table.is_padded = table.row.len() > 1 && table.row.iter().skip(1).all(|name| name.starts_with(b" "));
         let header = cells(&table.row, &mut table.encoding, table.is_padded)
             .context("it cannot be read as CSV, JSON or Parquet")?;
+
         let mut names = Vec::new();
         let mut seen = BTreeSet::new();
         for (number, name) in (1..).zip(&header[..filled(&header)]) {
             let name = if name.trim().is_empty() { format!("column_{number}") } else { name.trim().to_owned() };
-            if layout.known_columns > 0 && !seen.insert(name.clone()) {
+            let is_new = seen.insert(name.clone());
+            if layout.known_columns > 0 && !is_new {
                 bail!("the header in line {} has two columns `{name}`; rename one", table.line);
             }
             names.push(name);
@@ -152,10 +162,10 @@ impl CsvTable {
         Ok(Self { names, header, ..table })
     }
 
-    /// Reads the notations of spreadsheets in these columns.
+    /// Enables the conversion of locale-specific numbers and dates in these columns.
     pub fn rewrite(&mut self, columns: impl Iterator<Item = (usize, ColumnKind)>, notation: &TableNotation) {
-        let own = columns.filter_map(|(column, kind)| Some((column, self.names.get(column)?.as_str(), kind)));
-        self.rewriter = ColumnRewriter::new(own, notation, self.layout.separator);
+        let named = columns.filter_map(|(column, kind)| Some((column, self.names.get(column)?.as_str(), kind)));
+        self.rewriter = ColumnRewriter::new(named, notation, self.layout.separator);
     }
 
     /// Like [`Self::rewrite`] for rows that were read before, in the columns that look like numbers or dates.
@@ -184,18 +194,22 @@ impl CsvTable {
         let start = self.parser.position().byte();
         self.parser.get_mut().forget(start);
         self.parser.get_mut().input.set_limit(FILE_LINE_BYTES_MAX as u64);
-        if !self.parser.read_byte_record(&mut self.row)? || self.row.as_slice() == &SENTINEL[1..] {
+        let has_row = self.parser.read_byte_record(&mut self.row)?;
+        if !has_row || self.row.as_slice() == &SENTINEL[1..] {
             return Ok(false);
         }
+
         let bytes = self.row.as_slice();
         let is_too_long = self.parser.get_ref().input.limit() == 0;
         let is_open = bytes.ends_with(SENTINEL) || is_too_long;
+        // The parser is at the end of the row, but errors should name the line where the row begins.
         self.line = if self.layout.has_line_feeds {
             let line_feeds = bytes.iter().filter(|byte| **byte == b'\n').count() + usize::from(!is_open);
             self.parser.position().line() as usize - line_feeds
         } else {
             self.line + 1
         };
+
         let spans_lines = bytes.contains(if self.layout.has_line_feeds { &b'\n' } else { &b'\r' });
         if is_too_long && !spans_lines {
             bail!("the line is longer than the limit of {} MiB", FILE_LINE_BYTES_MAX >> 20);
@@ -203,6 +217,7 @@ impl CsvTable {
         if is_open {
             bail!("the row does not end; close its quote, and write a quote inside a value as \"\"");
         }
+
         let written = self.parser.get_ref().between(start, self.parser.position().byte());
         if (spans_lines || bytes.contains(&b'\\'))
             && let Some(quote) = stray_quote(written, self.layout.separator)
@@ -228,14 +243,16 @@ impl CsvTable {
         let mut bytes = 0;
         while numbers.len() < BATCH_ROWS && bytes < BATCH_BYTES && self.advance()? {
             let cells = cells(&self.row, &mut self.encoding, self.is_padded)?;
-            // Exports that were joined have a header each.
+            // Concatenated exports repeat the header.
             let is_header = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}')).eq(&self.header);
             // Cells beyond the last name of the header are notes beside the table.
             let named = if cells.len() == self.header.len() { &cells[..columns.len()] } else { &cells[..] };
             if filled(named) == 0 || is_header && self.layout.known_columns > 0 {
                 continue;
             }
-            if !(filled(named)..=cells.len()).contains(&columns.len()) {
+
+            let fits_header = (filled(named)..=cells.len()).contains(&columns.len());
+            if !fits_header {
                 bail!(
                     "the header has {} cells, but this row has {}; complete or remove it, and quote values that contain {:?}",
                     if cells.len() < columns.len() { columns.len() } else { self.header.len() },
@@ -243,6 +260,7 @@ impl CsvTable {
                     char::from(self.layout.separator)
                 );
             }
+
             for (column, cell) in columns.iter_mut().zip(cells) {
                 column.append_option(Some(&cell).filter(|cell| !cell.is_empty()));
                 bytes += cell.len() + size_of::<i32>();
@@ -255,9 +273,11 @@ impl CsvTable {
     fn next_batch(&mut self) -> anyhow::Result<Option<TableBatch>> {
         let (mut columns, numbers) =
             self.next_rows().with_context(|| RowLocation::Line(&self.path, self.line).to_string())?;
+
         let (text, _) = self.parser.get_ref().input.get_ref().get_ref();
         let is_of_spark = self.path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"part-"));
         self.signs.has_unclear_backslashes.set(text.is_unclear && is_of_spark);
+
         self.rewriter.rewrite(&mut columns, |row| RowLocation::Line(&self.path, numbers[row]))?;
         let columns = columns.into_iter().map(|column| Arc::new(column) as ArrayRef).collect();
         Ok((!numbers.is_empty()).then_some(TableBatch { columns, numbers }))
@@ -272,6 +292,7 @@ impl Iterator for CsvTable {
     }
 }
 
+/// Decodes the cells of a row, without a trailing carriage return or padding.
 fn cells<'r>(row: &'r ByteRecord, encoding: &mut CsvEncoding, is_padded: bool) -> anyhow::Result<Vec<Cow<'r, str>>> {
     let narrow = |cell: &mut Cow<'r, str>, part: fn(&str) -> &str| {
         *cell = match cell {
@@ -279,12 +300,15 @@ fn cells<'r>(row: &'r ByteRecord, encoding: &mut CsvEncoding, is_padded: bool) -
             Cow::Owned(text) => part(text).to_owned().into(),
         };
     };
+
     let mut cells = encoding.decode(row)?;
     if let Some(last) = cells.last_mut() {
         narrow(last, |cell| cell.trim_end_matches('\r'));
     }
     if is_padded {
-        cells.iter_mut().for_each(|cell| narrow(cell, unpadded));
+        for cell in &mut cells {
+            narrow(cell, unpadded);
+        }
     }
     Ok(cells)
 }

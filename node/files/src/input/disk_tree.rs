@@ -1,4 +1,4 @@
-//! The files at a path of the local disk.
+//! Lists a file or a folder tree on the local disk.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,14 +12,14 @@ use featuregrid_actors::listing::{
 };
 use featuregrid_protocol::time::Timestamp;
 
-/// Ends cycles of symbolic links.
+/// The maximum folder depth, which stops cycles of symbolic links.
 const DEPTH_MAX: usize = 16;
 
 pub struct DiskTree {
     path: PathBuf,
-    /// Without links, so that the folders above it are those in which the files lie.
+    /// `path` with symbolic links resolved, so that its ancestors are the folders that really contain the files.
     resolved: PathBuf,
-    /// The files whose names are not UTF-8.
+    /// The real paths of files whose paths are not UTF-8, by their escaped names.
     odd_paths: RefCell<BTreeMap<String, PathBuf>>,
 }
 
@@ -29,6 +29,7 @@ impl DiskTree {
         Self { resolved: path.canonicalize().unwrap_or_default(), path, odd_paths: RefCell::default() }
     }
 
+    /// The path for a relative name, which may begin with `../`.
     pub fn path_of(&self, name: &str) -> PathBuf {
         match split_ascent(name) {
             (0, "") => self.path.clone(),
@@ -42,21 +43,26 @@ impl DiskTree {
             let why = format!("folders are nested more than {DEPTH_MAX} deep; check for a cycle of links");
             return Err(missing(folder, &io::Error::other(why)));
         }
+
         let entries = folder.read_dir().and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
         let mut entries: Vec<_> = entries.map_err(|error| missing(folder, &error))?;
         entries.sort_unstable();
+
         for entry in entries {
             let path = folder.join(&entry);
-            let own = entry.to_str().map_or_else(|| entry.as_encoded_bytes().escape_ascii().to_string(), str::to_owned);
-            let name = path_below(name, &own);
+            let entry_name =
+                entry.to_str().map_or_else(|| entry.as_encoded_bytes().escape_ascii().to_string(), str::to_owned);
+            let name = path_below(name, &entry_name);
             match path.metadata() {
                 Ok(metadata) if metadata.is_file() => {
-                    self.odd_paths.borrow_mut().extend(path.to_str().is_none().then(|| (name.clone(), path)));
+                    if path.to_str().is_none() {
+                        self.odd_paths.borrow_mut().insert(name.clone(), path);
+                    }
                     files.push(source_file(name, &metadata));
                 }
-                Ok(metadata) if metadata.is_dir() && is_searched(&own) => self.walk(&path, &name, files)?,
+                Ok(metadata) if metadata.is_dir() && is_searched(&entry_name) => self.walk(&path, &name, files)?,
                 // A writer may rename its unfinished files at any time.
-                _ if is_hidden_folder(&own) => {}
+                _ if is_hidden_folder(&entry_name) => {}
                 Ok(metadata) if metadata.file_type().is_fifo() => {
                     return Err(ListingError::Refused(format!("{name} is a pipe; name it directly, or remove it")));
                 }
@@ -79,7 +85,8 @@ impl FileTree for DiskTree {
             return Ok(vec![source_file(String::new(), &metadata)]);
         }
         let mut files = Vec::new();
-        self.walk(&self.path, "", &mut files).map(|()| files)
+        self.walk(&self.path, "", &mut files)?;
+        Ok(files)
     }
 
     fn find(&self, prefix: &str, enough: usize) -> Result<Vec<SourceFile>, ListingError> {

@@ -43,7 +43,7 @@ pub fn list_folder(path: &Path) -> anyhow::Result<InputFolder> {
     Ok(InputFolder { files: files.collect(), incompleteness: listing.incompleteness() })
 }
 
-/// For a command, which needs at least one file. `shown` is the path in messages.
+/// Lists a tree for a command, and fails if it has no files. `shown` is the path to use in messages.
 pub(super) fn list_tree(tree: &impl FileTree, shown: &str) -> anyhow::Result<FolderListing> {
     let listing = FolderLister::default().list(tree).map_err(|error| match error {
         ListingError::Refused(why) => anyhow!("{shown}: {why}"),
@@ -53,8 +53,9 @@ pub(super) fn list_tree(tree: &impl FileTree, shown: &str) -> anyhow::Result<Fol
     Ok(listing)
 }
 
+/// Decodes the column name and the value from a folder name such as `country=DE`.
 fn constant(folder: &str) -> Option<(String, Option<String>)> {
-    // Unlike in a form, `+` and `&` stand for themselves.
+    // Unlike in form encoding, `+` and `&` are literal characters here.
     let escaped = folder.replace('+', "%2B").replace('&', "%26");
     let (name, value) = url::form_urlencoded::parse(escaped.as_bytes()).into_owned().next()?;
     Some((name, Some(value).filter(|value| value != HIVE_NULL)))

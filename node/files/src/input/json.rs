@@ -30,6 +30,7 @@ impl JsonLayout {
         let is_valid = matches!(values.next(), Some(Ok(_)));
         let (first, rest) = head.split_at(values.byte_offset());
         let object_follows = is_valid && rest.trim_ascii_start().starts_with(b"{");
+
         match head {
             [b'[', inner @ ..] if !object_follows && matches!(inner.trim_ascii_start(), [b'{' | b']', ..]) => {
                 Self::Array
@@ -42,7 +43,7 @@ impl JsonLayout {
     }
 }
 
-/// Yields the first line and the text of each row.
+/// An iterator over rows. Each item has the number of the row's first line, and its text.
 pub struct JsonRows {
     pub layout: JsonLayout,
     /// Whether the file is uncompressed JSON from which the byte order mark of UTF-8 was removed.
@@ -118,6 +119,7 @@ impl JsonRows {
         if !self.skip_separators()? {
             return Ok(None);
         }
+
         let mut scanner = ValueScanner::default();
         let mut value = Vec::new();
         loop {
@@ -136,6 +138,7 @@ impl JsonRows {
                 bail!("the JSON value has more than {FILE_LINE_BYTES_MAX} bytes; write one object for each row");
             }
         }
+
         let text = String::from_utf8(value).context("it is not UTF-8 text")?;
         self.line += text.matches('\n').count();
         Ok(Some(text))
@@ -149,6 +152,7 @@ impl Iterator for JsonRows {
         if let Some(row) = self.peeked.take() {
             return Some(Ok(row));
         }
+
         let text = if self.layout == JsonLayout::Lines { self.next_line() } else { self.next_value() };
         let text = text.with_context(|| RowLocation::Line(&self.path, self.start).to_string()).transpose()?;
         Some(text.map(|text| (self.start, text)))

@@ -25,12 +25,14 @@ pub fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<
 /// The next line without its terminator; `None` at the end of the file.
 pub(super) fn line(file: &mut impl BufRead) -> anyhow::Result<Option<String>> {
     let mut line = Vec::new();
-    if file.take(FILE_LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut line)? == 0 {
+    let bytes_read = file.take(FILE_LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut line)?;
+    if bytes_read == 0 {
         return Ok(None);
     }
     if line.len() > FILE_LINE_BYTES_MAX {
         bail!("the line has more than {FILE_LINE_BYTES_MAX} bytes; write one JSON object per line");
     }
+
     let mut line = String::from_utf8(line).context("it is not UTF-8 text")?;
     line.truncate(line.trim_end_matches(['\r', '\n']).len());
     Ok(Some(line))

@@ -1,7 +1,8 @@
 //! Rewrites the `numbers` and `dates` of a CSV file, whose notation depends on the country in which it was saved.
 //!
-//! A cell such as `1,250` or `3/5/2026` has two readings. Its column decides: by a cell that has only one, in the same
-//! batch or an earlier one. If there is none, or if two cells disagree, the user must decide.
+//! A cell such as `1,250` or `3/5/2026` can be read in two *ways*: way 0 has a decimal point or the month first, and
+//! way 1 has a decimal comma or the day first. A column's way is inferred from an unambiguous cell in the same batch or
+//! an earlier one. If there is none, or if two cells disagree, the user must decide.
 
 mod dates;
 mod numbers;
@@ -21,7 +22,7 @@ use super::cell::is_number;
 pub struct TableNotation {
     pub decimal_mark: Option<DecimalMark>,
     pub date_order: Option<DateOrder>,
-    /// That of times without an offset.
+    /// The time zone for times without a UTC offset.
     pub zone: Option<String>,
     /// The column of a spine that has the evaluation times, unless it is `as_of`.
     pub as_of_column: Option<String>,
@@ -48,16 +49,16 @@ pub enum DateOrder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColumnKind {
     Number,
-    /// Whoever reads it knows its zone.
+    /// Times whose zone is known to the code that reads them later.
     Time,
-    /// It gets an offset here. Without one, its rows do not count if `is_required`.
+    /// Times to which the rewriter adds a UTC offset. If `is_required`, rows without an offset are unusable.
     TimeWithoutZone {
         is_required: bool,
     },
 }
 
 impl ColumnKind {
-    /// What most cells are in some notation, apart from those that may stand for null.
+    /// Guesses the kind from the majority of the cells, ignoring those that may mean null.
     pub(super) fn guess(cells: &StringArray) -> Option<Self> {
         let values = || cells.iter().flatten().filter(|cell| !NULL_SPELLINGS.contains(cell));
         let fits = |Convention { read, .. }: Convention, cell: &str| read(cell, 0).or_else(|| read(cell, 1)).is_some();
@@ -71,7 +72,8 @@ impl ColumnKind {
 
 /// Two ways to write something.
 struct Convention {
-    /// The usual notation of a cell, if it is valid in the first or the second way.
+    /// Converts a cell to standard notation, reading it in way 0 or 1. Returns `None` if the cell is invalid in that
+    /// way.
     read: fn(&str, usize) -> Option<Cow<'_, str>>,
     names: [&'static str; 2],
     advice: &'static str,
@@ -94,7 +96,7 @@ const DATES: Convention = Convention {
 enum Decision {
     Open,
     ByUser(usize),
-    /// With the cell and its place, for messages.
+    /// The way was inferred from a cell. The text quotes that cell and its location, for messages.
     ByCell(usize, String),
 }
 
@@ -147,25 +149,30 @@ impl ColumnRewriter {
             |convention, advice| if self.lacks_flags { Convention { advice, ..convention } } else { convention };
         let of_numbers = &advised(NUMBERS, "give the table `decimal_mark: point` or `decimal_mark: comma`");
         let of_dates = &advised(DATES, "give the table `date_order: month-first` or `date_order: day-first`");
+
+        // Examine the numbers of all columns first, because one column's decimal mark is a hint for the others.
         let mut ambiguous = Vec::new();
         for RewrittenColumn { index, name, numbers, .. } in &mut self.columns {
             ambiguous.push(numbers.learn(of_numbers, &batch[*index], |row| place(name, row))?);
         }
-        let has = |wanted| self.columns.iter().any(|column| column.numbers.way() == Some(wanted));
-        let may_have_commas = has(1) || self.has_semicolons && !has(0);
+        let any_column_uses = |wanted| self.columns.iter().any(|column| column.numbers.way() == Some(wanted));
+        let may_have_commas = any_column_uses(1) || self.has_semicolons && !any_column_uses(0);
+
         for (RewrittenColumn { index, name, kind, numbers, dates }, ambiguous) in self.columns.iter_mut().zip(ambiguous)
         {
             let cells = &mut batch[*index];
             let place = |row| place(name, row);
-            // Without a sign of commas, `1.250` is what programs mean by it.
+            // If nothing suggests decimal commas, `1.250` is read with a decimal point, as programs write it.
             if let Some(row) = ambiguous.filter(|_| !may_have_commas && !cells.values().contains(&b',')) {
                 *numbers = Decision::by_cell(0, cells, row, place);
             }
             numbers.apply(of_numbers, cells, ambiguous, place)?;
+
             if *kind != ColumnKind::Number {
                 let ambiguous = dates.learn(of_dates, cells, place)?;
                 dates.apply(of_dates, cells, ambiguous, place)?;
             }
+
             match (*kind, &self.zone) {
                 (ColumnKind::TimeWithoutZone { .. }, Some(zone)) => {
                     replace(cells, |cell| Some(local_time(cell, zone)?.to_string().into()));
@@ -191,7 +198,8 @@ impl Decision {
         if let Self::ByUser(way) | Self::ByCell(way, _) = self { Some(*way) } else { None }
     }
 
-    /// Returns the first row with two readings if the decision is still open.
+    /// Infers the way from the cells, and fails if they contradict it. Returns the first ambiguous row if the decision
+    /// is still open.
     fn learn(
         &mut self,
         convention: &Convention,
@@ -204,10 +212,10 @@ impl Decision {
             match &*self {
                 Self::ByUser(_) => break,
                 Self::ByCell(way, earlier) if read(cell, *way).is_none() && read(cell, 1 - way).is_some() => {
-                    let own = names[1 - way];
+                    let this = names[1 - way];
                     let other = names[*way];
                     bail!(
-                        "{}: `{cell:.60}` has {own}, but {earlier} has {other}; correct the file, or {advice}",
+                        "{}: `{cell:.60}` has {this}, but {earlier} has {other}; correct the file, or {advice}",
                         place(row)
                     );
                 }
@@ -222,6 +230,7 @@ impl Decision {
         Ok(ambiguous.filter(|_| self.way().is_none()))
     }
 
+    /// Converts the cells to standard notation. Fails if an `ambiguous` row is still undecided.
     fn apply(
         &self,
         convention: &Convention,
@@ -235,6 +244,7 @@ impl Decision {
             let [one, other] = [0, 1].map(|way| read(cell, way).unwrap_or_default());
             bail!("{}: `{cell}` is {one} with {first}, and {other} with {second}; {advice}", place(row));
         }
+
         let way = self.way().unwrap_or_default();
         // The decoder would read such a number with a decimal point.
         let is_misread =
@@ -248,19 +258,20 @@ impl Decision {
                 cells.value(row)
             );
         }
+
         replace(cells, |cell| read(cell, way));
         Ok(())
     }
 }
 
-/// The column is copied only if a cell changes.
+/// Replaces each cell that `read` converts. The column is copied only if a cell changes.
 fn replace(cells: &mut StringArray, read: impl Fn(&str) -> Option<Cow<'_, str>>) {
     if cells.iter().flatten().any(|cell| matches!(read(cell), Some(Cow::Owned(_)))) {
         *cells = cells.iter().map(|cell| cell.map(|cell| read(cell).unwrap_or(cell.into()))).collect();
     }
 }
 
-/// `None` unless the cell is a time without an offset.
+/// Interprets a time without a UTC offset in `zone`. Returns `None` for any other cell.
 fn local_time(cell: &str, zone: &str) -> Option<Timestamp> {
     if is_absolute(cell) { None } else { civil::parse(cell.trim(), zone) }
 }
@@ -269,6 +280,7 @@ fn is_absolute(cell: &str) -> bool {
     is_number(cell.trim()) || Timestamp::parse(cell.trim()).is_ok() || civil::parse_exported(cell).is_some()
 }
 
+/// Fails if the column has local times, and no time with a UTC offset at all.
 fn require_offsets(cells: &StringArray, place: impl Fn(usize) -> String) -> anyhow::Result<()> {
     let is_local = |cell: Option<&str>| cell.is_some_and(|cell| local_time(cell, "UTC").is_some());
     if !cells.iter().flatten().any(is_absolute)

@@ -28,6 +28,7 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
         let mut footer =
             ArrowReaderMetadata::load(&content, options).context("the Parquet file is damaged or incomplete")?;
         let noted = Arc::clone(footer.schema());
+
         let stated = footer.metadata().file_metadata().num_rows();
         let counted =
             footer.metadata().row_groups().iter().fold(0, |rows, group| group.num_rows().saturating_add(rows));
@@ -35,6 +36,8 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
             stated == counted,
             "the footer of the Parquet file states {stated} rows, but its row groups have {counted}; export it again"
         );
+
+        // Choose the Arrow types in which the columns are read.
         let leaves = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
         let has_int96 = leaves.clone().any(|is_int96| is_int96);
         let mut leaves = leaves;
@@ -45,7 +48,7 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
             let options = ArrowReaderOptions::new().with_schema(schema);
             match ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options) {
                 Ok(retyped) => footer = retyped,
-                // Views only save time, so a file that cannot have them is read without.
+                // String views are only an optimization, so a file that cannot use them is read without.
                 Err(_) if types == ParquetTypes::Plain && !has_int96 => {}
                 Err(error) => return Err(error.into()),
             }
@@ -70,10 +73,14 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
         let rows = (BATCH_BYTES / row_bytes as usize).clamp(1, BATCH_ROWS);
         let mask = ProjectionMask::roots(self.0.parquet_schema(), selected);
         let reader = self.0.with_projection(mask).with_batch_size(rows).build().with_context(name)?;
+
         let mut numbers = 0..;
         let mut reader = Some(reader);
         Ok(std::iter::from_fn(move || {
-            let batch = reader.as_mut()?.next()?.inspect_err(|_| reader = None);
+            let batch = reader.as_mut()?.next()?;
+            if batch.is_err() {
+                reader = None;
+            }
             Some(batch.with_context(name).map(|batch| {
                 let (_, columns, rows) = batch.into_parts();
                 TableBatch { columns, numbers: numbers.by_ref().take(rows).collect() }
@@ -82,10 +89,11 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
     }
 }
 
-/// As nanoseconds, an INT96 overflows outside the years 1677 to 2262. `leaves` tells for each leaf whether it is one.
+/// Retypes INT96 timestamps as microseconds, because nanoseconds overflow outside the years 1677 to 2262. `leaves` says
+/// for each leaf column whether it is an INT96.
 fn in_micros(field: &FieldRef, leaves: &mut dyn Iterator<Item = bool>) -> FieldRef {
     let data_type = match field.data_type() {
-        DataType::Struct(members) => DataType::Struct(members.iter().map(|it| in_micros(it, leaves)).collect()),
+        DataType::Struct(members) => DataType::Struct(members.iter().map(|member| in_micros(member, leaves)).collect()),
         DataType::List(item) => DataType::List(in_micros(item, leaves)),
         DataType::LargeList(item) => DataType::LargeList(in_micros(item, leaves)),
         DataType::ListView(item) => DataType::ListView(in_micros(item, leaves)),
@@ -102,6 +110,7 @@ fn in_micros(field: &FieldRef, leaves: &mut dyn Iterator<Item = bool>) -> FieldR
     Arc::new(field.as_ref().clone().with_data_type(data_type))
 }
 
+/// Retypes a column so that it can be read safely and cheaply.
 fn readable(field: &FieldRef, types: ParquetTypes) -> FieldRef {
     let data_type = match field.data_type() {
         // Restores only categories of texts, as pyarrow does. The Parquet library panics on some others.

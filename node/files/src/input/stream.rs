@@ -29,7 +29,7 @@ const UNSUPPORTED: [(&[u8], &str); 12] = [
     (b"\0\0\xFE\xFF", "it is UTF-32 text; save it as UTF-8"),
 ];
 
-/// Old programs end a text with it.
+/// The end-of-file marker that old programs append to a text.
 const CTRL_Z: u8 = 0x1A;
 
 /// A stream whose first bytes can be inspected.
@@ -54,6 +54,7 @@ impl PeekedStream {
     }
 
     pub(super) fn decompressed(self, extension: &str) -> anyhow::Result<Self> {
+        // The magic bytes are those of gzip, zstd (with its skippable frames) and LZ4.
         let stream = match self.head() {
             [0x1F, 0x8B, ..] => Self::new(flate2::bufread::MultiGzDecoder::new(self.into_reader())),
             [0x28, 0xB5, 0x2F, 0xFD, ..] | [0x50..=0x5F, 0x2A, 0x4D, 0x18, ..] => {
@@ -73,9 +74,11 @@ impl PeekedStream {
         if let Some((_, reason)) = UNSUPPORTED.iter().find(|(magic, _)| self.head.starts_with(magic)) {
             bail!(*reason);
         }
+        // A tar header begins with a NUL-padded name of 100 bytes, and has its magic at byte 257.
         if self.head.get(257..263).is_some_and(|magic| matches!(magic, b"ustar\0" | b"ustar ")) && self.head[99] == 0 {
             bail!("it is a tar archive; unpack it, and name the file or its folder");
         }
+
         let text = match utf16_unit(self.head()) {
             Some(unit) => Self::new(Utf16Reader { input: self.into_reader(), unit, output: Cursor::default() })?,
             None => self,
@@ -97,6 +100,8 @@ impl Read for WithoutFinalCtrlZ {
             self.0.consume(1);
             return if self.0.fill_buf()?.is_empty() { Ok(0) } else { buffer.write(&[CTRL_Z]) };
         }
+
+        // A Ctrl-Z at the end of the buffer is held back until the next call shows whether more text follows.
         let count = buffer.write(available.strip_suffix(&[CTRL_Z]).unwrap_or(available))?;
         self.0.consume(count);
         Ok(count)
@@ -128,10 +133,12 @@ impl Read for Utf16Reader {
         if self.output.fill_buf()?.is_empty() {
             let mut bytes = Vec::new();
             self.input.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut bytes)?;
-            let splits_pair = bytes.last_chunk().is_some_and(|last| (0xD800..0xDC00).contains(&(self.unit)(*last)));
-            if splits_pair {
+            let splits_surrogate_pair =
+                bytes.last_chunk().is_some_and(|last| (0xD800..0xDC00).contains(&(self.unit)(*last)));
+            if splits_surrogate_pair {
                 self.input.by_ref().take(2).read_to_end(&mut bytes)?;
             }
+
             let (units, odd) = bytes.as_chunks();
             match char::decode_utf16(units.iter().copied().map(self.unit)).collect() {
                 Ok(text) if odd.is_empty() => self.output = Cursor::new(text),

@@ -1,16 +1,16 @@
-//! Notices the signs of a text that is not whole, while it is read.
+//! Watches a text while it is read, for signs that the file is truncated or damaged.
 
 use std::cell::Cell;
 use std::io::{self, Read};
 use std::rc::Rc;
 
-/// Of the text that has been read so far.
+/// Observations about the text that has been read so far.
 #[derive(Debug, Default)]
 pub struct TextSigns {
-    /// `None` for an empty text.
+    /// Whether the text ends with a line break; `None` for an empty text.
     pub has_line_end: Cell<Option<bool>>,
     pub has_nul: Cell<bool>,
-    /// Whether it is a part of Spark in which both readings of backslashes fit.
+    /// Whether the file is a CSV part written by Spark, in which backslashes could be either escapes or literal.
     pub has_unclear_backslashes: Cell<bool>,
 }
 

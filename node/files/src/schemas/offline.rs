@@ -1,4 +1,5 @@
-//! Blocking access to schemas for readers that store nothing. As on a node, the store precedes the registry.
+//! Blocking, read-only access to record schemas. As on a node, the object store is consulted before the schema
+//! registry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,16 +29,18 @@ impl OfflineSchemas {
         Self { store, registry, parsed: BTreeMap::new() }
     }
 
-    /// Must not be called by a task of a runtime.
+    /// Returns a parsed schema, from the cache if possible. Blocks, so it must not be called from an async task.
     pub fn get(&mut self, needed: &NeededSchema) -> anyhow::Result<Arc<ParsedSchema>> {
         let NeededSchema { source, id, .. } = *needed;
         if let Some(schema) = self.parsed.get(&(source, id)) {
             return Ok(Arc::clone(schema));
         }
+
         let parsed = background::handle()
             .block_on(self.fetch(needed))
             .and_then(|known| known.parse().map_err(|why| anyhow!(why)));
         let parsed = Arc::new(parsed.with_context(|| format!("a record needs schema {id}"))?);
+
         if self.parsed.len() == SCHEMAS_CACHED_MAX {
             self.parsed.clear();
         }
@@ -56,14 +59,15 @@ impl OfflineSchemas {
     }
 }
 
-/// What an id means in a topic, if a node has met it there.
+/// The stored schema for `id` in this topic, if a node has encountered the id there.
 pub async fn stored_for_topic(
     store: &dyn ObjectStore,
     id: SchemaId,
     topic: &str,
 ) -> anyhow::Result<Option<KnownSchema>> {
     for place in [SchemaPlace::First, SchemaPlace::Own] {
-        if let Some(known) = read_stored(store, &place.key(id, topic)).await?.and_then(|it| it.for_topic(topic)) {
+        if let Some(known) = read_stored(store, &place.key(id, topic)).await?.and_then(|stored| stored.for_topic(topic))
+        {
             return Ok(Some(known));
         }
     }

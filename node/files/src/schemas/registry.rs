@@ -28,7 +28,7 @@ pub struct RegistrySettings {
     pub proxy: Option<HttpProxy>,
 }
 
-/// Its file is read for each request, so that the secret can be rotated.
+/// The credentials for the registry. The secret's file is read for each request, so that it can be rotated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegistryLogin {
     Basic { user: String, password_file: PathBuf },
@@ -44,7 +44,7 @@ pub struct RegistryClient {
 /// The path of a schema in one of the two APIs.
 #[derive(Clone, PartialEq)]
 enum SchemaAddress {
-    /// With its query.
+    /// The path segments, and an optional query parameter.
     Confluent(Vec<String>, Option<(&'static str, String)>),
     Apicurio(Vec<String>),
 }
@@ -78,6 +78,7 @@ impl RegistryClient {
         let request =
             self.request(&join(&self.settings.url, &path(["subjects", subject, "versions"]), None)?)?.method("POST");
         let request = request.header("content-type", "application/vnd.schemaregistry.v1+json").body(body.into())?;
+
         let response = self.http.send(request, REQUEST_TIMEOUT, OBJECT_BYTES_MAX).await?;
         let answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         match response.status() {
@@ -88,10 +89,12 @@ impl RegistryClient {
     }
 
     fn request(&self, url: &Url) -> anyhow::Result<hyper::http::request::Builder> {
-        Ok(self
-            .authorization()?
-            .into_iter()
-            .fold(Request::get(url.as_str()), |request, it| request.header(AUTHORIZATION, it)))
+        let authorization = self.authorization()?;
+        let mut request = Request::get(url.as_str());
+        if let Some(credentials) = authorization {
+            request = request.header(AUTHORIZATION, credentials);
+        }
+        Ok(request)
     }
 
     async fn document(&self, id: SchemaId, subject: Option<&SchemaSubject>) -> anyhow::Result<Option<SchemaDocument>> {
@@ -102,17 +105,21 @@ impl RegistryClient {
             SchemaId::Guid(_) => SchemaAddress::Confluent(path(["schemas", "guids", &id.to_string()]), None),
             SchemaId::Global(number) => SchemaAddress::Apicurio(path(["ids", "globalIds", &number.to_string()])),
         };
+
         let found = match self.schema(&address).await? {
-            // Producers may name their subjects after the record, and not every registry then looks further by itself.
+            // Retry without the subject: producers may name subjects after the record type, and not every registry
+            // falls back by itself.
             None if matches!(address, SchemaAddress::Confluent(_, Some(_))) => self.schema(&by_number(None)).await?,
             found => found,
         };
         let Some(RegisteredSchema { kind, content, references }) = found else { return Ok(None) };
+
         let mut document = SchemaDocument { kind, content, references: Vec::new() };
         self.add_references(references, &mut Vec::new(), &mut document).await?;
         Ok(Some(document))
     }
 
+    /// Fetches references recursively, and adds each to `document` after its own dependencies.
     async fn add_references(
         &self,
         references: Vec<(String, SchemaAddress)>,
@@ -130,6 +137,7 @@ impl RegistryClient {
                 visited.len() <= SCHEMA_REFERENCES_MAX && bytes <= OBJECT_BYTES_MAX,
                 "the schema has more than {SCHEMA_REFERENCES_MAX} references or {OBJECT_BYTES_MAX} bytes"
             );
+
             let found = self.schema(&address).await.and_then(|found| found.context("not found"));
             let found = found.with_context(|| format!("reference `{name}`"))?;
             Box::pin(self.add_references(found.references, visited, document)).await?;
@@ -154,6 +162,7 @@ impl RegistryClient {
         let Some(body) = self.get(&join(&self.settings.url, segments, query)?, is_not_found).await? else {
             return Ok(None);
         };
+
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         let text = json["schema"].as_str().context("the answer is not a schema; check the path of the URL")?;
         let (kind, descriptor) = match json["schemaType"].as_str() {
@@ -162,18 +171,23 @@ impl RegistryClient {
             Some("PROTOBUF") => (SchemaKind::Protobuf, BASE64_STANDARD.decode(text).ok()),
             Some(_) => (SchemaKind::Other, None),
         };
+
         let context = self.context(&json, segments, query).await?;
-        let references = references(&json["references"], |it| {
-            let subject = plain(&it["subject"]);
+        let references = references(&json["references"], |reference| {
+            let subject = plain(&reference["subject"]);
             let subject = if context_of(&subject).is_some() { subject } else { format!("{context}{subject}") };
-            // A schema stays in use after its references were deleted softly.
+            // A schema stays in use after its references were soft-deleted.
             let query = ("deleted", "true".to_owned());
-            SchemaAddress::Confluent(path(["subjects", &subject, "versions", &plain(&it["version"])]), Some(query))
+            SchemaAddress::Confluent(
+                path(["subjects", &subject, "versions", &plain(&reference["version"])]),
+                Some(query),
+            )
         });
         Ok(Some(RegisteredSchema { kind, content: descriptor.unwrap_or_else(|| text.into()), references }))
     }
 
-    /// The prefix of the subjects in the context of a schema with references; empty for the default context.
+    /// The subject prefix of the registry context (namespace) in which a schema's references are resolved; empty for
+    /// the default context.
     async fn context(
         &self,
         schema: &Value,
@@ -201,13 +215,15 @@ impl RegistryClient {
             matches!(error["name"].as_str(), Some("ArtifactNotFoundException" | "VersionNotFoundException"))
         };
         let Some(body) = self.get(&join(&base, segments, None)?, is_not_found).await? else { return Ok(None) };
+
         let listed = self.get(&join(&base, &[segments, &path(["references"])].concat(), None)?, |_| false).await?;
-        let references = references(&serde_json::from_slice(&listed.unwrap_or_default())?, |it| {
-            let group = it["groupId"].as_str().unwrap_or("default");
-            let [artifact, version] = ["artifactId", "version"].map(|key| plain(&it[key]));
+        let references = references(&serde_json::from_slice(&listed.unwrap_or_default())?, |reference| {
+            let group = reference["groupId"].as_str().unwrap_or("default");
+            let [artifact, version] = ["artifactId", "version"].map(|key| plain(&reference[key]));
             SchemaAddress::Apicurio(path(["groups", group, "artifacts", &artifact, "versions", &version]))
         });
-        // This API returns only the content.
+
+        // This API returns only the content, so the kind of schema is inferred from it.
         let kind = match serde_json::from_slice::<Value>(&body) {
             Ok(json) if json["type"] == "object" || json.get("$schema").is_some() => SchemaKind::Other,
             Ok(_) => SchemaKind::Avro,
@@ -217,6 +233,7 @@ impl RegistryClient {
         Ok(Some(RegisteredSchema { kind, content, references }))
     }
 
+    /// Fetches a URL. Returns `None` for a 404 response whose JSON body satisfies `is_not_found`.
     async fn get(&self, url: &Url, is_not_found: fn(&Value) -> bool) -> anyhow::Result<Option<Bytes>> {
         let request = self.request(url)?.body(Bytes::new())?;
         // JSON may escape every character of the schema.

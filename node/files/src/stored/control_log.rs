@@ -1,5 +1,6 @@
-//! Reads the control log of a store and checks it, for a start, a verification, a copy and a training set. Nodes may run
-//! meanwhile. `StoredControlLog` has the rules.
+//! Reads and validates the control log, the numbered changes of a cluster's definitions. Node startup, verification,
+//! store copies and training sets all use this, possibly while nodes are running. `StoredControlLog` has the validation
+//! rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,7 @@ use thiserror::Error;
 
 use super::manifests::read_manifests;
 
-/// The objects that are read at a time. Most are small, so the latency of the store decides how long the log takes.
+/// The number of objects that are read concurrently. Most are small, so the store's latency determines the total time.
 const BATCH_OBJECTS_MAX: usize = 128;
 /// Large entries come in smaller batches, so that each read meets its deadline.
 const BATCH_BYTES_MAX: u64 = 8 << 20;
@@ -42,7 +43,7 @@ pub enum ControlLogError {
 #[derive(Debug)]
 pub struct StoredCluster {
     pub log: StoredControlLog,
-    /// As they were just before the log was read.
+    /// The manifests of the ranges, as they were just before the log was read.
     pub manifests: StoredManifests,
 }
 
@@ -55,7 +56,7 @@ pub async fn read_control_log(store: &dyn ObjectStore) -> Result<Option<StoredCl
         return Err(ControlLogError::IncompleteCopy(store.location()));
     }
     let ranges: Vec<RangeId> =
-        list(store, ObjectPrefix::Manifests).await?.iter().filter_map(|it| it.key.range()).collect();
+        list(store, ObjectPrefix::Manifests).await?.iter().filter_map(|listed| listed.key.range()).collect();
     let manifests = read_manifests(store, &ranges).await?;
 
     let damaged = |damage| ControlLogError::Damaged { store: store.location(), damage: Box::new(damage) };
@@ -90,8 +91,8 @@ struct EntryObjects {
     bytes: u64,
 }
 
-/// A listing may lack an object that was created during it, and yet have a later one. So the predecessors of each listed
-/// object are read too, and only such a read shows that one is missing.
+/// Lists the objects to read for each entry. A listing may miss an object that was created while it ran, yet include a
+/// later one. So the predecessors of each listed object are added, and only a failed read proves that one is missing.
 async fn list_entries(store: &dyn ObjectStore) -> Result<BTreeMap<ControlIndex, EntryObjects>, StoreTimeoutError> {
     let mut entries: BTreeMap<ControlIndex, EntryObjects> = BTreeMap::new();
     for listed in list(store, ObjectPrefix::Control).await? {
@@ -103,7 +104,9 @@ async fn list_entries(store: &dyn ObjectStore) -> Result<BTreeMap<ControlIndex, 
         let before = ControlIndex(index.0.saturating_sub(1));
         let predecessor = entries.entry(before).or_default();
         predecessor.keys.insert(ObjectKey::Control(before));
-        predecessor.keys.extend((before.0 > 0).then_some(ObjectKey::Decision(before)));
+        if before.0 > 0 {
+            predecessor.keys.insert(ObjectKey::Decision(before));
+        }
     }
     Ok(entries)
 }

@@ -3,13 +3,13 @@
 use featuregrid_object_store::object::ObjectStore;
 use thiserror::Error;
 
-/// Another attempt has the same result, until the remedy is applied.
+/// A permanent error: retries fail until the remedy is applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{store}/{object} {problem}; {remedy}")]
 pub struct DamagedObject {
     /// The location of the store.
     pub store: String,
-    /// Its path in the store.
+    /// The object's path in the store.
     pub object: String,
     /// Continues a sentence that begins with the object, such as "is gone".
     pub problem: String,

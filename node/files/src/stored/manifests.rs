@@ -1,4 +1,7 @@
-//! Reads manifests from the object store, together with the positions that leases have for idle ranges (PROTOCOLS C5).
+//! Reads the manifests of ranges from the object store. A manifest names a range's owner, snapshot and log positions.
+//!
+//! An idle range does not rewrite its manifest. Its owner records the newer positions in its lease instead, so the
+//! leases are read too and merged in (PROTOCOLS C5).
 
 use std::collections::BTreeSet;
 
@@ -13,30 +16,35 @@ use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
 
-/// Those of `ranges` that exist.
+/// Reads the existing manifests of `ranges`, and advances their positions from their owners' leases.
 pub async fn read_manifests(store: &dyn ObjectStore, ranges: &[RangeId]) -> Result<StoredManifests, StoreTimeoutError> {
     let mut stored = StoredManifests::default();
     add_manifests(store, ranges, &mut stored).await?;
     let owners: BTreeSet<Incarnation> = stored.readable.values().filter_map(|manifest| manifest.owner).collect();
     let leases: Vec<Lease> = read(store, owners.iter().copied().map(ObjectKey::Lease).collect(), &mut stored).await?;
+
     stored.without_lease = owners;
     for Lease { holder, record, .. } in leases {
         stored.without_lease.remove(&holder);
         let is_outdated = |manifest: &&Manifest| manifest.owner == Some(holder) && record.is_newer_than(manifest);
-        let outdated: Vec<RangeId> = stored.readable.values().filter(is_outdated).map(|it| it.range).collect();
+        let outdated: Vec<RangeId> =
+            stored.readable.values().filter(is_outdated).map(|manifest| manifest.range).collect();
         add_manifests(store, &outdated, &mut stored).await?;
-        stored.readable.values_mut().filter(|it| it.owner == Some(holder)).for_each(|it| record.raise(it));
+        for manifest in stored.readable.values_mut().filter(|manifest| manifest.owner == Some(holder)) {
+            record.raise(manifest);
+        }
     }
     Ok(stored)
 }
 
-/// Like [`read_manifests`], with no offset below what was durable before the call. A lease forgets the positions of a
-/// manifest that is replaced, so this reads the manifests again after the leases.
+/// Like [`read_manifests`], but guarantees that no offset is below what was durable before the call. A lease drops the
+/// positions of a manifest that is replaced, so the manifests are read again after the leases.
 pub async fn read_latest_manifests(
     store: &dyn ObjectStore,
     ranges: &[RangeId],
 ) -> Result<StoredManifests, StoreTimeoutError> {
     let mut stored = read_manifests(store, ranges).await?;
+
     let keys = stored.readable.keys().copied().map(ObjectKey::Manifest).collect();
     let mut again: Vec<Manifest> = read(store, keys, &mut stored).await?;
     again.retain(|now| {

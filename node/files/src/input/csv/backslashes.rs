@@ -1,11 +1,13 @@
-//! Reads CSV as Spark writes it by default, with `\"` and `\\` inside quotes, if the file is malformed otherwise.
+//! Converts Spark's default CSV dialect to standard CSV. Inside quotes, Spark writes `\"` and `\\`, while standard CSV
+//! writes `""` and a plain backslash.
 //!
-//! Both readings agree up to the first backslash inside quotes. From there the text is read ahead until only one of
-//! them fits. The parser then gets standard CSV.
+//! Both dialects agree up to the first backslash inside quotes. From there, the text is read ahead in both until only
+//! one fits. Spark's dialect is chosen only if the file would be malformed otherwise.
 
 use std::io::{self, BufRead, Cursor, Read};
 
-/// Beyond this, the standard reading holds, and the parser refuses a row that needs the other one.
+/// If this much lookahead does not decide, standard CSV is assumed, and the parser rejects any row that needs Spark's
+/// dialect.
 const LOOKAHEAD_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +22,7 @@ enum CellState {
 }
 
 impl CellState {
-    /// The next state, and whether a writer of that dialect can have written the byte.
+    /// The next state, and whether the byte is valid in the dialect. `has_escapes` selects Spark's dialect.
     fn after(self, byte: u8, separator: u8, has_escapes: bool) -> (Self, bool) {
         match (self, byte) {
             (Self::Escaped, _) => (Self::Quoted, matches!(byte, b'"' | b'\\')),
@@ -40,7 +42,7 @@ struct DialectTrial {
     standard: CellState,
     spark: CellState,
     has_escaped_quote: bool,
-    /// Whether the standard reading is malformed since that quote.
+    /// Whether the text was invalid as standard CSV at or after the first escaped quote.
     is_malformed: bool,
 }
 
@@ -50,7 +52,7 @@ impl DialectTrial {
         Self { separator, standard: inside, spark: inside, has_escaped_quote: false, is_malformed: false }
     }
 
-    /// Returns whether the text has escapes, as soon as that is known.
+    /// Consumes one byte. Returns whether the text uses Spark's escapes, or `None` while that is undecided.
     fn take(&mut self, byte: u8) -> Option<bool> {
         self.has_escaped_quote |= self.spark == CellState::Escaped && byte == b'"';
         let (standard, fits_standard) = self.standard.after(byte, self.separator, false);
@@ -58,6 +60,7 @@ impl DialectTrial {
         self.is_malformed |= self.has_escaped_quote && !fits_standard;
         self.standard = standard;
         self.spark = spark;
+
         if !fits_spark {
             return Some(false);
         }
@@ -65,7 +68,8 @@ impl DialectTrial {
         (ends_row && self.is_malformed).then_some(true)
     }
 
-    /// At the end of the text or of the lookahead. A quote that the standard reading has not closed by then is a fault.
+    /// The verdict at the end of the text or of the lookahead. A quote that is still open in standard CSV counts
+    /// against that dialect.
     fn finish(&mut self, has_ended: bool) -> Option<bool> {
         // The last row may lack its line end.
         let verdict = if has_ended { self.take(b'\n') } else { None };
@@ -79,7 +83,7 @@ pub(super) struct StandardQuotes<R> {
     input: R,
     separator: u8,
     state: CellState,
-    /// `None` before the first backslash inside quotes.
+    /// Whether the file uses Spark's escapes; `None` before the first backslash inside quotes.
     has_escapes: Option<bool>,
     /// Set if both readings have fitted all that was read ahead.
     pub(super) is_unclear: bool,
@@ -104,6 +108,7 @@ impl<R: BufRead> StandardQuotes<R> {
         let available = self.input.fill_buf()?;
         let available = &available[..available.len().min(buffer.len())];
         let mut count = available.len();
+
         // Without a quote or a backslash, the last byte alone gives the state.
         let is_plain = !available.contains(&b'"') && !available.contains(&b'\\');
         for (at, byte) in available.iter().enumerate().skip(if is_plain { count.saturating_sub(1) } else { 0 }) {
@@ -113,11 +118,13 @@ impl<R: BufRead> StandardQuotes<R> {
             }
             (self.state, _) = self.state.after(*byte, self.separator, false);
         }
+
         buffer[..count].copy_from_slice(&available[..count]);
         self.input.consume(count);
         Ok(count)
     }
 
+    /// Reads ahead to decide on the dialect, and buffers that text as standard CSV.
     fn look_ahead(&mut self) -> io::Result<()> {
         let mut trial = DialectTrial::new(self.separator);
         let mut ahead = Vec::new();
@@ -126,9 +133,15 @@ impl<R: BufRead> StandardQuotes<R> {
         while verdict.is_none() && !has_ended && ahead.len() < LOOKAHEAD_BYTES_MAX {
             let piece = self.take_piece()?;
             has_ended = piece.is_empty();
-            verdict = piece.iter().find_map(|byte| trial.take(*byte));
+            for byte in &piece {
+                verdict = trial.take(*byte);
+                if verdict.is_some() {
+                    break;
+                }
+            }
             ahead.extend(piece);
         }
+
         let verdict = verdict.or_else(|| trial.finish(has_ended));
         self.is_unclear = verdict.is_none();
         self.has_escapes = verdict.or(Some(false));

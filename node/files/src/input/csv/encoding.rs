@@ -5,9 +5,9 @@ use std::borrow::Cow;
 
 use anyhow::{Context, bail};
 
-/// The bytes 0x80 to 0x9F; a space is undefined. All other bytes are the code points of their number.
+/// The characters for the bytes 0x80 to 0x9F, with a space for undefined ones. All other bytes equal their code point.
 const FROM_0X80: &str = "€ ‚ƒ„…†‡ˆ‰Š‹Œ Ž  ‘’“”•–—˜™š›œ žŸ";
-/// So many bytes outside ASCII in a row are a word of another script, such as Cyrillic or Japanese.
+/// This many consecutive non-ASCII bytes indicate another script, such as Cyrillic or Japanese.
 const FOREIGN_RUN: usize = 4;
 const ADVICE: &str = "save the file as \"CSV UTF-8\"";
 
@@ -39,7 +39,7 @@ impl CsvEncoding {
     }
 }
 
-/// `None` if the bytes are probably something else.
+/// Decodes Windows-1252. Returns `None` if the bytes are probably in another encoding.
 pub(super) fn windows_1252(bytes: &[u8]) -> Option<String> {
     let character = |byte: &u8| match *byte {
         0x80..=0x9F => FROM_0X80.chars().nth(usize::from(byte - 0x80)).filter(|character| *character != ' '),

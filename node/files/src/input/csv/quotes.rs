@@ -1,4 +1,4 @@
-//! Finds stray quotes. The parser takes everything between two of them for one cell, and so would swallow rows.
+//! Finds stray quotes in CSV. The parser treats everything between two quotes as one cell, and so would swallow rows.
 
 use std::io::{self, Read};
 
@@ -9,7 +9,7 @@ const DROPPED_BYTES_MIN: usize = 64 << 10;
 pub(super) struct RecordedInput<R> {
     pub(super) input: R,
     bytes: Vec<u8>,
-    /// The position of the first of them in the file.
+    /// The position of `bytes[0]` in the file.
     start: u64,
 }
 
@@ -39,8 +39,8 @@ impl<R: Read> Read for RecordedInput<R> {
     }
 }
 
-/// The index of a quote that opens a cell with text after its closing quote, if the cell has several lines or
-/// that quote follows a backslash.
+/// The index of a suspicious opening quote in the raw row. A quote is suspicious if text follows its closing quote, and
+/// the quoted part either spans lines or ends with a backslash.
 pub(super) fn stray_quote(row: &[u8], separator: u8) -> Option<usize> {
     let is_line_end = |byte: &u8| matches!(byte, b'\r' | b'\n');
     let ends_cell = |byte: &u8| *byte == separator || is_line_end(byte);
@@ -51,12 +51,16 @@ pub(super) fn stray_quote(row: &[u8], separator: u8) -> Option<usize> {
         while row.get(at) == Some(&b'"') {
             at += row[at + 1..].iter().position(|byte| *byte == b'"')? + 2;
         }
+
         let rest = row[at..].split(ends_cell).next()?;
         let quoted = &row[opening..at];
         if (quoted.iter().any(is_line_end) || quoted.ends_with(b"\\\"")) && !rest.trim_ascii().is_empty() {
             return Some(opening);
         }
+
         at += rest.len() + 1;
-        row.get(at)?;
+        if at >= row.len() {
+            return None;
+        }
     }
 }

@@ -5,23 +5,26 @@ use std::borrow::Cow;
 use featuregrid_protocol::time::civil;
 
 const CLOCKS: [&str; 5] = ["", " %H:%M", " %H:%M:%S%.f", " %I:%M %p", " %I:%M:%S%.f %p"];
-/// With English names of months, which leave no doubt about the order.
+/// Patterns with English month names, in which the order of day and month is unambiguous.
 const NAMED_DATES: [&str; 5] = ["%d %b %Y", "%d-%b-%Y", "%b %d, %Y", "%d %B %Y", "%B %d, %Y"];
 
-/// The date and time in ISO 8601, without an offset. `None` for any other notation, also for ISO 8601 itself.
+/// Converts a date and time to ISO 8601 without an offset. Returns `None` for an unknown notation, and for a cell that
+/// is already in ISO 8601.
 pub(super) fn read(cell: &str, is_day_first: bool) -> Option<Cow<'_, str>> {
     let text = cell.trim();
-    // Spreadsheets may also write it with an hour of one digit.
+    // Skip ISO 8601, unless its hour has only one digit, as spreadsheets may write it.
     if text.as_bytes().get(4) == Some(&b'-') && text.as_bytes().get(12) != Some(&b':') {
         return None;
     }
+
     // The parser would take `19` for a year of the first century.
     let has_year = || text.split(|c: char| !c.is_ascii_digit()).any(|number| number.len() == 4);
     if text.bytes().take(6).any(|byte| byte.is_ascii_alphabetic()) && has_year() {
         return NAMED_DATES.iter().find_map(|date| with_any_clock(text, date));
     }
+
     let (date, clock) = text.split_at(text.find(' ').unwrap_or(text.len()));
-    let separator = date.chars().find(|it| matches!(it, '/' | '.' | '-'))?;
+    let separator = date.chars().find(|character| matches!(character, '/' | '.' | '-'))?;
     let [first, second, third] = date.split(separator).collect::<Vec<_>>()[..] else { return None };
     let (year, month, day) = match (first.len(), third.len()) {
         (4, _) => (first, second, third),
@@ -31,6 +34,7 @@ pub(super) fn read(cell: &str, is_day_first: bool) -> Option<Cow<'_, str>> {
         _ if is_day_first || separator == '.' => (third, second, first),
         _ => (third, first, second),
     };
+
     let text = format!("{year}-{month}-{day}{clock}");
     let date = if year.len() == 2 { "%y-%m-%d" } else { "%Y-%m-%d" };
     with_any_clock(&text, date)

@@ -2,31 +2,36 @@
 
 use std::borrow::Cow;
 
-/// Also the spaces of French and the apostrophes of Swiss numbers.
+/// Thousands separators, including the spaces of French and the apostrophes of Swiss numbers.
 const GROUP_SEPARATORS: [char; 7] = ['.', ',', ' ', '\u{a0}', '\u{202f}', '\'', '’'];
 
-/// The number with a decimal point and without groups, if it is one with this decimal mark.
+/// Converts a number with this decimal `mark` to one with a decimal point and no thousands separators. Returns `None`
+/// if the cell is not such a number.
 pub(super) fn read(cell: &str, mark: char) -> Option<Cow<'_, str>> {
     let text = cell.trim();
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let sign = &text[..text.len() - unsigned.len()];
     let (digits, exponent) = unsigned.split_at(unsigned.find(['e', 'E']).unwrap_or(unsigned.len()));
     let (whole, fraction) = digits.split_once(mark).unwrap_or((digits, ""));
+
     let has_exponent = exponent.get(1..).is_some_and(|power| power.parse::<i16>().is_ok());
     if !is_digits(fraction) || whole.len() + fraction.len() == 0 || !exponent.is_empty() && !has_exponent {
         return None;
     }
+
+    // A number that is already in standard notation is not copied.
     if is_digits(whole) && (mark == '.' || whole == digits) {
         return Some(cell.into());
     }
+
     let point = if fraction.is_empty() { "" } else { "." };
     let whole = if is_digits(whole) { whole.to_owned() } else { ungrouped(whole)? };
     Some(format!("{sign}{whole:0>1}{point}{fraction}{exponent}").into())
 }
 
-/// Groups have three digits. In India, those before the last have two.
+/// Removes valid thousands separators. Groups have three digits; in Indian notation, all but the last have two.
 fn ungrouped(whole: &str) -> Option<String> {
-    let separator = whole.chars().find(|it| GROUP_SEPARATORS.contains(it))?;
+    let separator = whole.chars().find(|character| GROUP_SEPARATORS.contains(character))?;
     let groups: Vec<&str> = whole.split(separator).collect();
     let [first, middle @ .., last] = &groups[..] else { return None };
     let has_size = |size| first.len() <= size && middle.iter().all(|group| group.len() == size);

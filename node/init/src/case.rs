@@ -1,4 +1,4 @@
-//! Drafts a test case from a few records of the sample. It has only the values that the features need.
+//! Drafts a test case from a few records of the sample. The records contain only the values that the features need.
 
 use featuregrid_actors::decode::DecodedField;
 use featuregrid_files::input::cell::is_number;
@@ -10,7 +10,7 @@ use crate::names::scalar;
 use crate::roles::{InferredField, InferredSource};
 
 const EVENTS_MAX: usize = 3;
-/// A record may turn out to be unusable, so there are drafts with others.
+/// The number of alternative drafts, each starting at another record, because a record may turn out to be unusable.
 const DRAFTS_MAX: usize = 10;
 /// The rows of a table without timestamps are in force at any time.
 const TABLE_READ_TIME: &str = "2026-01-01T00:00:00Z";
@@ -18,8 +18,9 @@ const TABLE_READ_TIME: &str = "2026-01-01T00:00:00Z";
 /// A row of the sample that has its keys and its time.
 struct CompleteRow {
     number: usize,
+    /// The join keys as a YAML map.
     keys: String,
-    /// `None` in a table.
+    /// The event time; `None` if the source is a table.
     time: Option<Timestamp>,
 }
 
@@ -29,6 +30,7 @@ struct NestedValue<'a> {
     text: String,
 }
 
+/// Alternative YAML case files with blank expectations. Each has a few records of one entity, and a read after them.
 pub(crate) fn drafts(source: &InferredSource, name: &str, view: &str) -> Vec<String> {
     let complete: Vec<_> = (0..source.rows).filter_map(|number| complete_row(source, number)).collect();
     let draft = |first: usize| {
@@ -37,6 +39,7 @@ pub(crate) fn drafts(source: &InferredSource, name: &str, view: &str) -> Vec<Str
         let count = if time.is_some() { EVENTS_MAX } else { 1 };
         let mut rows: Vec<_> = complete[first..].iter().filter(|row| row.keys == *keys).take(count).collect();
         rows.sort_by_key(|row| row.time);
+
         let after = |time: Timestamp| (time.floor(Span::seconds(1)) + Span::seconds(1)).to_string();
         let as_of = rows.last().and_then(|row| row.time).map_or_else(|| TABLE_READ_TIME.to_owned(), after);
         let records: Vec<_> = rows.iter().map(|row| format!("        - {}", record(source, row.number))).collect();
@@ -75,6 +78,7 @@ fn complete_row(source: &InferredSource, number: usize) -> Option<CompleteRow> {
     Some(CompleteRow { number, time, keys: nest(&keys.collect::<Option<Vec<_>>>()?, 0) })
 }
 
+/// One row of the sample as a YAML map.
 fn record(source: &InferredSource, row: usize) -> String {
     let columns: Vec<_> = match source.kind.time() {
         Some(time) => {
@@ -83,14 +87,17 @@ fn record(source: &InferredSource, row: usize) -> String {
         }
         None => source.fields.iter().map(|field| &field.column).collect(),
     };
+
+    // A Debezium change is written as a creation, which has the operation `c`.
     let creation =
         source.kind.op().map(|op| NestedValue { path: op.iter().map(String::as_str).collect(), text: "c".to_owned() });
-    let mut values: Vec<_> = columns.into_iter().filter_map(|it| value(source, it, row)).chain(creation).collect();
+    let mut values: Vec<_> =
+        columns.into_iter().filter_map(|column| value(source, column, row)).chain(creation).collect();
     values.sort_by(|one, other| one.path.cmp(&other.path));
     nest(&values, 0)
 }
 
-/// `None` if it is null.
+/// The YAML for one cell of the sample; `None` if the cell is null.
 fn value<'c>(source: &InferredSource, column: &'c TypedColumn, row: usize) -> Option<NestedValue<'c>> {
     let value = column.sampled.values.get(row)?;
     let written = text(value).filter(|text| !text.is_empty() && !source.nulls.contains(&&**text))?;
@@ -99,6 +106,7 @@ fn value<'c>(source: &InferredSource, column: &'c TypedColumn, row: usize) -> Op
         DecodedField::Text(_) if column.of == ColumnType::Text => false,
         _ => is_number(&written),
     };
+
     let steps = column.sampled.path.iter().map(String::as_str);
     let path = match column.sampled.from {
         RecordPart::Key => ["$key"].into_iter().chain(steps).collect(),
@@ -108,7 +116,8 @@ fn value<'c>(source: &InferredSource, column: &'c TypedColumn, row: usize) -> Op
     Some(NestedValue { path, text: if is_plain { written.into_owned() } else { scalar(&written) } })
 }
 
-/// Writes values whose paths begin with the same `depth` names. Those of one map must be adjacent.
+/// Writes nested YAML maps for values whose paths share their first `depth` names. Values of the same map must be
+/// adjacent.
 fn nest(values: &[NestedValue<'_>], depth: usize) -> String {
     if let Some(leaf) = values.iter().find(|value| value.path.len() == depth) {
         return leaf.text.clone();

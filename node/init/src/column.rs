@@ -1,4 +1,17 @@
-//! Finds the type of a column from its values, and describes them.
+//! Infers the type of a sampled column from its values and its name, and renders the type as the YAML settings of a
+//! field, for `featuregrid init`.
+//!
+//! ```text
+//! column       values                  inferred type    settings
+//! amount       12.5, 130.25            Number(3, 2)     type: decimal(2)
+//! created_at   1767268800000           Time             type: timestamp(ms)
+//! seen         2026-01-01T12:00:00Z    Time             type: timestamp
+//! zip          01067, 10115            Text             type: text
+//! is_member    true, FALSE             Bool             type: bool
+//! ```
+//!
+//! Empty cells and the usual spellings of null, such as `NA`, are ignored. Many numbers would also be valid times, so a
+//! numeric column becomes a time only if its name suggests one.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -12,9 +25,9 @@ use featuregrid_protocol::time::{Timestamp, epoch};
 use crate::names::{self, scalar};
 use crate::sample::SampledColumn;
 
-/// More digits after the point are nearly always those of a measurement, and are rounded.
+/// The most decimal places that an inferred type has. Values with more are nearly always measurements, and are rounded.
 const SCALE_INFERRED_MAX: usize = 6;
-/// The last words of names that make a number a time.
+/// A numeric column may hold times if its name ends with one of these words.
 const TIME_WORDS: [&str; 14] = [
     "ts",
     "time",
@@ -35,28 +48,31 @@ const TIME_WORDS: [&str; 14] = [
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ColumnType {
     Bool,
-    /// The digits before and after the point.
+    /// A number, with the most digits that any value has before and after the decimal point.
     Number(usize, usize),
     Time(TimeNotation),
     Text,
-    /// Lists, or bytes that are no text.
+    /// Lists, or bytes that are not text.
     Unsupported,
 }
 
+/// How the times in a column are written.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TimeNotation {
-    /// With the zone UTC if it needs one and the user has named none.
+    /// The decoder's rules for these times: their unit, pattern and zone.
     pub(crate) rules: FieldRules,
+    /// Whether the times need a zone that the user has not given. `rules` then assumes UTC.
     pub(crate) lacks_zone: bool,
 }
 
+/// A sampled column with its inferred type.
 pub(crate) struct TypedColumn {
     pub(crate) sampled: SampledColumn,
     pub(crate) of: ColumnType,
 }
 
 impl SampledColumn {
-    /// Those that are not null, nor among `nulls`.
+    /// The values that are not missing, null, empty, or one of the texts in `nulls`.
     pub(crate) fn present<'c>(&'c self, nulls: &'c [&str]) -> impl Iterator<Item = &'c DecodedField<'static>> + Clone {
         self.values.iter().filter(|value| match value {
             DecodedField::Missing | DecodedField::Null => false,
@@ -64,100 +80,156 @@ impl SampledColumn {
         })
     }
 
-    /// The spellings of null that it has.
+    /// The usual spellings of null that occur in the column.
     pub(crate) fn null_spellings(&self) -> impl Iterator<Item = &'static str> {
         let texts: BTreeSet<_> = self.values.iter().filter_map(text).collect();
         NULL_SPELLINGS.into_iter().filter(move |null| texts.contains(*null))
     }
 
+    /// The number of distinct non-null values.
     pub(crate) fn distinct(&self, nulls: &[&str]) -> usize {
         self.present(nulls).filter_map(text).collect::<BTreeSet<_>>().len()
     }
 
+    /// The last word of the column's name in lower case, such as `at` for `createdAt`.
     pub(crate) fn last_word(&self) -> String {
         names::last_word(self.path.last().map_or("", String::as_str))
     }
 
-    /// A number is a time only if its name says that, or `is_time`.
+    /// Infers the column's type. `zone` is the user's zone for local times. If `is_time` is set, the column was chosen
+    /// as the event time, so numbers are read as times whatever its name is.
     pub(crate) fn infer(&self, zone: Option<&str>, is_time: bool) -> ColumnType {
-        let values = self.present(&NULL_SPELLINGS);
-        if values.clone().any(|value| matches!(value, DecodedField::Composite(_) | DecodedField::Invalid(_))) {
+        let values = || self.present(&NULL_SPELLINGS);
+        if values().any(|value| matches!(value, DecodedField::Composite(_) | DecodedField::Invalid(_))) {
             return ColumnType::Unsupported;
         }
-        let is_bool =
-            |value| text(value).is_some_and(|it| it.eq_ignore_ascii_case("true") || it.eq_ignore_ascii_case("false"));
-        let widest =
-            |(whole, scale): (usize, usize), value| digits(value).map(|own| (whole.max(own.0), scale.max(own.1)));
-        let number = values
-            .clone()
-            .try_fold((0, 0), widest)
-            .filter(|(whole, _)| whole + SCALE_INFERRED_MAX <= WIDE_DIGITS.into());
-        let may_be_time = number.is_none() || is_time || TIME_WORDS.contains(&self.last_word().as_str());
-        match (self.time_notation(zone, number.is_some()).filter(|_| may_be_time), number) {
-            _ if values.clone().next().is_none() => ColumnType::Text,
-            // Durations such as `latency_ms` can look like days.
-            (Some(notation), _)
-                if is_time || number.is_none() || !counts_days(&notation) || self.last_word().starts_with("da") =>
-            {
-                ColumnType::Time(notation)
-            }
-            (_, Some((whole, scale))) => ColumnType::Number(whole, scale),
-            _ if values.clone().all(is_bool) => ColumnType::Bool,
-            _ => ColumnType::Text,
+        if values().next().is_none() {
+            return ColumnType::Text;
+        }
+
+        let number_type = self.number_type();
+        let is_numeric = number_type.is_some();
+        if let Some(notation) = self.time_notation(zone, is_numeric)
+            && (!is_numeric || is_time || self.name_suggests_time(&notation))
+        {
+            return ColumnType::Time(notation);
+        }
+
+        match number_type {
+            Some(number_type) => number_type,
+            None if values().all(is_bool) => ColumnType::Bool,
+            None => ColumnType::Text,
         }
     }
 
-    /// The rules under which nearly all values are times. Numbers must be plausible ones.
-    fn time_notation(&self, zone: Option<&str>, are_numbers: bool) -> Option<TimeNotation> {
-        let plain = FieldRules::of(ReadingVersion::Two);
-        let local = FieldRules { zone: ZoneName::new(zone.unwrap_or("UTC")), ..plain.clone() };
-        let with_pattern = |pattern: &str| FieldRules { pattern: Some(pattern.to_owned()), ..local.clone() };
-        let with_unit = |unit| FieldRules {
-            unit: Some(unit),
-            ..if unit == TimeUnit::Excel { local.clone() } else { plain.clone() }
-        };
-        let candidates: Vec<FieldRules> = match are_numbers {
-            true => {
-                ["%Y%m%d%H%M%S", "%Y%m%d"].map(with_pattern).into_iter().chain(TimeUnit::ALL.map(with_unit)).collect()
-            }
-            false => vec![plain.clone(), local.clone()],
-        };
+    /// The narrowest number type for all values; `None` if a value is not a number, or is too large for any decimal.
+    fn number_type(&self) -> Option<ColumnType> {
+        let mut whole_max: usize = 0;
+        let mut scale_max: usize = 0;
+        for value in self.present(&NULL_SPELLINGS) {
+            let (whole, scale) = digit_counts(value)?;
+            whole_max = whole_max.max(whole);
+            scale_max = scale_max.max(scale);
+        }
+
+        let fits_widest_decimal = whole_max + SCALE_INFERRED_MAX <= usize::from(WIDE_DIGITS);
+        fits_widest_decimal.then_some(ColumnType::Number(whole_max, scale_max))
+    }
+
+    /// Whether the name of a numeric column supports reading its numbers as times in this notation.
+    fn name_suggests_time(&self, notation: &TimeNotation) -> bool {
+        let word = self.last_word();
+        if matches!(notation.rules.unit, Some(TimeUnit::Days | TimeUnit::Excel)) {
+            // Counts of days are small numbers, which a duration such as `latency_ms` could also be.
+            matches!(word.as_str(), "date" | "datetime" | "day")
+        } else {
+            TIME_WORDS.contains(&word.as_str())
+        }
+    }
+
+    /// The notation in which the most values are times, provided that at least 90 % are. A number counts only if it
+    /// yields a plausible date.
+    fn time_notation(&self, zone: Option<&str>, is_numeric: bool) -> Option<TimeNotation> {
         let values = self.present(&NULL_SPELLINGS);
-        let readable = |rules: &FieldRules| {
+        let count_readable = |rules: &FieldRules| {
             let times = values.clone().filter_map(|value| value.timestamp(rules, FormatLevel::NEWEST));
-            times.filter(|time| !are_numbers || epoch::implausibility(*time).is_none()).count()
+            times.filter(|time| !is_numeric || epoch::implausibility(*time).is_none()).count()
         };
-        // The first of the best: a zone is added only if some value needs it.
-        let (count, rules) =
-            candidates.into_iter().rev().map(|rules| (readable(&rules), rules)).max_by_key(|(count, _)| *count)?;
-        (10 * count >= 9 * values.count())
-            .then(|| TimeNotation { lacks_zone: rules.zone.is_some() && zone.is_none(), rules })
+
+        // `max_by_key` returns the last maximum. Reversing lets the preferred candidate win a tie, so that a zone is
+        // added only if some value needs it.
+        let candidates = candidate_time_rules(zone, is_numeric).into_iter().rev();
+        let (readable, rules) =
+            candidates.map(|rules| (count_readable(&rules), rules)).max_by_key(|(readable, _)| *readable)?;
+        if 10 * readable < 9 * values.count() {
+            return None;
+        }
+
+        let lacks_zone = rules.zone.is_some() && zone.is_none();
+        Some(TimeNotation { rules, lacks_zone })
     }
 }
 
-fn counts_days(notation: &TimeNotation) -> bool {
-    matches!(notation.rules.unit, Some(TimeUnit::Days | TimeUnit::Excel))
+/// The ways in which a column could encode times, in order of preference.
+fn candidate_time_rules(zone: Option<&str>, is_numeric: bool) -> Vec<FieldRules> {
+    let absolute = FieldRules::of(ReadingVersion::Two);
+    let local = FieldRules { zone: ZoneName::new(zone.unwrap_or("UTC")), ..absolute.clone() };
+    if !is_numeric {
+        return vec![absolute, local];
+    }
+
+    // A number is either a date without separators, such as 20260131, or a count of units since an epoch.
+    let mut candidates = Vec::new();
+    for pattern in ["%Y%m%d%H%M%S", "%Y%m%d"] {
+        candidates.push(FieldRules { pattern: Some(pattern.to_owned()), ..local.clone() });
+    }
+    for unit in TimeUnit::ALL {
+        // Excel counts days in local time.
+        let base = if unit == TimeUnit::Excel { &local } else { &absolute };
+        candidates.push(FieldRules { unit: Some(unit), ..base.clone() });
+    }
+    candidates
 }
 
+fn is_bool(value: &DecodedField<'_>) -> bool {
+    text(value).is_some_and(|word| word.eq_ignore_ascii_case("true") || word.eq_ignore_ascii_case("false"))
+}
+
+/// The text of a scalar value, with booleans as `true` and `false`.
 pub(crate) fn text<'v>(value: &'v DecodedField<'_>) -> Option<Cow<'v, str>> {
     if let DecodedField::Bool(truth) = value { Some(truth.to_string().into()) } else { value.text() }
 }
 
-/// The digits of a number before and after the point. Codes such as `007` and `+49` are no numbers.
-fn digits(value: &DecodedField<'_>) -> Option<(usize, usize)> {
-    let written = value.text().filter(|_| !matches!(value, DecodedField::Time { .. }))?;
+/// How many digits a number has before and after the decimal point. Returns `None` for any other value, including codes
+/// such as `007` and `+49`.
+fn digit_counts(value: &DecodedField<'_>) -> Option<(usize, usize)> {
+    let written = value.text()?;
     let is_code = matches!(written.trim_start_matches('-').as_bytes(), [b'+', ..] | [b'0', b'0'..=b'9', ..]);
-    let number = number::shortest(&written).filter(|_| !is_code)?;
-    let whole = number.trim_start_matches(['-', '0']).split('.').next()?.len();
-    Some((whole, number::digits_beyond(&number, 0).unwrap_or(0)))
+    if is_code || matches!(value, DecodedField::Time { .. }) {
+        return None;
+    }
+
+    let normalized = number::shortest(&written)?;
+    let whole = normalized.trim_start_matches(['-', '0']).split('.').next()?.len();
+    let scale = number::digits_beyond(&normalized, 0).unwrap_or(0);
+    Some((whole, scale))
 }
 
+/// Whether numbers with these digit counts, after rounding, exceed an ordinary decimal and need `decimal(38, s)`.
+fn needs_wide_decimal(whole: usize, scale: usize) -> bool {
+    whole + scale.min(SCALE_INFERRED_MAX) > usize::from(SCALE_MAX)
+}
+
+/// Whether `text` is a number with a currency or a percent sign, such as `$12.50`, `12 EUR` or `7 %`.
 fn is_number_with_symbol(text: &str) -> bool {
-    const CODES: [&str; 7] = ["USD", "EUR", "GBP", "CHF", "JPY", "INR", "R$"];
+    const CURRENCY_CODES: [&str; 7] = ["USD", "EUR", "GBP", "CHF", "JPY", "INR", "R$"];
     let is_symbol = |c: char| matches!(c, '$' | '%' | '¢'..='¥' | '₠'..='⃀');
-    let rest = CODES.iter().fold(text.to_owned(), |rest, code| rest.replace(code, "")).replace(is_symbol, "");
-    let is_of_number = |c: char| c.is_ascii_digit() || c.is_whitespace() || ".,'+-()".contains(c);
-    rest.len() < text.len() && rest.chars().all(is_of_number) && rest.contains(|c: char| c.is_ascii_digit())
+    let without_codes = CURRENCY_CODES.iter().fold(text.to_owned(), |rest, code| rest.replace(code, ""));
+    let rest = without_codes.replace(is_symbol, "");
+
+    let had_symbol = rest.len() < text.len();
+    let is_number_char = |c: char| c.is_ascii_digit() || c.is_whitespace() || ".,'+-()".contains(c);
+    had_symbol && rest.chars().all(is_number_char) && rest.contains(|c: char| c.is_ascii_digit())
 }
 
 impl TimeNotation {
@@ -165,7 +237,7 @@ impl TimeNotation {
         value.timestamp(&self.rules, FormatLevel::NEWEST)
     }
 
-    /// Its settings apart from `type: timestamp`.
+    /// The YAML settings for the unit, the pattern and the zone. A plain `type: timestamp` is left to the caller.
     pub(crate) fn settings(&self) -> Vec<String> {
         let FieldRules { unit, zone, pattern, .. } = &self.rules;
         let settings = [
@@ -178,73 +250,93 @@ impl TimeNotation {
 }
 
 impl TypedColumn {
-    /// The settings of its field, apart from its place. Only a table can have floats.
+    /// The YAML settings that declare the column's type. Settings from a schema in the records take precedence over the
+    /// inferred type. Only the fields of a table can be floats.
     pub(crate) fn settings(&self, is_table: bool) -> String {
         if let Some(settings) = &self.sampled.settings {
             return settings.clone();
         }
+
         match &self.of {
             ColumnType::Bool => "type: bool".to_owned(),
             ColumnType::Number(_, scale) if is_table && *scale > SCALE_INFERRED_MAX => "type: float".to_owned(),
             ColumnType::Number(whole, scale) => match SCALE_INFERRED_MAX.min(*scale) {
-                scale if whole + scale > SCALE_MAX.into() => format!("type: \"decimal(38, {scale})\""),
+                scale if needs_wide_decimal(*whole, scale) => format!("type: \"decimal(38, {scale})\""),
                 0 => "type: int".to_owned(),
                 scale => format!("type: decimal({scale})"),
             },
             ColumnType::Time(notation) if !notation.lacks_zone => {
-                let kind = notation.rules.unit.is_none().then(|| "type: timestamp".to_owned());
-                kind.into_iter().chain(notation.settings()).collect::<Vec<_>>().join(", ")
+                let mut settings = notation.settings();
+                if notation.rules.unit.is_none() {
+                    settings.insert(0, "type: timestamp".to_owned());
+                }
+                settings.join(", ")
             }
             ColumnType::Time(_) | ColumnType::Text | ColumnType::Unsupported => "type: text".to_owned(),
         }
     }
 
-    /// The share of nulls among `rows`, the distinct count and the range.
+    /// Summarizes the column for a YAML comment, such as `5% null, 12 distinct, 1 to 99`. `rows` is the number of rows
+    /// that should have a value.
     pub(crate) fn describe(&self, rows: usize, nulls: &[&str]) -> String {
         let values = self.sampled.present(nulls);
-        let null = rows.saturating_sub(values.clone().count());
+        let null_count = rows.saturating_sub(values.clone().count());
         let mut facts = vec![
-            format!("{}% null", (100 * null).div_ceil(rows)),
+            format!("{}% null", (100 * null_count).div_ceil(rows)),
             format!("{} distinct", self.sampled.distinct(nulls)),
         ];
+
         match &self.of {
+            // With settings from a schema, the sampled values are still encoded, so their range means nothing.
             _ if self.sampled.settings.is_some() => {}
             ColumnType::Number(..) => {
                 let numbers = values.filter_map(|value| Some((value.text()?.parse::<f64>().ok()?, value.text()?)));
-                let order = |one: &(f64, _), other: &(f64, _)| one.0.total_cmp(&other.0);
-                let range = numbers.clone().min_by(order).zip(numbers.max_by(order));
-                facts.extend(range.map(|((_, low), (_, high))| format!("{low} to {high}")));
+                let by_number = |one: &(f64, _), other: &(f64, _)| one.0.total_cmp(&other.0);
+                if let Some((_, low)) = numbers.clone().min_by(by_number)
+                    && let Some((_, high)) = numbers.max_by(by_number)
+                {
+                    facts.push(format!("{low} to {high}"));
+                }
             }
             ColumnType::Time(notation) if notation.lacks_zone => facts.push("a timestamp if it gets a zone".to_owned()),
             ColumnType::Time(notation) => {
                 let times = values.filter_map(|value| notation.read(value));
-                facts.extend(times.clone().min().zip(times.max()).map(|(first, last)| format!("{first} to {last}")));
+                if let Some(first) = times.clone().min()
+                    && let Some(last) = times.max()
+                {
+                    facts.push(format!("{first} to {last}"));
+                }
             }
             ColumnType::Bool | ColumnType::Text | ColumnType::Unsupported => {}
         }
         facts.join(", ")
     }
 
-    /// The first value that is no number, if most of the texts are numbers.
+    /// In a text column that consists mostly of numbers, the first value that is not a number.
     pub(crate) fn stray_text(&self) -> Option<Cow<'_, str>> {
         let values = self.sampled.present(&NULL_SPELLINGS).filter_map(text);
-        let others = values.clone().filter(|value| number::shortest(value).is_none());
-        others.clone().next().filter(|_| self.of == ColumnType::Text && 2 * others.count() < values.count())
+        let mut non_numbers = values.clone().filter(|value| number::shortest(value).is_none());
+        let is_mostly_numeric = 2 * non_numbers.clone().count() < values.count();
+        if self.of == ColumnType::Text && is_mostly_numeric { non_numbers.next() } else { None }
     }
 
-    /// The first value such as `$12.50` or `7 %`, if most of the texts are like that.
+    /// In a text column where at least half of the values look like `$12.50` or `7 %`, the first such value.
     pub(crate) fn number_with_symbol(&self) -> Option<Cow<'_, str>> {
         let values = self.sampled.present(&NULL_SPELLINGS).filter_map(text);
-        let amounts = values.clone().filter(|value| is_number_with_symbol(value));
-        amounts.clone().next().filter(|_| self.of == ColumnType::Text && 2 * amounts.count() >= values.count())
+        let mut amounts = values.clone().filter(|value| is_number_with_symbol(value));
+        let is_mostly_amounts = 2 * amounts.clone().count() >= values.count();
+        if self.of == ColumnType::Text && is_mostly_amounts { amounts.next() } else { None }
     }
 
-    /// Whether its field is a number that can be taken out of a sum again, which `decimal(38, s)` cannot.
+    /// Whether the column is a number that can be retracted from a sum when its row changes. `decimal(38, s)` cannot.
     pub(crate) fn is_subtractable(&self) -> bool {
-        let settings = self.settings(false);
-        settings == "type: int" || settings.starts_with("type: decimal(")
+        match &self.sampled.settings {
+            Some(from_schema) => from_schema.starts_with("type: decimal("),
+            None => matches!(self.of, ColumnType::Number(whole, scale) if !needs_wide_decimal(whole, scale)),
+        }
     }
 
+    /// Whether some values have more decimal places than an inferred decimal keeps.
     pub(crate) fn is_rounded(&self) -> bool {
         matches!(self.of, ColumnType::Number(_, scale) if scale > SCALE_INFERRED_MAX)
     }

@@ -1,4 +1,4 @@
-//! Writes the definitions for an inferred source, with comments.
+//! Writes the commented YAML definitions that `featuregrid init` proposes for a sampled source.
 
 use featuregrid_files::input::names::are_alike;
 use featuregrid_protocol::plan::{RecordPart, TimeUnit};
@@ -11,14 +11,14 @@ use crate::roles::{InferredField, InferredSource, InferredTime, SKEW_DEFAULT, So
 use crate::sample::SampledColumn;
 
 const WINDOWS: &str = "[24h, 30d]";
-/// The rows of a database are often much older than the events of a topic.
+/// The windows for database rows, which are often much older than the events of a topic.
 const WINDOWS_OF_ROWS: &str = "[24h, 30d, lifetime]";
-/// Comments of shorter lines begin in one column.
+/// The trailing comments of all lines up to this length are aligned in one column.
 const COMMENT_COLUMN_MAX: usize = 72;
 
 #[derive(Debug)]
 pub struct InferredDefinitions {
-    /// YAML.
+    /// The definitions as YAML.
     pub text: String,
     /// The size of the sample.
     pub records: usize,
@@ -34,7 +34,7 @@ pub struct InferredDefinitions {
 pub enum InferredKind {
     Events,
     Table,
-    /// Those of a source with `row_key`.
+    /// Changes of database rows, which are aggregated by a source with `row_key`.
     ChangingRows,
 }
 
@@ -45,7 +45,8 @@ pub struct InferredView {
     pub kind: InferredKind,
     /// Each join key with a value of the sample.
     pub keys: Vec<(String, String)>,
-    /// The column of the times, if the events can be their own spine.
+    /// The column of the event times, if the sampled file can also serve as the spine (the keys and times) of a
+    /// training set.
     pub as_of_column: Option<String>,
 }
 
@@ -80,6 +81,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     let time = source.kind.time();
     let view =
         if time.is_some() { identifier(&format!("{entity}_{name}")).unwrap_or_default() } else { name.to_owned() };
+
     let mut warnings = source.warnings.clone();
     let mut lines = CommentedLines::default();
     lines.add("# yaml-language-server: $schema=schema.json");
@@ -91,6 +93,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     lines.add("entities:");
     let join_keys: Vec<String> = keys.iter().map(|key| scalar(&key.name)).collect();
     lines.add(format!("  {}: {{ join_keys: [{}] }}", scalar(&entity), join_keys.join(", ")));
+
     lines.add(if time.is_some() { "sources:" } else { "tables:" });
     lines.add(format!("  {}:", scalar(name)));
     if time.is_none() {
@@ -106,15 +109,18 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         lines.add("    reading: 2");
     }
     if source.kind.has_row_key() {
-        let row_key: Vec<String> = source.fields.iter().filter(|it| it.is_row_key).map(|it| scalar(&it.name)).collect();
+        let row_key: Vec<String> =
+            source.fields.iter().filter(|field| field.is_row_key).map(|field| scalar(&field.name)).collect();
         lines
             .add_commented(format!("    row_key: [{}]", row_key.join(", ")), "a record replaces the row with this key");
     }
+
     write_fields(source, &mut lines, &mut warnings);
     if let Some(op) = source.kind.op() {
         lines.add_commented(format!("      op: {}", names::path(op)), "Debezium's operation");
         lines.add("    delete_if: op == \"d\"");
     }
+
     if let Some(time) = time {
         write_time(time, source, &mut lines);
         lines.add("feature_views:");
@@ -123,6 +129,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         lines.add(format!("    source: {}", scalar(name)));
         write_features(source, &mut lines);
     }
+
     if let Some(time) = time.filter(|time| time.present < source.expected_rows()) {
         let label = time.column.sampled.label();
         warnings.push(format!(
@@ -131,11 +138,14 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
             source.rows
         ));
     }
+
     let example = |key: &&InferredField| {
         let value = key.column.sampled.present(&source.nulls).find_map(text);
         (key.name.clone(), value.unwrap_or_default().into_owned())
     };
-    let is_column = |it: &SampledColumn| it.from == RecordPart::Payload && it.path.len() == 1;
+
+    // A spine needs the keys and the time in top-level columns that can be read without further settings.
+    let is_column = |column: &SampledColumn| column.from == RecordPart::Payload && column.path.len() == 1;
     let has_keys =
         keys.iter().all(|key| is_column(&key.column.sampled) && are_alike(&key.name, &key.column.sampled.path[0]));
     let as_of_column = time.filter(|time| {
@@ -143,6 +153,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         let is_plain = rules.pattern.is_none() && !matches!(rules.unit, Some(TimeUnit::Days | TimeUnit::Excel));
         has_keys && is_plain && time.present == source.rows && is_column(&time.column.sampled) && !source.has_records
     });
+
     InferredDefinitions {
         text: lines.finish(),
         records: source.rows,
@@ -162,7 +173,8 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     }
 }
 
-/// `user` for the key `user_id`. For a key without such a word, it is the last word of the source.
+/// Derives an entity name from a key: `user` from `user_id`. For a bare `id` or `key`, uses the last word of the
+/// source's name.
 fn entity_name<'n>(key: &'n InferredField, source: &'n str) -> &'n str {
     let name = key.name.as_str();
     let stem = if names::last_word(name) == "id" {
@@ -173,6 +185,7 @@ fn entity_name<'n>(key: &'n InferredField, source: &'n str) -> &'n str {
     if matches!(stem, "" | "key") { source.rsplit('_').next().unwrap_or(source) } else { stem }
 }
 
+/// The YAML settings `from` and `path`, which locate a column in a record.
 fn place(column: &SampledColumn) -> String {
     let from = (column.from != RecordPart::Payload).then(|| format!("from: {}", column.from.name()));
     let path = (!column.path.is_empty()).then(|| format!("path: {}", names::path(&column.path)));
@@ -188,6 +201,7 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
             "a field in which they are text needs `nulls: []`",
         );
     }
+
     let left_out: Vec<String> = source.left_out.iter().take(10).map(|label| scalar(label)).collect();
     let comment = (!left_out.is_empty()).then(|| format!("without the lists and bytes of {}", left_out.join(", ")));
     lines.add_commented("    fields:", comment.unwrap_or_default());
@@ -195,6 +209,7 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
         let is_key = *is_key || *is_row_key;
         let line = format!("      {}: {{ {}, {} }}", scalar(name), place(&column.sampled), column.settings(is_table));
         lines.add_commented(line, column.describe(source.expected_rows(), &source.nulls));
+
         if column.is_rounded() && !is_table {
             warnings.push(format!(
                 "`{}` has more than 6 digits after the point, which are rounded; to keep them, raise its scale",
@@ -226,6 +241,7 @@ fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut Commente
         format!("    event_timestamp: {value}"),
         time.column.describe(source.expected_rows(), &source.nulls),
     );
+
     let can_be_late = !source.kind.has_row_key();
     if can_be_late && let Some(limit) = limit_for(time.disorder, Span::seconds(60)) {
         lines.add_commented(
@@ -270,6 +286,7 @@ fn write_features(source: &InferredSource, lines: &mut CommentedLines) {
             "an event without a key would be a dead letter",
         );
     }
+
     let (counted, windows) = if source.kind.has_row_key() { ("rows", WINDOWS_OF_ROWS) } else { ("events", WINDOWS) };
     lines.add_commented("    missing: empty", format!("without {counted}, a count is 0 and not NOT_FOUND"));
     lines.add("    features:");

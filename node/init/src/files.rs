@@ -34,6 +34,7 @@ pub(crate) fn read(path: &Path, options: &InferenceOptions) -> anyhow::Result<Ev
             sampler.read(&file)?;
         }
     }
+
     let name = || path.display().to_string();
     if !sampler.records.is_empty() {
         ensure!(sampler.events.questions.is_empty(), sampler.events.questions.join("\n"));
@@ -68,6 +69,7 @@ impl FileSampler<'_> {
                         field.name()
                     );
                 }
+
                 let names: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
                 for batch in table.batches(&file.path, (0..names.len()).collect())? {
                     let batch = batch?;
@@ -99,7 +101,8 @@ impl FileSampler<'_> {
         Ok(())
     }
 
-    /// The notation of a column is known only after all its cells were seen.
+    /// Reads all sampled rows before converting any, because a column's number or date notation may only show in a late
+    /// cell.
     fn read_csv(&mut self, file: &InputFile, mut table: CsvTable) -> anyhow::Result<()> {
         let mut batches = Vec::new();
         let mut lines = Vec::new();
@@ -110,10 +113,13 @@ impl FileSampler<'_> {
             batches.push(batch.columns);
         }
         lines.truncate(self.rows_left());
-        let column = |at: usize| batches.iter().flat_map(|it| it[at].as_string::<i32>()).take(lines.len()).collect();
+
+        let column =
+            |at: usize| batches.iter().flat_map(|batch| batch[at].as_string::<i32>()).take(lines.len()).collect();
         let written: Vec<StringArray> = (0..table.names.len()).map(column).collect();
         let columns = self.rewrite(&table, &written, &lines)?;
         self.events.warnings.extend(table.warning());
+
         if let Some(twice) = table.names.iter().enumerate().find(|(at, name)| table.names[..*at].contains(name)) {
             bail!("{}: the header has two columns `{}`; rename one", file.path.display(), twice.1);
         }
@@ -122,7 +128,8 @@ impl FileSampler<'_> {
         self.add_columns(file, &table.names, &columns, lines.len())
     }
 
-    /// If the notation is unclear, it assumes one, so that the other missing flags are found in the same run.
+    /// Converts locale-specific numbers and dates. If their notation is ambiguous, assumes one and notes a question for
+    /// the user, so that all missing flags are reported in the same run.
     fn rewrite(
         &mut self,
         table: &CsvTable,
@@ -139,19 +146,24 @@ impl FileSampler<'_> {
             let mut columns = written.to_vec();
             table.rewrite_sample(&mut columns, lines, &notation).map(|()| columns)
         };
-        read(None, None).or_else(|first| {
-            let mark = Some(DecimalMark::Point);
-            let order = Some(DateOrder::DayFirst);
-            let assumed = match (read(None, order), read(mark, None)) {
-                (Ok(columns), _) | (_, Ok(columns)) => Some((columns, vec![format!("{first:#}")])),
-                (Err(of_numbers), Err(of_dates)) => read(mark, order)
-                    .ok()
-                    .map(|columns| (columns, vec![format!("{of_numbers:#}"), format!("{of_dates:#}")])),
-            };
-            let (columns, questions) = assumed.ok_or(first)?;
-            self.events.questions = questions;
-            Ok(columns)
-        })
+
+        let first = match read(None, None) {
+            Ok(columns) => return Ok(columns),
+            Err(error) => error,
+        };
+
+        // Assume each notation in turn, to find out whether the numbers, the dates or both are ambiguous.
+        let mark = Some(DecimalMark::Point);
+        let order = Some(DateOrder::DayFirst);
+        let (columns, questions) = match (read(None, order), read(mark, None)) {
+            (Ok(columns), _) | (_, Ok(columns)) => (columns, vec![format!("{first:#}")]),
+            (Err(of_numbers), Err(of_dates)) => {
+                let Ok(columns) = read(mark, order) else { return Err(first) };
+                (columns, vec![format!("{of_numbers:#}"), format!("{of_dates:#}")])
+            }
+        };
+        self.events.questions = questions;
+        Ok(columns)
     }
 
     fn add_columns(
@@ -169,10 +181,11 @@ impl FileSampler<'_> {
     }
 
     fn add_row(&mut self, file: &InputFile, cells: NamedCells<'_>) -> anyhow::Result<()> {
+        // The first row decides whether all rows are log records.
         if !self.records.is_empty() || self.events.rows() == 0 && is_log_record(&cells) {
             let mut record = FileRecord::default();
             for (name, cell) in cells {
-                // That is the name which kcat prints.
+                // kcat prints the log timestamp as `ts`.
                 let name = if name == "ts" && record.log_timestamp.is_none() && matches!(cell, TableCell::Int(_)) {
                     "log_timestamp"
                 } else {
@@ -185,13 +198,14 @@ impl FileSampler<'_> {
             self.records.push(SampledRecord::of_file(record));
             return Ok(());
         }
+
         self.events.partitions.push(0);
         let constants = file
             .constants
             .iter()
             .filter_map(|(name, value)| Some((&**name, TableCell::Text(value.as_deref()?.into()))));
         let constants: NamedCells<'_> =
-            constants.filter(|(name, _)| cells.iter().all(|(own, _)| own != name)).collect();
+            constants.filter(|(name, _)| cells.iter().all(|(cell_name, _)| cell_name != name)).collect();
         for (name, cell) in cells.into_iter().chain(constants) {
             self.events.put_cell(RecordPart::Payload, &[name.to_owned()], cell);
         }
@@ -203,7 +217,8 @@ fn log_column(name: &str) -> Option<LogColumn> {
     LogColumn::ALL.into_iter().find(|column| column.name().eq_ignore_ascii_case(name))
 }
 
-/// An event may have members `offset` and `payload` of its own. The lines of kcat and the event history have others too.
+/// Whether a row is a log record. An event may also have `offset` and `payload`, so a row with unknown columns counts
+/// only if it looks like kcat output (`topic`) or the event history (`applied_at`).
 fn is_log_record(cells: &NamedCells<'_>) -> bool {
     let has = |wanted: &str| cells.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted));
     let is_known = has("topic") || has("applied_at") || cells.iter().all(|(name, _)| log_column(name).is_some());

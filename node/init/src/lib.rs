@@ -1,9 +1,9 @@
 //! Writes first definitions for a sample of events, for `featuregrid init`.
 //!
-//! A `sample` has the values by column. It comes from `files` or from `records` of a log, whose `schemas` may tell the
-//! paths. `column` finds the type of each, `roles` chooses the key and the time, `names` makes identifiers,
-//! `document` writes the text, and `case` a test of it. `newest` finds an event to read. Only that, `files` and the
-//! loading of schemas do I/O.
+//! A `sample` holds values by column. The values come from `files` or from the `records` of a log, whose `schemas` may
+//! supply the field paths. `column` infers each column's type, `roles` chooses the key and the time, and `names` makes
+//! identifiers. `document` writes the definitions, `case` drafts a test for them, and `newest` finds an event for an
+//! example read. Only `newest`, `files` and the loading of schemas do I/O.
 
 mod case;
 mod column;
@@ -34,7 +34,7 @@ use self::sample::EventSample;
 /// What the user has decided.
 #[derive(Debug, Default)]
 pub struct InferenceOptions {
-    /// Of the project and the source.
+    /// The name of the project and of the source.
     pub name: Option<String>,
     /// The columns of the join keys.
     pub keys: Vec<String>,
@@ -48,7 +48,7 @@ pub struct InferenceOptions {
     pub registry: Option<RegistryClient>,
     /// The Avro or Protobuf schema of records without a schema id.
     pub schema: Option<String>,
-    /// Its Protobuf message.
+    /// The Protobuf message to use from `schema`.
     pub message: Option<String>,
     /// The columns of CSV records.
     pub columns: Vec<String>,
@@ -57,7 +57,7 @@ pub struct InferenceOptions {
 /// Reads the first records of a file or folder.
 ///
 /// # Errors
-/// It is empty or damaged, or the user must choose its key, time or notation.
+/// The input is empty or damaged, or the user must choose its key, time or notation.
 pub fn from_file(path: &Path, options: &InferenceOptions) -> anyhow::Result<InferredDefinitions> {
     let sample = files::read(path, options)?;
     let absolute = path.canonicalize().unwrap_or_else(|_| path.to_owned());
@@ -79,6 +79,7 @@ pub fn from_topic(
     read_newest(cluster, topic, options.records as u64, |partition, raw| {
         records.push(SampledRecord::of(partition, raw))
     })?;
+
     // Partitions arrive in any order.
     records.sort_by_key(|record| record.partition);
     let name = options.name.as_deref().unwrap_or(topic);
@@ -107,6 +108,7 @@ fn infer(
     let name = names::identifier(name).unwrap_or_else(|| "events".to_owned());
     let source = roles::assign(sample, options)?;
     let inferred = document::write(&source, &name, topic.unwrap_or(&name));
+
     definition::compile(&inferred.text, "definitions", None, ControlIndex(0)).map_err(|mistakes| {
         let cause = document::skew_of(&source).map(|skew| format!(" ({skew})")).unwrap_or_default();
         anyhow!("no valid definitions fit the sample{cause}, so write them by hand:\n{mistakes}")

@@ -6,7 +6,8 @@ use serde_json::Value;
 /// Leaves room for the suffixes of features within the limit of names.
 const NAME_CHARS_MAX: usize = 64;
 
-/// A valid name stays as it is, so that the column is also a column of a spine. `None` if it has no ASCII letter or digit.
+/// Converts text to an identifier; `None` if the text has no ASCII letter or digit. A valid name is left unchanged, so
+/// that the same file can supply the keys of a training set.
 pub(crate) fn identifier(text: &str) -> Option<String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let parts = text.split(|c| !is_allowed(c)).filter(|part| !part.is_empty());
@@ -14,6 +15,7 @@ pub(crate) fn identifier(text: &str) -> Option<String> {
     if name != text {
         name.make_ascii_lowercase();
     }
+
     name.truncate(NAME_CHARS_MAX);
     if name.starts_with(|c: char| c.is_ascii_digit()) {
         name.insert(0, '_');
@@ -32,7 +34,7 @@ pub(crate) fn last_word(name: &str) -> String {
     word[start.map_or(0, |((at, _), _)| at)..].to_lowercase()
 }
 
-/// In quotes, unless every reader of YAML takes it for this text.
+/// Writes a YAML string. The text is quoted unless every YAML parser would read it literally.
 pub(crate) fn scalar(text: &str) -> String {
     const KEYWORDS: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
     let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
@@ -41,7 +43,8 @@ pub(crate) fn scalar(text: &str) -> String {
     if is_plain {
         return text.to_owned();
     }
-    // JSON leaves these as they are, but YAML refuses them or ends a line there.
+
+    // JSON does not escape these characters, but YAML rejects them or treats them as line breaks.
     let escape =
         |c: char| match c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}') {
             true => format!("\\u{:04x}", u32::from(c)),
@@ -50,7 +53,7 @@ pub(crate) fn scalar(text: &str) -> String {
     Value::from(text).to_string().chars().map(escape).collect()
 }
 
-/// With dots if no name has one.
+/// Writes a field path in YAML: joined with dots, or as a list if a name is empty or contains a dot.
 pub(crate) fn path(names: &[String]) -> String {
     if names.iter().all(|name| !name.is_empty() && !name.contains('.')) {
         return scalar(&names.join("."));

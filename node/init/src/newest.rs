@@ -1,4 +1,4 @@
-//! Finds the newest event of a file. A read at its time shows values, however old the file is.
+//! Finds the newest event of a file, so that an example read at that time shows values, however old the file is.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use featuregrid_protocol::{definition, key};
 
 use crate::{InferenceOptions, InferredDefinitions};
 
-/// So many rows take a few seconds.
+/// The most rows to scan, which takes a few seconds.
 const ROWS_MAX: u64 = 2_000_000;
 
 #[derive(Debug)]
 pub struct NewestEvent {
     pub time: Timestamp,
-    /// The values of its join keys.
+    /// The values of the event's join keys.
     pub keys: Vec<String>,
 }
 
@@ -32,11 +32,13 @@ pub fn newest_event(
     options: &InferenceOptions,
 ) -> anyhow::Result<NewestEvent> {
     ensure!(path.is_file() || path.is_dir(), "a pipe can be read only once");
+
     let plan = Arc::new(definition::compile(&inferred.text, "definitions", None, ControlIndex(0))?);
     let source = SourceId(0);
     let schemas = SharedSchemas::offline(OfflineSchemas::new(None, options.registry.clone()));
     let decoder = RecordDecoder::new(Arc::clone(&plan), PartitionId::import(source), PartitionPosition::start(0));
     let mut reader = EventReader { decoder, schemas: schemas.clone() };
+
     let mut newest: Option<NewestEvent> = None;
     SourceFiles { plan: &plan, source, notation: &options.notation, schemas }.read(&[path.to_owned()], |block| {
         ensure!(reader.decoder.position().next < ROWS_MAX, "the file has more than {ROWS_MAX} rows");

@@ -45,7 +45,7 @@ impl SampledRecord {
         Self { partition, timestamp: log_timestamp, key: key.map(Vec::from), payload: payload.map(Vec::from), headers }
     }
 
-    /// With a time that passes every check.
+    /// The record as input for a trial decoder, with a timestamp that passes every check.
     fn probe(&self, offset: usize) -> RawRecord<'_> {
         RawRecord {
             offset: offset as u64,
@@ -58,7 +58,8 @@ impl SampledRecord {
         }
     }
 
-    /// Adds its row, with the parts that are the same in all formats.
+    /// Starts the record's row in the sample with its partition, timestamp and key, which do not depend on the payload
+    /// format.
     fn begin_row(&self, sample: &mut EventSample) {
         sample.partitions.push(self.partition);
         if let Some(time) = self.timestamp {
@@ -66,6 +67,7 @@ impl SampledRecord {
         }
         match self.key.as_deref().map(|key| (json_object(key), str::from_utf8(key))) {
             Some((Some(json), _)) => sample.put_cell(RecordPart::Key, &[], TableCell::Nested(json.into())),
+            // A leading zero byte marks a binary key with a schema id.
             Some((None, Ok(text))) if !text.starts_with('\0') => {
                 sample.put_cell(RecordPart::Key, &[], TableCell::Text(text.into()))
             }
@@ -81,19 +83,22 @@ pub(crate) fn read(records: &[SampledRecord], topic: &str, options: &InferenceOp
     let mut sample = EventSample::default();
     sample.is_log = true;
     sample.has_records = true;
-    if options.schema.is_none() && 2 * payloads().filter_map(json_object).count() > records.len() {
-        for (record, json) in records.iter().zip(payloads()).filter_map(|(record, it)| Some((record, json_object(it)?)))
-        {
+
+    let is_mostly_json = options.schema.is_none() && 2 * payloads().filter_map(json_object).count() > records.len();
+    if is_mostly_json {
+        for (record, payload) in records.iter().zip(payloads()) {
+            let Some(json) = json_object(payload) else { continue };
             record.begin_row(&mut sample);
             sample.put_cell(RecordPart::Payload, &[], TableCell::Nested(json.into()));
         }
-        for record in records.iter().rev().take(1) {
+        if let Some(record) = records.last() {
             schemas::add_connect_settings(&mut sample, RecordPart::Payload, record.payload.as_deref());
             schemas::add_connect_settings(&mut sample, RecordPart::Key, record.key.as_deref());
         }
     } else {
         decode(&records, topic, options, &mut sample)?;
     }
+
     let skipped = records.len() - sample.rows();
     ensure!(
         sample.rows() > 0,
@@ -108,19 +113,21 @@ pub(crate) fn read(records: &[SampledRecord], topic: &str, options: &InferenceOp
     Ok(sample)
 }
 
-/// The text of an object, with the repairs of `reading: 2`.
+/// The text of a JSON object, repaired as under `reading: 2`: without a prefix, and with non-finite numbers quoted.
+/// Returns `None` for other payloads.
 fn json_object(bytes: &[u8]) -> Option<String> {
     let text = str::from_utf8(without_prefix(bytes)).ok()?;
     Some(quote_non_finite(text).unwrap_or_else(|| text.to_owned())).filter(|text| members_in_order(text).is_some())
 }
 
-/// Reads the formats that name their paths outside the record.
+/// Samples records in Avro, Protobuf, CSV or plain text, whose field names are not in the payload itself.
 fn decode(
     records: &[&SampledRecord],
     topic: &str,
     options: &InferenceOptions,
     sample: &mut EventSample,
 ) -> anyhow::Result<()> {
+    // Collect the schemas that the records refer to by id, unless the user has supplied one.
     let mut registry = OfflineSchemas::new(None, options.registry.clone());
     let mut decoder = probe(topic, "avro", &[])?;
     let mut found: Vec<(RecordPart, Arc<ParsedSchema>)> = Vec::new();
@@ -128,9 +135,12 @@ fn decode(
         decoder.load_schemas(&record.probe(0), |needed| {
             ensure!(options.registry.is_some(), "its records have schema ids; add `--schema-registry URL`");
             let part = if needed.subject.is_key { RecordPart::Key } else { RecordPart::Payload };
-            registry.get(needed).inspect(|schema| found.push((part, Arc::clone(schema))))
+            let schema = registry.get(needed)?;
+            found.push((part, Arc::clone(&schema)));
+            anyhow::Ok(schema)
         })?;
     }
+
     sample.format = match (found.first().map(|(_, schema)| &**schema), &options.schema) {
         (Some(ParsedSchema::Avro(_)), _) => "avro".to_owned(),
         (Some(ParsedSchema::Protobuf(_)), _) => "protobuf".to_owned(),
@@ -142,31 +152,40 @@ fn decode(
         }
         (None, None) => textual_format(records, options)?,
     };
+
+    // List the paths of all values that the format can have.
     let mut paths: Vec<(RecordPart, Vec<String>)> = Vec::new();
     let mut add = |part, more: Vec<Vec<String>>| paths.extend(more.into_iter().map(|path| (part, path)));
     match &probe(topic, &sample.format, &[])?.source_plan().format {
         RecordFormat::Csv(csv) => add(RecordPart::Payload, csv.columns.iter().map(|name| vec![name.clone()]).collect()),
         RecordFormat::Binary(format) => {
-            format.schema.iter().for_each(|it| add(RecordPart::Payload, schemas::paths(it)))
+            if let Some(schema) = &format.schema {
+                add(RecordPart::Payload, schemas::paths(schema));
+            }
         }
         _ => add(RecordPart::Payload, vec![vec![RecordFormat::TEXT_PATH.to_owned()]]),
     }
     for (part, schema) in &found {
         add(*part, schemas::paths(schema));
     }
+
+    // Decode each record with one field for each path.
     let mut decoder = probe(topic, &sample.format, &paths)?;
     for (offset, record) in records.iter().enumerate() {
         let raw = record.probe(offset);
         decoder.load_schemas(&raw, |needed| registry.get(needed))?;
         decoder.record_and_inspect(&raw, |event| {
             record.begin_row(sample);
-            paths.iter().zip(event.fields).for_each(|((part, path), value)| sample.put(*part, path, value.clone()));
+            for ((part, path), value) in paths.iter().zip(event.fields) {
+                sample.put(*part, path, value.clone());
+            }
         });
     }
     Ok(())
 }
 
-/// CSV if a delimiter splits most payloads into as many cells, and else text.
+/// The `format` setting for text payloads: CSV if some delimiter splits most of them into several cells, and otherwise
+/// plain text.
 fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> anyhow::Result<String> {
     let texts = records.iter().filter_map(|record| str::from_utf8(record.payload.as_deref()?).ok());
     let texts: Vec<&str> =
@@ -179,6 +198,8 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
         !texts[0].starts_with(['[', '{']),
         "its records are no JSON objects; a source for lists needs `explode`, so write it by hand"
     );
+
+    // Scores a delimiter by how many payloads have the median number of cells, and then by that number.
     let table = |delimiter: u8| {
         let cells = |text: &&str| {
             let mut reader =
@@ -193,6 +214,7 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
     let Some((_, width, delimiter)) = b",;\t|".iter().copied().filter_map(table).max() else {
         return Ok("text".to_owned());
     };
+
     let columns: Vec<String> = match options.columns.len() {
         0 => (1..=width).map(|number| format!("column_{number}")).collect(),
         named if named == width => options.columns.iter().map(|name| scalar(name)).collect(),
@@ -205,7 +227,8 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
     ))
 }
 
-/// A decoder whose first fields are these paths, unconverted. The last one is the key, so that its schema is loaded.
+/// Builds a trial decoder whose first fields are the raw values at `paths`. Its last field is the record key, so that
+/// the key's schema is loaded too.
 fn probe(topic: &str, format: &str, paths: &[(RecordPart, Vec<String>)]) -> anyhow::Result<RecordDecoder> {
     let text = format!(
         "project: sample
@@ -221,6 +244,7 @@ feature_views: {{ sample: {{ entity: record, source: sample, features: {{ n: {{ 
     let mut plan: Plan = definition::compile(&text, "", None, ControlIndex(0))
         .map_err(|mistakes| anyhow!("{}", mistakes.list[0].message))
         .context("check `--schema`, `--message` and `--columns`")?;
+
     let field = |(from, path): &(RecordPart, Vec<String>)| FieldPlan {
         from: *from,
         path: path.iter().cloned().map(PathStep::Name).collect(),

@@ -1,5 +1,8 @@
-//! Decides what each column of a sample is for: the key, the time, or a field. Debezium's envelope makes it a table,
-//! or a source with `row_key`; `changes` chooses between these.
+//! Decides the role of each sampled column: join key, event time, or plain field.
+//!
+//! Envelopes are removed first. Kafka Connect wraps values as `{schema, payload}`, and Debezium wraps a changed row as
+//! `{op, source, before, after}`. Debezium's changes become either a table or a source with `row_key`; `changes`
+//! chooses between these.
 
 mod changes;
 
@@ -32,11 +35,11 @@ pub(crate) struct InferredField {
 pub(crate) struct InferredTime {
     pub(crate) column: TypedColumn,
     pub(crate) notation: TimeNotation,
-    /// The rows that have one.
+    /// The number of rows that have a time.
     pub(crate) present: usize,
-    /// How far an event is behind an earlier one of its partition.
+    /// The furthest that an event lags behind an earlier record of its partition.
     pub(crate) disorder: Span,
-    /// How far an event is ahead of the timestamp of its record.
+    /// The furthest that an event is ahead of the timestamp of its record.
     pub(crate) skew: Span,
     /// Whether some records of the log have a timestamp and some have none.
     pub(crate) has_undated: bool,
@@ -50,7 +53,7 @@ pub(crate) enum SourceKind {
     ChangingRows {
         op: Vec<String>,
         time: Box<InferredTime>,
-        /// The records without a row.
+        /// The number of records without a row, such as deletions.
         rowless: usize,
     },
 }
@@ -83,7 +86,7 @@ pub(crate) struct InferredSource {
     pub(crate) has_records: bool,
     pub(crate) fields: Vec<InferredField>,
     pub(crate) nulls: Vec<&'static str>,
-    /// The labels of the columns that can be no field.
+    /// The labels of the columns whose type no field supports.
     pub(crate) left_out: Vec<String>,
     pub(crate) warnings: Vec<String>,
 }
@@ -97,7 +100,7 @@ impl InferredSource {
         }
     }
 
-    /// The fields of which the view has a mean.
+    /// The numeric fields for which the proposed view computes a mean.
     pub(crate) fn measures(&self) -> impl Iterator<Item = &InferredField> {
         let is_measure = |InferredField { name, column, is_key, is_row_key }: &&InferredField| {
             // pandas writes its index as a first column without a name.
@@ -114,36 +117,49 @@ impl InferredSource {
 
 pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> anyhow::Result<InferredSource> {
     let all = std::mem::take(&mut sample.columns);
-    // A null in place of an object is no value of its own.
-    let parents: BTreeSet<_> =
-        all.iter().flat_map(|it| (0..it.path.len()).map(|end| (it.from.name(), it.path[..end].to_vec()))).collect();
+    // The paths that have nested columns. A null in place of such an object must not become a field.
+    let parents: BTreeSet<_> = all
+        .iter()
+        .flat_map(|column| (0..column.path.len()).map(|end| (column.from.name(), column.path[..end].to_vec())))
+        .collect();
+
+    // Detect the envelopes.
     let has = |from: RecordPart, path: &[&str]| {
-        all.iter().any(|it| it.from == from && it.path.iter().take(path.len()).eq(path))
+        all.iter().any(|column| column.from == from && column.path.iter().take(path.len()).eq(path))
     };
-    let [payload, key] =
+    let [is_payload_wrapped, is_key_wrapped] =
         [RecordPart::Payload, RecordPart::Key].map(|from| has(from, &["schema", "type"]) && has(from, &["payload"]));
-    let root = if payload { vec!["payload"] } else { Vec::new() };
+    let root = if is_payload_wrapped { vec!["payload"] } else { Vec::new() };
     let in_root = |name| has(RecordPart::Payload, &[&root[..], &[name]].concat());
     let is_debezium = in_root("op") && in_root("source") && (in_root("after") || in_root("before"));
     let op: Vec<String> = root.iter().chain(&["op"]).map(|&name| name.to_owned()).collect();
-    let rowless =
-        all.iter().find(|it| it.from == RecordPart::Payload && it.path == op).map_or(0, changes::count_rowless);
+    let rowless = all
+        .iter()
+        .find(|column| column.from == RecordPart::Payload && column.path == op)
+        .map_or(0, changes::count_rowless);
+
+    // Name and type the columns inside the envelopes.
     let zone = options.notation.zone.as_deref();
     let mut columns = Vec::new();
     for sampled in all {
-        let is_wrapped =
-            if sampled.from == RecordPart::Key { key } else { payload && sampled.from == RecordPart::Payload };
-        let mut own = &sampled.path[usize::from(is_wrapped).min(sampled.path.len())..];
+        let is_wrapped = match sampled.from {
+            RecordPart::Key => is_key_wrapped,
+            RecordPart::Payload => is_payload_wrapped,
+            _ => false,
+        };
+        let mut inner_path = &sampled.path[usize::from(is_wrapped).min(sampled.path.len())..];
         let mut is_used = !is_wrapped || sampled.path.first().is_some_and(|first| first == "payload");
         if is_debezium && sampled.from == RecordPart::Payload {
-            is_used &= own.len() > 1 && own[0] == "after";
-            own = own.get(1..).unwrap_or_default();
+            is_used &= inner_path.len() > 1 && inner_path[0] == "after";
+            inner_path = inner_path.get(1..).unwrap_or_default();
         }
         if is_used && !parents.contains(&(sampled.from.name(), sampled.path.clone())) {
-            let name = if own.is_empty() { "key".to_owned() } else { own.join("_") };
+            let name = if inner_path.is_empty() { "key".to_owned() } else { inner_path.join("_") };
             columns.push((name, TypedColumn { of: sampled.infer(zone, false), sampled }));
         }
     }
+
+    // Choose the kind of source, its time and its join keys.
     let row_key: Vec<usize> =
         (0..columns.len()).filter(|at| is_debezium && columns[*at].1.sampled.from == RecordPart::Key).collect();
     let (kind, keys) = if is_debezium {
@@ -157,7 +173,9 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         }
     } else {
         ensure!(!options.wants_table, "its records are no changes of Debezium; omit `--table`");
-        match (take_time(&mut columns, &sample, options), choose_keys(&columns, options)) {
+        let time = take_time(&mut columns, &sample, options);
+        let keys = choose_keys(&columns, options);
+        match (time, keys) {
             (Ok(time), Ok(keys)) => (SourceKind::Events(Box::new(time)), keys),
             (time, keys) => {
                 let open = [time.err(), keys.err()].into_iter().flatten().map(|error| format!("{error:#}"));
@@ -166,6 +184,7 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         }
     };
     ensure!(sample.questions.is_empty(), sample.questions.join("\n"));
+
     let row_key_names: Vec<String> = row_key.iter().map(|at| columns[*at].0.clone()).collect();
     let mut source = InferredSource {
         kind,
@@ -177,6 +196,8 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         left_out: Vec::new(),
         warnings: sample.warnings,
     };
+
+    // Add the fields, beginning with the join keys in their order.
     let mut columns: Vec<_> =
         columns.into_iter().enumerate().map(|(at, column)| (keys.iter().position(|key| *key == at), column)).collect();
     columns.sort_by_key(|(key, _)| key.unwrap_or(usize::MAX));
@@ -184,7 +205,8 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         let SampledColumn { from, path, .. } = &column.sampled;
         let is_row_key = is_debezium && *from == RecordPart::Key;
         let is_time = is_debezium && source.kind.time().is_some_and(|time| time.column.sampled.path == *path);
-        if key.is_some() || is_row_key || *from == RecordPart::Payload && !is_time && !row_key_names.contains(&name) {
+        let is_plain_field = *from == RecordPart::Payload && !is_time && !row_key_names.contains(&name);
+        if key.is_some() || is_row_key || is_plain_field {
             source.add(InferredField { name, column, is_key: key.is_some(), is_row_key });
         }
     }
@@ -195,15 +217,19 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
 impl InferredSource {
     fn add(&mut self, InferredField { name, mut column, is_key, is_row_key }: InferredField) {
         if column.of == ColumnType::Unsupported {
-            return self.left_out.push(column.sampled.label());
+            self.left_out.push(column.sampled.label());
+            return;
         }
-        // Among texts, `NA` may be Namibia.
+
+        // Plain text columns contribute no null spellings, because there `NA` may mean Namibia.
         if is_key || column.of != ColumnType::Text {
             self.nulls.extend(column.sampled.null_spellings());
         }
+        // A key is either an integer or text.
         if (is_key || is_row_key) && !matches!(column.of, ColumnType::Number(whole, 0) if whole <= SCALE_MAX.into()) {
             column.of = ColumnType::Text;
         }
+
         let base = identifier(&name).unwrap_or_else(|| format!("column_{}", self.fields.len() + 1));
         let is_taken = |name: &String| {
             self.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name))
@@ -220,23 +246,24 @@ impl InferredSource {
     }
 }
 
-/// The column that a flag names, by its label or as a field.
+/// The index of the column that a flag names, by its label or by its field name.
 fn named(columns: &[(String, TypedColumn)], flag: &str, wanted: &str) -> anyhow::Result<usize> {
     let labels = || columns.iter().map(|(_, column)| column.sampled.label());
     let found = find(labels(), wanted).or_else(|| find(columns.iter().map(|(name, _)| name), wanted));
     found.with_context(|| format!("`{flag}`: there is no column `{wanted}`; the columns are {}", listed(labels())))
 }
 
-/// The only one of the columns of the payload that `is_candidate`.
+/// The index of the only payload column that `is_candidate`. For the error message, the array has the role to fill, the
+/// flag that chooses a column, and the description of a candidate.
 fn only(
     columns: &[(String, TypedColumn)],
     [role, flag, sign]: [&str; 3],
     is_candidate: impl Fn(&str, &TypedColumn) -> bool,
 ) -> anyhow::Result<usize> {
-    let is_own = |(_, (name, column)): &(usize, &(String, TypedColumn))| {
+    let qualifies = |(_, (name, column)): &(usize, &(String, TypedColumn))| {
         column.sampled.from == RecordPart::Payload && is_candidate(name, column)
     };
-    let candidates: Vec<usize> = columns.iter().enumerate().filter(is_own).map(|(at, _)| at).collect();
+    let candidates: Vec<usize> = columns.iter().enumerate().filter(qualifies).map(|(at, _)| at).collect();
     let label = |at: usize| columns[at].1.sampled.label();
     match candidates[..] {
         [only] => Ok(only),
@@ -267,6 +294,7 @@ fn choose_keys(columns: &[(String, TypedColumn)], options: &InferenceOptions) ->
             is_candidate,
         )?]);
     }
+
     let key = |wanted: &String| {
         let at = named(columns, "--key", wanted)?;
         ensure!(
@@ -278,10 +306,11 @@ fn choose_keys(columns: &[(String, TypedColumn)], options: &InferenceOptions) ->
     options.keys.iter().map(key).collect()
 }
 
-/// The column that the user chooses may need a further flag.
+/// Adds a hint about `--zone` to an error about the choice of the time column, if a candidate would need that flag too.
 fn with_zone_advice(choice: anyhow::Error, columns: &[(String, TypedColumn)]) -> anyhow::Error {
-    let local =
-        columns.iter().filter(|(_, it)| matches!(it.of, ColumnType::Time(TimeNotation { lacks_zone: true, .. })));
+    let local = columns
+        .iter()
+        .filter(|(_, column)| matches!(column.of, ColumnType::Time(TimeNotation { lacks_zone: true, .. })));
     let labels: Vec<String> = local.map(|(_, column)| column.sampled.label()).collect();
     if labels.is_empty() {
         return choice;
@@ -289,6 +318,7 @@ fn with_zone_advice(choice: anyhow::Error, columns: &[(String, TypedColumn)]) ->
     anyhow!("{choice}\nthe times of {} have no offset; add their zone, for example `--zone UTC`", listed(labels.iter()))
 }
 
+/// Chooses the event time, and removes its column from `columns`.
 fn take_time(
     columns: &mut Vec<(String, TypedColumn)>,
     sample: &EventSample,
@@ -304,6 +334,7 @@ fn take_time(
     time
 }
 
+/// Reads column `at` as the event time, and measures its disorder and skew.
 fn read_time(
     columns: &[(String, TypedColumn)],
     at: usize,
@@ -314,7 +345,8 @@ fn read_time(
     let logged = columns
         .iter()
         .find(|(_, column)| column.sampled.from == RecordPart::Record)
-        .map(|(_, it)| it.sampled.values.clone());
+        .map(|(_, column)| column.sampled.values.clone());
+
     let sampled = columns[at].1.sampled.clone();
     let label = sampled.label();
     let example = || sampled.present(&NULL_SPELLINGS).next().and_then(|value| value.text()).unwrap_or_default();
@@ -330,6 +362,7 @@ fn read_time(
         "the times of `{label}`, such as {:.60}, have no offset; add their zone, for example `--zone UTC`",
         example()
     );
+
     let mut time = InferredTime {
         present: 0,
         disorder: Span(0),
@@ -340,20 +373,18 @@ fn read_time(
     };
     let mut newest: BTreeMap<u32, Timestamp> = BTreeMap::new();
     for (row, value) in time.column.sampled.values.iter().enumerate() {
-        let Some(at) = time.notation.read(value) else { continue };
+        let Some(event_time) = time.notation.read(value) else { continue };
         time.present += 1;
-        let before = newest.entry(sample.partitions[row]).or_insert(at);
-        *before = at.max(*before);
+        let before = newest.entry(sample.partitions[row]).or_insert(event_time);
+        *before = event_time.max(*before);
         if sample.is_log {
-            time.disorder = time.disorder.max(*before - at);
+            time.disorder = time.disorder.max(*before - event_time);
         }
-        match logged
-            .as_ref()
-            .map(|logged| logged.get(row).and_then(|it| it.timestamp(&FieldRules::default(), FormatLevel::NEWEST)))
-        {
-            Some(Some(logged)) => time.skew = time.skew.max(at - logged),
-            Some(None) => time.has_undated = true,
-            None => {}
+
+        let Some(logged) = &logged else { continue };
+        match logged.get(row).and_then(|value| value.timestamp(&FieldRules::default(), FormatLevel::NEWEST)) {
+            Some(log_time) => time.skew = time.skew.max(event_time - log_time),
+            None => time.has_undated = true,
         }
     }
     Ok(time)

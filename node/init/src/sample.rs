@@ -1,4 +1,4 @@
-//! The values of some records, by column. Nested objects are flattened.
+//! The sampled values from which definitions are inferred, stored by column. Nested objects are flattened.
 
 use std::collections::BTreeMap;
 
@@ -14,27 +14,28 @@ use serde_json::value::RawValue;
 pub(crate) struct SampledColumn {
     pub(crate) from: RecordPart,
     pub(crate) path: Vec<String>,
-    /// By row. The rows after its last value are absent.
+    /// The values by row. The vector ends at the last row that has a value.
     pub(crate) values: Vec<DecodedField<'static>>,
-    /// The settings of its field, if a schema in the record tells them.
+    /// The YAML type settings for the column, if a schema inside the records supplies them.
     pub(crate) settings: Option<String>,
 }
 
 #[derive(Debug)]
 pub(crate) struct EventSample {
-    /// In order of first mention.
+    /// The columns in order of first appearance.
     pub(crate) columns: Vec<SampledColumn>,
     by_path: BTreeMap<(&'static str, Vec<String>), usize>,
     /// The partition of each row.
     pub(crate) partitions: Vec<u32>,
-    /// Whether the rows count in this order, so that some may be late.
+    /// Whether the rows are in arrival order, so that some may be late.
     pub(crate) is_log: bool,
     /// Whether the rows are payloads of records.
     pub(crate) has_records: bool,
     /// The `format` of the source.
     pub(crate) format: String,
     pub(crate) warnings: Vec<String>,
-    /// What the user must decide about the notation. The values then have an assumed one.
+    /// Questions for the user about ambiguous numbers or dates. If there are any, the values were read in an assumed
+    /// notation.
     pub(crate) questions: Vec<String>,
 }
 
@@ -58,6 +59,7 @@ impl EventSample {
         self.partitions.len()
     }
 
+    /// Finds or adds a column. Returns `None` for a new column if the limit of fields is reached.
     pub(crate) fn column(&mut self, from: RecordPart, path: &[String]) -> Option<&mut SampledColumn> {
         let next = self.columns.len();
         let place = (from.name(), path.to_vec());
@@ -108,16 +110,16 @@ pub(crate) fn time_value(Timestamp(count): Timestamp) -> DecodedField<'static> {
     DecodedField::Time { count, unit: TimeUnit::Micros }
 }
 
-/// `None` unless it is an object.
+/// The members of a JSON object in their written order; `None` if `json` is not an object.
 pub(crate) fn members_in_order(json: &str) -> Option<Vec<(String, &RawValue)>> {
     let mut members: Vec<_> = members(json).ok()?.into_iter().collect();
-    // The values are slices of the text.
+    // The values are slices of `json`, so their addresses give the original order.
     members.sort_by_key(|(_, value)| value.get().as_ptr());
     Some(members)
 }
 
 impl SampledColumn {
-    /// Its name in flags and messages.
+    /// The column's name in flags and messages.
     pub(crate) fn label(&self) -> String {
         let part = match self.from {
             RecordPart::Key => &["record", "key"][..],

@@ -1,4 +1,4 @@
-//! What schemas tell about a sample: the paths of Avro and Protobuf, and the types in the JSON of Kafka Connect.
+//! Extracts field paths from Avro and Protobuf schemas, and field types from the JSON envelope of Kafka Connect.
 
 use featuregrid_protocol::limits::FIELDS_MAX;
 use featuregrid_protocol::plan::RecordPart;
@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use crate::sample::EventSample;
 
-/// Ends the paths of recursive types.
+/// The maximum nesting depth, which cuts off recursive types.
 const DEPTH_MAX: usize = 6;
 
-/// The paths to the values that are no records, in any record or message that a payload can be.
+/// The paths of all leaf values, in every record or message type that a payload can have.
 pub(crate) fn paths(schema: &ParsedSchema) -> Vec<Vec<String>> {
     let mut paths = Vec::new();
     match schema {
@@ -20,7 +20,9 @@ pub(crate) fn paths(schema: &ParsedSchema) -> Vec<Vec<String>> {
         ParsedSchema::Protobuf(protobuf) => {
             for (name, _) in schema.paths_by_record(&[]) {
                 let message = protobuf.messages.iter().position(|message| message.full_name == name);
-                message.into_iter().for_each(|message| add_protobuf(protobuf, message, &[], &mut paths));
+                if let Some(message) = message {
+                    add_protobuf(protobuf, message, &[], &mut paths);
+                }
             }
         }
         ParsedSchema::Other | ParsedSchema::Unknown => {}
@@ -28,19 +30,19 @@ pub(crate) fn paths(schema: &ParsedSchema) -> Vec<Vec<String>> {
     paths
 }
 
-fn add_avro(schema: &AvroSchema, of: usize, path: &[String], paths: &mut Vec<Vec<String>>) {
-    match &schema.types[of] {
+fn add_avro(schema: &AvroSchema, type_index: usize, path: &[String], paths: &mut Vec<Vec<String>>) {
+    match &schema.types[type_index] {
         _ if path.len() > DEPTH_MAX || paths.len() >= FIELDS_MAX => {}
         AvroType::Null => {}
-        AvroType::Union(branches) => branches.iter().for_each(|branch| add_avro(schema, *branch, path, paths)),
+        AvroType::Union(branches) => {
+            for branch in branches {
+                add_avro(schema, *branch, path, paths);
+            }
+        }
         AvroType::Record(fields) => {
             for field in fields {
-                add_avro(
-                    schema,
-                    field.of,
-                    &[path, &schema.field_names[field.names.start..=field.names.start]].concat(),
-                    paths,
-                );
+                let name = &schema.field_names[field.names.start..=field.names.start];
+                add_avro(schema, field.of, &[path, name].concat(), paths);
             }
         }
         _ => paths.push(path.to_vec()),
@@ -62,7 +64,8 @@ fn add_protobuf(schema: &ProtobufSchema, message: usize, path: &[String], paths:
     }
 }
 
-/// If the bytes are Connect's envelope of `schema` and `payload`, sets the settings of its decimals and times.
+/// If `json` is Kafka Connect's envelope of `schema` and `payload`, sets the type settings of the decimal and time
+/// columns.
 pub(crate) fn add_connect_settings(sample: &mut EventSample, part: RecordPart, json: Option<&[u8]>) {
     let envelope: Value = json.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_default();
     let columns = sample.columns.iter_mut().filter(|column| column.from == part);

@@ -1,4 +1,5 @@
-//! Decides whether the changes of Debezium are aggregated. Their rows then need a time, and the key of an entity.
+//! Decides whether Debezium change records are aggregated, or become a plain table. To be aggregated, the rows need a
+//! creation time and the key of an entity that several rows share.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use crate::column::{ColumnType, TypedColumn, text};
 use crate::sample::{EventSample, SampledColumn};
 
 const CREATION_WORDS: [&str; 5] = ["creat", "insert", "placed", "ordered", "opened"];
-/// With such a time, a row would move between windows when it changes.
+/// Words that mark a time as unsuitable, because a row would move between windows whenever it changes.
 const CHANGE_WORDS: [&str; 5] = ["update", "modif", "change", "delete", "last"];
 
 pub(super) struct RowRoles {
@@ -20,12 +21,13 @@ pub(super) struct RowRoles {
     pub(super) keys: Vec<usize>,
 }
 
-/// The records that have no row, such as deletions.
+/// Counts the records without a row, such as deletions. Only creations, snapshot reads and updates have one.
 pub(super) fn count_rowless(op: &SampledColumn) -> usize {
     op.values.iter().filter_map(text).filter(|op| !["c", "r", "u"].contains(&&**op)).count()
 }
 
-/// `None` for a table, which is also the choice if no flag says otherwise and the sample leaves a doubt.
+/// Chooses the time and the keys for aggregation. Returns `None` for a table, which is also the default if the sample
+/// is ambiguous and no flag decides.
 pub(super) fn choose(
     columns: &[(String, TypedColumn)],
     row_key: &[usize],
@@ -37,7 +39,8 @@ pub(super) fn choose(
     if !options.keys.is_empty() || options.time.is_some() {
         return roles.map(Some);
     }
-    // No row is created after its record.
+
+    // A row cannot be created after its record, so a large skew means that the column is not the creation time.
     Ok(roles.ok().filter(|roles| !options.wants_table && roles.time.skew <= SKEW_DEFAULT))
 }
 
@@ -72,19 +75,23 @@ fn choose_entity(
     let keys = if options.keys.is_empty() {
         let row_key: Vec<_> = row_key.iter().map(|at| &columns[*at].1.sampled).collect();
         let role = ["key", "--key", "is named like `user_id` and has a value that several rows share"];
-        vec![only(columns, role, |name, it| is_named_like_key(name, it) && is_shared(&it.sampled, &row_key))?]
+        vec![only(columns, role, |name, column| {
+            is_named_like_key(name, column) && is_shared(&column.sampled, &row_key)
+        })?]
     } else {
         choose_keys(columns, options)?
     };
+
     // The payload repeats the columns of the row key, and these copies get no field.
-    let original = |at: usize| row_key.iter().copied().find(|own| columns[*own].0 == columns[at].0).unwrap_or(at);
+    let original = |at: usize| row_key.iter().copied().find(|part| columns[*part].0 == columns[at].0).unwrap_or(at);
     Ok(keys.into_iter().map(original).collect())
 }
 
-/// Whether several rows have the same value. The versions of one row repeat even its unique values.
+/// Whether different rows share a value. Repetition alone proves nothing, because all versions of one row repeat its
+/// values.
 fn is_shared(column: &SampledColumn, row_key: &[&SampledColumn]) -> bool {
     let pairs = column.values.iter().enumerate().filter_map(|(record, value)| {
-        let value = text(value).filter(|it| !it.is_empty() && !NULL_SPELLINGS.contains(&&**it))?;
+        let value = text(value).filter(|written| !written.is_empty() && !NULL_SPELLINGS.contains(&&**written))?;
         Some((value, Vec::from_iter(row_key.iter().map(|part| part.values.get(record).and_then(text)))))
     });
     BTreeSet::from_iter(pairs).len() > column.distinct(&NULL_SPELLINGS)

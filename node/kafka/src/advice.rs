@@ -7,7 +7,7 @@ use featuregrid_protocol::time::Span;
 
 use super::topic_config::{TIMESTAMP_TYPE, TopicConfig, TopicConfigResult};
 
-/// Shorter retention leaves no time to repair an object store.
+/// A shorter retention leaves no time to repair an outage of the object store.
 const RETENTION_MIN: Span = Span::seconds(86_400);
 
 /// Logs a warning for each such setting; `described` is in the order of the plan's event sources.
@@ -24,6 +24,7 @@ pub(super) fn warn_of_settings(plan: &Plan, described: &[TopicConfigResult]) {
             Err(why) => unknown.entry(why.to_string()).or_default().push(topic),
         }
     }
+
     for (error, topics) in unknown {
         let topics = topics.join(", ");
         tracing::warn!(error, topics, "cannot read the settings of topics; allow DescribeConfigs on them");
@@ -42,6 +43,7 @@ fn longest_window(plan: &Plan, source: &SourcePlan) -> Span {
 fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'static str, String)> {
     let millis = |name: &str| settings.get(name).and_then(|value| value.parse::<i64>().ok());
     let mut all = Vec::new();
+
     // Kafka 3.6 to 3.9 report both settings.
     let bound =
         ["message.timestamp.after.max.ms", "message.timestamp.difference.max.ms"].into_iter().filter_map(millis).min();
@@ -55,6 +57,7 @@ fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'
         );
         all.push(("message.timestamp.after.max.ms", advice));
     }
+
     let policy = settings.get("cleanup.policy").map_or("delete", String::as_str);
     let retention = millis("retention.ms").filter(|retention| *retention >= 0 && policy.contains("delete"));
     let retention = retention.map(|retention| Span(retention.saturating_mul(1000)));
@@ -71,6 +74,7 @@ fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'
         );
         all.push(("retention.ms", advice));
     }
+
     if policy.contains("compact") {
         let advice =
             "the topic is compacted, so events can be missing when records are read again; set cleanup.policy=delete";

@@ -22,14 +22,17 @@ impl KafkaLog {
         let mut positions = vec![Position::default(); records.len()];
         let mut may_be_written = false;
         for (source, name) in self.topics.iter() {
-            let (own, slots): (Vec<_>, Vec<_>) =
+            let (of_source, slots): (Vec<_>, Vec<_>) =
                 records.iter().zip(&mut positions).filter(|(record, _)| record.source == source).unzip();
-            if own.is_empty() {
+            if of_source.is_empty() {
                 continue;
             }
-            let appended = self.append_to(source, name, &own);
+
+            let appended = self.append_to(source, name, &of_source);
             let appended = appended.map_err(|error| if may_be_written { error.unconfirmed() } else { error })?;
-            slots.into_iter().zip(appended).for_each(|(slot, position)| *slot = position);
+            for (slot, position) in slots.into_iter().zip(appended) {
+                *slot = position;
+            }
             may_be_written = true;
         }
         Ok(positions)
@@ -39,17 +42,22 @@ impl KafkaLog {
         let partitions = self.recent_partitions_of(source, topic)?;
         let outgoing: Vec<_> = records.iter().map(|record| outgoing(record, partitions.len() as u32)).collect();
         let deliveries = self.producer.append(&self.cluster, topic, &outgoing)?;
-        let may_be_written = deliveries.iter().any(|it| matches!(it, Ok(_) | Err(LogError::Unconfirmed(_))));
+        let may_be_written =
+            deliveries.iter().any(|delivery| matches!(delivery, Ok(_) | Err(LogError::Unconfirmed(_))));
+
         let mut positions = Vec::with_capacity(records.len());
         let mut last_offsets = vec![None; partitions.len()];
         for (record, delivery) in outgoing.iter().zip(deliveries) {
             let number = record.partition as usize;
             let partition = partitions[number];
             let reported = delivery.map_err(|error| if may_be_written { error.unconfirmed() } else { error })?;
+            // A delivery report may lack the offset. The partition's last offset then stands in for it.
             let offset = match reported.or(last_offsets[number]) {
                 Some(offset) => offset,
                 None => {
-                    *last_offsets[number].insert(self.last_offset(topic, partition).map_err(LogError::unconfirmed)?)
+                    let last = self.last_offset(topic, partition).map_err(LogError::unconfirmed)?;
+                    last_offsets[number] = Some(last);
+                    last
                 }
             };
             positions.push(Position { partition, offset });
@@ -99,7 +107,7 @@ fn borrowed(headers: &[RecordHeader]) -> Vec<HeaderRef<'_>> {
     headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect()
 }
 
-/// A timestamp as Kafka writes it: -1 is none.
+/// A timestamp in Kafka's milliseconds, where -1 means none.
 fn millis(timestamp: Timestamp) -> i64 {
     if timestamp == Timestamp::MAX { -1 } else { timestamp.0.div_euclid(1000) }
 }

@@ -11,11 +11,12 @@ const NEEDED: &str = "LogAppendTime";
 
 /// Checks the topics of sources that judge lateness by append time; `described` is in their order in the plan.
 pub(super) fn check_append_time(plan: &Plan, described: &[TopicConfigResult]) -> Result<(), ClassifiedError> {
-    let mut sources = plan.event_sources().zip(described);
-    sources.try_for_each(|(source, described)| match source.lateness_clock {
-        LatenessClock::AppendTime => check_source(source, described),
-        LatenessClock::EventTime => Ok(()),
-    })
+    for (source, described) in plan.event_sources().zip(described) {
+        if source.lateness_clock == LatenessClock::AppendTime {
+            check_source(source, described)?;
+        }
+    }
+    Ok(())
 }
 
 fn check_source(source: &SourcePlan, described: &TopicConfigResult) -> Result<(), ClassifiedError> {
@@ -30,6 +31,7 @@ fn check_source(source: &SourcePlan, described: &TopicConfigResult) -> Result<()
         Ok(None) => ClassifiedError::refused(format!("the brokers did not return {TIMESTAMP_TYPE}")),
         Err(error) => error.clone(),
     };
+
     let help = match error.is_permanent() {
         true => "allow this user to describe it, or remove `lateness_clock`",
         false => "check the brokers, then try again",

@@ -37,9 +37,9 @@ pub(super) struct KafkaMessage<'a> {
     /// Milliseconds since 1970, if available.
     pub(super) timestamp: Option<i64>,
     pub(super) headers: RawHeaders<'a>,
-    /// Whether it carries the header that admits it in spite of lateness.
+    /// Whether the message has the header that exempts it from the lateness check.
     pub(super) admit: bool,
-    /// Whether the batch does not continue with a record of the same partition.
+    /// Whether this is the last of consecutive records of one partition in the batch.
     pub(super) ends_run: bool,
     native: *const sys::rd_kafka_message_t,
 }
@@ -76,7 +76,7 @@ pub(super) struct BatchQueue {
     lines: ptr::NonNull<sys::rd_kafka_queue_t>,
     messages: Vec<*mut sys::rd_kafka_message_t>,
     waker: Arc<PollWaker>,
-    /// Outlives the queue.
+    /// Keeps the consumer alive for as long as its queues exist.
     consumer: Arc<ConsumerClient>,
 }
 
@@ -90,6 +90,7 @@ impl BatchQueue {
         let queue = ptr::NonNull::new(unsafe { sys::rd_kafka_queue_get_consumer(consumer.client().native_ptr()) })?;
         // SAFETY: as above.
         let lines = ptr::NonNull::new(unsafe { sys::rd_kafka_queue_new(consumer.client().native_ptr()) })?;
+
         // Lines logged during client creation are already in the message queue. Without a logger, consuming it would
         // print them to standard error.
         // SAFETY: the client is valid, and the callback does not access it.
@@ -102,29 +103,33 @@ impl BatchQueue {
 
     /// Takes up to [`POLL_RECORDS_MAX`] messages or errors; waits at most `wait` for the first. Delivers pending log
     /// lines, then each message or error with its topic and partition. While `is_paused`, it takes only log lines.
-    pub(super) fn poll(&mut self, wait: Duration, is_paused: bool, mut to: impl PollHandler) {
+    pub(super) fn poll(&mut self, wait: Duration, is_paused: bool, mut handler: impl PollHandler) {
         let Self { queue, messages, waker, .. } = self;
         let count = waker.take_within(wait, || {
             if is_paused {
                 return 0;
             }
-            // Without a timeout of its own, because it would wait until the array is full.
+            // The timeout is 0, because otherwise the call would wait until the array is full.
             // SAFETY: the array has room for as many pointers as are asked for.
             let count =
                 unsafe { sys::rd_kafka_consume_batch_queue(queue.as_ptr(), 0, messages.as_mut_ptr(), messages.len()) };
             usize::try_from(count).unwrap_or(0)
         });
         let batch = MessageBatch(&self.messages[..count]);
-        to.on_batch();
+
+        handler.on_batch();
         let diagnosis = self.consumer.client().context();
         // SAFETY: the queue is ours.
-        unsafe { drain_events(self.lines.as_ptr(), diagnosis, &mut |facility, text| to.on_log_line(facility, text)) };
+        unsafe {
+            drain_events(self.lines.as_ptr(), diagnosis, &mut |facility, text| handler.on_log_line(facility, text))
+        };
+
         for (at, message) in batch.0.iter().enumerate() {
             // SAFETY: the call returned `count` valid messages, which are ours until `MessageBatch` destroys them.
             let following = batch.0.get(at + 1).map(|following| unsafe { &**following });
             // SAFETY: as above.
             let (topic, partition, found) = unsafe { read(*message, following) };
-            to.on_message(topic, partition, found);
+            handler.on_message(topic, partition, found);
         }
     }
 }
@@ -179,6 +184,7 @@ unsafe fn read<'a>(
         };
         return (topic, message.partition, Err(absent));
     }
+
     let bytes = |pointer: *mut std::ffi::c_void, length| {
         // SAFETY: librdkafka provides a valid pointer and length; null means absent.
         (!pointer.is_null()).then(|| unsafe { slice::from_raw_parts(pointer.cast::<u8>(), length) })
@@ -192,6 +198,7 @@ unsafe fn read<'a>(
     let headers = unsafe { RawHeaders::of(pointer) };
     let admit = headers.has(ADMIT_HEADER_C);
     let timestamp = (timestamp >= 0).then_some(timestamp);
+
     let ends_run = following
         .is_none_or(|next| (next.rkt, next.partition, next.err) != (message.rkt, message.partition, message.err));
     let offset = message.offset;

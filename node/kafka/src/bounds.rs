@@ -32,6 +32,7 @@ pub(super) fn bounds(
             }
             Err(error) => error,
         };
+
         let is_moving = matches!(
             error.rdkafka_error_code(),
             Some(RDKafkaErrorCode::NotLeaderForPartition | RDKafkaErrorCode::LeaderNotAvailable)
@@ -39,6 +40,7 @@ pub(super) fn bounds(
         if !is_moving || Instant::now() >= until {
             return Err(client.unavailable(format!("the offsets of {partition} of `{topic}`"), &error));
         }
+
         backoff.pause_thread();
         client
             .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
@@ -58,12 +60,14 @@ pub(super) fn ends(
     if partitions.is_empty() {
         return Ok(OffsetVector::default());
     }
+
     let fetch = || -> Result<OffsetVector, KafkaError> {
         let mut request = TopicPartitionList::with_capacity(partitions.len());
         for partition in partitions {
             // Kafka's "latest" marker takes the place of a timestamp.
             request.add_partition_offset(topics.name(*partition), partition.number() as i32, rdkafka::Offset::End)?;
         }
+
         let found = client.offsets_for_times(request, REQUEST_TIMEOUT)?;
         let mut ends = OffsetVector::default();
         for element in found.elements() {

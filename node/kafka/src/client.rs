@@ -53,8 +53,9 @@ impl ClientHandle for AdminClient<ClientDiagnosis> {
 /// Which thread takes log lines, statistics and errors from a handle. librdkafka queues them without a bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum QueueServer {
-    /// The one that takes its records or delivery reports.
+    /// The thread that polls the handle for records or delivery reports.
     Owner,
+    /// The process-wide thread in `events`.
     EventThread,
 }
 
@@ -80,6 +81,7 @@ impl<H: ClientHandle + FromClientConfigAndContext<ClientDiagnosis>> KafkaClient<
         config.set_log_level(RDKafkaLogLevel::Debug);
         let mut handle: H = config.create_with_context(ClientDiagnosis::default())?;
         prepare(&mut handle);
+
         let handle = Arc::new(handle);
         let registration = ClientRegistration::new(Arc::clone(&handle) as Arc<dyn ClientHandle>, server, cluster)?;
         Ok(Self { _registration: registration, handle })
@@ -100,7 +102,7 @@ impl<H> Deref for KafkaClient<H> {
 }
 
 impl KafkaCluster {
-    /// For records. Its owner must poll it, also without an assignment.
+    /// A consumer of records. Its owner must keep polling it, even without an assignment.
     pub(super) fn reading_client(&self, waker: Arc<PollWaker>) -> Result<ConsumerClient, KafkaError> {
         let mut config = self.consumer();
         identity::enable_metadata_logging(&mut config);
@@ -109,14 +111,14 @@ impl KafkaCluster {
         })
     }
 
-    /// For metadata and offsets. Its partitions end before the first open transaction.
+    /// A client for metadata and offsets. The end offsets that it reports stop before the first open transaction.
     pub(super) fn metadata_client(&self) -> Result<ConsumerClient, KafkaError> {
         let mut config = self.consumer();
         config.remove("group.id");
         KafkaClient::create(self, config, QueueServer::EventThread)
     }
 
-    /// Like [`Self::metadata_client`], but its partitions end at the high watermark.
+    /// Like [`Self::metadata_client`], but reports the high watermark as the end offset.
     pub(super) fn watermark_client(&self) -> Result<ConsumerClient, KafkaError> {
         let mut config = self.consumer();
         config.remove("group.id").set("isolation.level", "read_uncommitted");
@@ -133,7 +135,7 @@ impl KafkaCluster {
         KafkaClient::create(self, self.client(), QueueServer::EventThread)
     }
 
-    /// It has a polling thread of its own, because appends wait for its delivery reports.
+    /// A producer with its own polling thread, because appends wait for delivery reports.
     pub(super) fn producing_client(&self) -> Result<ProducerClient, KafkaError> {
         self.producing_client_with(self.producer())
     }

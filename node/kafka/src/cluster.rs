@@ -31,6 +31,7 @@ impl KafkaCluster {
         let password =
             password.map_err(|error| KafkaSettingsError::Refused { why: format!("sasl.password: {error:#}") })?;
         let login = settings.get("sasl.username").map(str::to_owned).zip(password);
+
         let cluster = Self { brokers: brokers.to_owned(), settings, group: None, tokens, login, is_mock: false };
         cluster.metadata_client().map_err(|error| refused(&error))?;
         cluster.producing_client().map_err(|error| refused(&error))?;
@@ -60,17 +61,21 @@ impl KafkaCluster {
     }
 
     fn with_defaults(&self, defaults: &[(&str, &str)]) -> ClientConfig {
-        // Left to librdkafka, OpenSSL would free its tables at exit, under the threads of clients that are still closing.
+        // Left to librdkafka, OpenSSL would free its tables at exit, under the threads of clients that are still
+        // closing.
         openssl_sys::init();
+
         let mut config = ClientConfig::new();
         config.set("client.id", "featuregrid");
-        // The built-in path of a static OpenSSL is not that of this system. Its variables would be ignored with `probe`.
+        // A statically linked OpenSSL has the wrong certificate path built in, so librdkafka probes for it. Probing
+        // would ignore OpenSSL's environment variables, so it is used only if they are unset.
         if ["SSL_CERT_FILE", "SSL_CERT_DIR"].iter().all(|name| std::env::var_os(name).is_none()) {
             config.set("ssl.ca.location", "probe");
         }
         for (name, value) in defaults {
             config.set(*name, *value);
         }
+
         self.settings.apply(&mut config);
         if let Some((_, password)) = &self.login {
             config.set("sasl.password", &*password.get());
@@ -96,6 +101,7 @@ impl KafkaCluster {
         if ["max.partition.fetch.bytes", "fetch.message.max.bytes"].iter().all(|alias| config.get(alias).is_none()) {
             config.set("max.partition.fetch.bytes", memory::share(2048, 1 << 20).to_string());
         }
+
         config
             .set("enable.auto.commit", "false")
             .set("enable.auto.offset.store", "false")

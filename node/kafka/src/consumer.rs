@@ -3,6 +3,9 @@
 //!
 //! Since Kafka 3.1, a fetch carries the latest topic id known to the client. A record of a re-created topic can
 //! therefore only arrive after the client has seen the new id, which it reports only in its log.
+//!
+//! A new fetch starts at the last record that was already delivered. If that record has changed, the log was truncated
+//! or replaced, and the partition halts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
@@ -34,7 +37,8 @@ pub(super) struct KafkaConsumer {
     queue: BatchQueue,
     client: Arc<ConsumerClient>,
     fetches: BTreeMap<PartitionId, PartitionFetch>,
-    /// Of earlier assignments, so that a partition that returns is checked against its last record.
+    /// The cursors of formerly assigned partitions, so that a partition that returns is checked against its last
+    /// record.
     idle_cursors: BTreeMap<PartitionId, PartitionCursor>,
     /// The partitions that the client fetches.
     assigned: BTreeSet<PartitionId>,
@@ -85,8 +89,9 @@ impl KafkaConsumer {
         if ready.clone().eq(self.assigned.iter().copied()) {
             return Ok(());
         }
+
         let wanted: BTreeSet<PartitionId> = ready.collect();
-        // A failed change may have been applied in part.
+        // A failed incremental change may have been applied in part, so the fallback replaces the whole assignment.
         let changed = self.change_to(&wanted).or_else(|_| self.client.assign(&self.list(wanted.iter())?));
         changed
             .map_err(|error| self.client.unavailable(format!("the assignment of {}", self.topics.names()), &error))?;
@@ -138,16 +143,15 @@ impl LogConsumer for KafkaConsumer {
 
     fn assign_after(&mut self, from: &[(PartitionId, Offset)], last: &LastRecords) -> Result<(), LogError> {
         let wanted: BTreeMap<PartitionId, Offset> = from.iter().copied().collect();
-        self.fetches.retain(|partition, fetch| {
-            let continues =
-                wanted.get(partition).is_some_and(|next| fetch.cursor.is_at(*next, last.get(partition).copied()));
-            if !continues {
-                self.idle_cursors.insert(*partition, fetch.cursor);
-            }
-            continues
-        });
+        let is_interrupted = |partition: &PartitionId, fetch: &mut PartitionFetch| {
+            wanted.get(partition).is_none_or(|next| !fetch.cursor.is_at(*next, last.get(partition).copied()))
+        };
+        for (partition, fetch) in self.fetches.extract_if(.., is_interrupted) {
+            self.idle_cursors.insert(partition, fetch.cursor);
+        }
         // A partition must be unassigned before it is assigned at another offset.
         self.update_client()?;
+
         for (partition, next) in wanted {
             self.fetches.entry(partition).or_insert_with(|| {
                 let last = last.get(&partition).copied();
@@ -170,7 +174,13 @@ impl LogConsumer for KafkaConsumer {
         self.resume_fetches()?;
         let Self { topics, identities, fetches, polled_at, queue, paused, .. } = self;
         queue.poll(wait, *paused, PollState { topics, identities, fetches, polled_at, sink });
-        self.fetches.values_mut().find_map(|fetch| fetch.error.take()).map_or(Ok(()), Err)
+
+        for fetch in self.fetches.values_mut() {
+            if let Some(error) = fetch.error.take() {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// A paused consumer takes no messages, and the client stops fetching when its queue is full. So nothing is fetched
@@ -209,6 +219,7 @@ impl PollHandler for PollState<'_, '_> {
         if matches!(facility, "FAIL" | "PARTCNT") {
             self.verify_unidentified();
         }
+
         let Some(TopicIdChange { topic, is }) = identity::parse_id_change(text) else { return };
         let Some(source) = self.topics.source(topic) else { return };
         let Some(was) = self.identities.get(&source).filter(|was| **was != is) else { return };
@@ -224,17 +235,19 @@ impl PollHandler for PollState<'_, '_> {
             return;
         };
         let Some(fetch) = self.fetches.get_mut(&partition).filter(|fetch| fetch.is_fetching()) else { return };
+
         match found {
+            // A record that was delivered before is only compared with its earlier fingerprint.
             Ok(message) if (message.offset as Offset) < fetch.cursor.next() => {
-                // Without a topic id, only the timestamp tells a topic that was created again and got the same records.
+                // Without a topic id, only the timestamp reveals a topic that was re-created and refilled with the same
+                // records.
                 let level = if self.identities.contains_key(&partition.source()) {
                     FormatLevel::NEWEST
                 } else {
                     FormatLevel::THREE
                 };
-                if let Some(Err(change)) =
-                    record(&message).fingerprint(level).map(|found| fetch.cursor.check_repeated(found))
-                {
+                let Some(fingerprint) = record(&message).fingerprint(level) else { return };
+                if let Err(change) = fetch.cursor.check_repeated(fingerprint) {
                     fetch.on_change(change);
                 }
             }

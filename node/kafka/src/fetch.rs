@@ -1,4 +1,5 @@
-//! The fetching of one partition: what each error of the client means for it, and when it starts again.
+//! The state machine for fetching one Kafka partition. After an error of the client, the partition is either retried
+//! with a backoff, or halted because the log has lost or replaced records.
 
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -18,6 +19,7 @@ enum Phase {
     Fetching,
     /// A new fetch starts at this time.
     Delayed(Instant),
+    /// The broker has rejected the offset. The partition's bounds are requested to find out why.
     OutOfRange(Option<BoundsRequest>),
     Halted,
 }
@@ -27,7 +29,7 @@ pub(super) struct PartitionFetch {
     partition: PartitionId,
     pub(super) cursor: PartitionCursor,
     phase: Phase,
-    /// Set from an error until the next progress.
+    /// The pauses between retries. Present from an error until the next progress.
     backoff: Option<RetryBackoff>,
     /// The error that the consumer has yet to return.
     pub(super) error: Option<LogError>,
@@ -77,20 +79,21 @@ impl PartitionFetch {
                 Err(error) => self.fail(self.unavailable(Code::Fail, &error.to_string())),
             },
             Phase::OutOfRange(request) => {
-                match request.take_if(|request| request.is_finished()).map(JoinHandle::join) {
-                    Some(Ok(Ok(bounds))) => {
+                let Some(finished) = request.take_if(|request| request.is_finished()) else { return };
+                match finished.join() {
+                    Ok(Ok(bounds)) => {
                         let checked = self.cursor.check_bounds(bounds.earliest, bounds.end);
                         self.conclude(checked);
                     }
-                    Some(Ok(Err(error))) => self.fail(error),
-                    Some(Err(panic)) => std::panic::resume_unwind(panic),
-                    None => {}
+                    Ok(Err(error)) => self.fail(error),
+                    Err(panic) => std::panic::resume_unwind(panic),
                 }
             }
             Phase::Fetching | Phase::Delayed(_) | Phase::Halted => {}
         }
     }
 
+    /// Acts on the check of a rejected offset. Halts if the log has changed, and otherwise retries, silently at first.
     fn conclude(&mut self, checked: Result<(), LogChange>) {
         match checked {
             Err(change) => self.on_change(change),
@@ -124,8 +127,8 @@ impl PartitionFetch {
     }
 
     fn delay(&mut self) {
-        self.phase =
-            Phase::Delayed(Instant::now() + self.backoff.get_or_insert(RetryPolicy::OUTAGE.backoff()).next_delay());
+        let pause = self.backoff.get_or_insert(RetryPolicy::OUTAGE.backoff()).next_delay();
+        self.phase = Phase::Delayed(Instant::now() + pause);
     }
 
     fn unavailable(&self, code: Code, reason: &str) -> LogError {
@@ -134,8 +137,8 @@ impl PartitionFetch {
     }
 }
 
-/// Where the client found the log cut (KIP-320); it has this only in the text. With another wording, the last record
-/// still reveals the truncation.
+/// The offset at which the client found the log truncated (KIP-320), which it reports only in the error text. If the
+/// wording changes, the check of the last record still reveals the truncation.
 fn truncation_offset(reason: &str) -> Option<Offset> {
     let (_, rest) = reason.split_once("log truncation detected at ")?;
     let (_, rest) = rest.split_once("broker end offset is ")?;

@@ -26,7 +26,7 @@ pub enum GroupName {
 /// The group of one project.
 pub(super) struct ConsumerGroup {
     pub(super) name: String,
-    /// Made by the first commit.
+    /// The client, which is created by the first commit.
     client: OnceLock<ConsumerClient>,
 }
 
@@ -59,6 +59,7 @@ impl ConsumerGroup {
                 self.client.get_or_init(|| made)
             }
         };
+
         let commit = || -> Result<(), KafkaError> {
             let mut offsets = TopicPartitionList::with_capacity(next.0.len());
             let note = format!("snapshot at {}", clock::wall());

@@ -20,11 +20,12 @@ pub(super) fn enable_metadata_logging(config: &mut ClientConfig) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TopicIdChange<'t> {
     pub(super) topic: &'t str,
+    /// The topic's new id.
     pub(super) is: TopicId,
 }
 
-/// Parses `... Topic NAME changed id from ID to ID`. The first id is logged as a change from the zero id. A
-/// change to the zero id is none: a broker without topic ids has answered.
+/// Parses `... Topic NAME changed id from ID to ID`. The first id is logged as a change from the zero id. A change to
+/// the zero id is ignored, because it only means that a broker without topic ids has answered.
 pub(super) fn parse_id_change(line: &str) -> Option<TopicIdChange<'_>> {
     let (topic, ids) = line.split_once(" changed id from ")?;
     let (_, topic) = topic.rsplit_once("Topic ")?;

@@ -74,7 +74,7 @@ pub struct KafkaLog {
     cluster: KafkaCluster,
     topics: SourceTopics,
     client: ConsumerClient,
-    /// Made when it is first needed.
+    /// The client for end offsets that include open transactions, created on first use.
     watermark_client: OnceLock<ConsumerClient>,
     /// The first id seen for each topic.
     identities: Mutex<BTreeMap<SourceId, TopicId>>,
@@ -85,7 +85,8 @@ pub struct KafkaLog {
     group: Option<ConsumerGroup>,
 }
 
-/// The topic of each source; empty for a table. No two sources share a topic. Clones see the sources that are added later.
+/// The topic of each source; empty for a table. No two sources share a topic. Clones see the sources that are added
+/// later.
 #[derive(Clone, Debug)]
 pub struct SourceTopics(Arc<[OnceLock<String>; SOURCES_MAX]>);
 
@@ -97,12 +98,13 @@ impl SourceTopics {
         topics
     }
 
-    /// The one topic of the first source.
+    /// A single topic, which belongs to source 0.
     #[must_use]
     pub fn one(topic: &str) -> Self {
         Self(Arc::new(std::array::from_fn(|at| if at == 0 { topic.to_owned().into() } else { OnceLock::new() })))
     }
 
+    /// Adds the topics of the plan's new sources.
     fn follow(&self, plan: &Plan) {
         for (topic, source) in self.0.iter().zip(&plan.sources) {
             topic.get_or_init(|| if source.has_segments() { String::new() } else { source.topic.clone() });
@@ -220,9 +222,11 @@ impl EventLog for KafkaLog {
         if names.is_empty() || self.cluster.is_mock {
             return Ok(Vec::new());
         }
+
         let what = || format!("the topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
         let found = native::describe_topics(self.client.client(), &names, REQUEST_TIMEOUT)
             .map_err(|error| self.client.unavailable(what(), &error))?;
+
         let mut known = self.identities.lock();
         let mut identities = Vec::new();
         for (source, name) in self.topics.iter() {

@@ -26,8 +26,8 @@ impl<F: FnMut()> Drop for Guard<F> {
     }
 }
 
-/// Every setting of clients and of topics, aliases included: the first column of the table that librdkafka prints. Its
-/// list of values would leave out what has no default.
+/// The names of all client and topic settings, including aliases, taken from the table that librdkafka prints. Its dump
+/// of configuration values would omit the settings without a default.
 pub(super) fn setting_names() -> Vec<String> {
     let mut text = ptr::null_mut::<c_char>();
     let mut length = 0;
@@ -36,6 +36,7 @@ pub(super) fn setting_names() -> Vec<String> {
     if file.is_null() {
         return Vec::new();
     }
+
     // SAFETY: the file is open for writing.
     unsafe { sys::rd_kafka_conf_properties_show(file) };
     // SAFETY: opened above, closed once; from here on the text is complete.
@@ -43,6 +44,7 @@ pub(super) fn setting_names() -> Vec<String> {
     if text.is_null() {
         return Vec::new();
     }
+
     // SAFETY: the caller of open_memstream owns the buffer; freed once, after its last use.
     let _text = Guard(|| unsafe { libc::free(text.cast()) });
     // SAFETY: open_memstream has set the buffer's pointer and length.
@@ -107,6 +109,7 @@ pub(super) fn describe_topics<C: ClientContext>(
     }
     // SAFETY: the poll gave it to us; destroyed once.
     let _event = Guard(|| unsafe { sys::rd_kafka_event_destroy(event) });
+
     // SAFETY: the event is valid.
     let error = unsafe { sys::rd_kafka_event_error(event) };
     if error.is_error() {
@@ -117,6 +120,7 @@ pub(super) fn describe_topics<C: ClientContext>(
     if result.is_null() {
         return Err(timed_out());
     }
+
     let mut count = 0;
     // SAFETY: the result lives as long as its event, and the count is ours.
     let found = unsafe { sys::rd_kafka_DescribeTopics_result_topics(result, &raw mut count) };
@@ -147,6 +151,7 @@ unsafe fn describe(
             code => return (name, Err(KafkaError::AdminOp(code))),
         }
     }
+
     let mut partitions = 0;
     // SAFETY: as the caller promises, and the count is ours.
     unsafe { sys::rd_kafka_TopicDescription_partitions(topic, &raw mut partitions) };
@@ -155,6 +160,7 @@ unsafe fn describe(
     if uuid.is_null() {
         return (name, Ok(Some(DescribedTopic { id: TopicId::default(), partitions })));
     }
+
     // SAFETY: not null, so valid.
     let halves =
         unsafe { [sys::rd_kafka_Uuid_most_significant_bits(uuid), sys::rd_kafka_Uuid_least_significant_bits(uuid)] };

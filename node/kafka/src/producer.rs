@@ -53,10 +53,11 @@ struct PendingAppend {
 
 struct State {
     reports: Vec<Report>,
+    /// The number of records that still await their report.
     open: usize,
 }
 
-/// Which record of which call was delivered.
+/// Identifies a record in its delivery report: by its index, and the append that it belongs to.
 pub(super) struct DeliveryTag {
     at: usize,
     call: Arc<PendingAppend>,
@@ -101,7 +102,10 @@ impl KafkaProducer {
             let Some((_, error)) = producer.client().fatal_error() else { return Ok(Arc::clone(producer)) };
             tracing::warn!(error, "replacing the Kafka producer after a fatal error");
         }
-        Ok(Arc::clone(current.insert(Arc::new(cluster.producing_client().map_err(not_created)?))))
+
+        let producer = Arc::new(cluster.producing_client().map_err(not_created)?);
+        *current = Some(Arc::clone(&producer));
+        Ok(producer)
     }
 
     /// Waits until every record has failed or is acknowledged by all in-sync replicas. Results are in input order.
@@ -128,6 +132,7 @@ pub(super) fn append_while(
     let reports = vec![Report::Unknown(RDKafkaErrorCode::MessageTimedOut); records.len()];
     let call =
         Arc::new(PendingAppend { state: Mutex::new(State { reports, open: records.len() }), changed: Condvar::new() });
+
     for (at, record) in records.iter().enumerate() {
         let tag = Box::new(DeliveryTag { at, call: Arc::clone(&call) });
         let sent = if is_allowed() {
@@ -137,10 +142,13 @@ pub(super) fn append_while(
         };
         if let Err(code) = sent {
             // Records that were not enqueued get no delivery report.
-            (at..records.len()).for_each(|at| call.complete(at, Report::NotWritten(code)));
+            for unsent in at..records.len() {
+                call.complete(unsent, Report::NotWritten(code));
+            }
             break;
         }
     }
+
     let deadline = Instant::now() + APPEND_TIMEOUT;
     let mut state = call.state.lock();
     while call.changed.wait_while_for(&mut state, |state| state.open > 0, FATAL_ERROR_CHECK_INTERVAL).timed_out() {
@@ -171,6 +179,7 @@ fn outcome(producer: &ProducerClient, topic: &str, report: Report) -> RecordDeli
     }
 }
 
+/// Enqueues one record. Retries while the queue is full, or while the client does not know the partition yet.
 fn send(
     producer: &ProducerClient,
     topic: &str,
@@ -189,6 +198,7 @@ fn send(
     if let Some(payload) = record.payload {
         waiting = waiting.payload(payload);
     }
+
     let deadline = Instant::now() + METADATA_TIMEOUT;
     loop {
         match producer.send(waiting) {

@@ -113,7 +113,7 @@ impl KafkaSettings {
     /// Checks that librdkafka accepts every name and value, and that none is reserved.
     pub fn check(&self) -> Result<(), KafkaSettingsError> {
         for (name, value) in self.native() {
-            if let Some((_, why)) = RESERVED.iter().find(|(own, _)| own == name) {
+            if let Some((_, why)) = RESERVED.iter().find(|(reserved, _)| reserved == name) {
                 return Err(KafkaSettingsError::Reserved { name: name.clone(), why });
             }
             if let Err(error) = ClientConfig::new().set(name, value).create_native_config() {

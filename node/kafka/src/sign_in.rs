@@ -25,13 +25,13 @@ pub(super) use self::token::BearerToken;
 use super::settings::{KafkaSettings, KafkaSettingsError};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
-/// Also the interval at which a token file is read.
+/// The shortest time between two renewals, and the interval at which a token file is read.
 const RENEWAL_DELAY_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct TokenSource {
     current: Arc<ArcSwapOption<BearerToken>>,
-    /// SASL extensions: names and values in turn.
+    /// The SASL extensions, as alternating names and values.
     pub(super) extensions: Vec<String>,
     _renewal: TaskHandle,
 }
@@ -42,6 +42,7 @@ impl TokenSource {
         let refused = |error: anyhow::Error| KafkaSettingsError::Refused { why: format!("{error:#}") };
         let Some(method) = SignInMethod::of(brokers, settings).map_err(refused)? else { return Ok(None) };
         let extensions = method::extensions(settings).map_err(refused)?;
+
         let current = Arc::default();
         let method = Arc::new(method);
         let renewal =
@@ -54,7 +55,7 @@ impl TokenSource {
     }
 }
 
-/// While a renewal fails, clients keep the previous token.
+/// Renews the token after 80 % of its lifetime. While renewals fail, clients keep the previous token.
 async fn renew(method: Arc<SignInMethod>, current: Arc<ArcSwapOption<BearerToken>>) {
     let obstacle = ObstacleReporter::new(ObstacleCause::SignIn);
     let mut backoff = RetryPolicy::OUTAGE.backoff();

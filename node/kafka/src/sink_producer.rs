@@ -10,10 +10,11 @@ use super::KafkaCluster;
 use super::client::{ProducerClient, not_created};
 use super::producer::{OutgoingRecord, append_while};
 
-/// A successor begins no sooner than this after the rights have ended. So a process that was frozen with records in
-/// its queue drops them (trace S2).
+/// How long a record may stay queued. The next owner of a range waits at least this long after this node's right to
+/// send has ended. So a process that was frozen with queued records drops them (trace S2).
 const MESSAGE_TIMEOUT_MS: &str = "1500";
-/// Readers of committed records wait for the transaction of a dead node until this ends, or its successor fences it.
+/// Consumers of committed records wait for a dead node's transaction until this timeout, or until the node's successor
+/// fences it.
 const TRANSACTION_TIMEOUT_MS: &str = "10000";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -26,7 +27,8 @@ pub struct SinkMessage {
 pub struct SinkProducer(ProducerClient);
 
 impl SinkProducer {
-    /// With an id, this fences all earlier producers of that id and ends their transactions.
+    /// Creates a producer. With a transactional id, this fences all earlier producers of that id and ends their
+    /// transactions.
     pub fn new(cluster: &KafkaCluster, transactional_id: Option<&str>) -> Result<Self, LogError> {
         let mut config = cluster.producer();
         config
@@ -39,9 +41,10 @@ impl SinkProducer {
                 .set("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS)
                 .remove("message.timeout.ms");
         }
+
         let producer = Self(cluster.producing_client_with(config).map_err(not_created)?);
         if let Some(id) = transactional_id {
-            // With a connection, the client finds its coordinator without waiting for a timer.
+            // Connect first, so that the client finds its transaction coordinator without waiting for a timer.
             producer.0.client().fetch_cluster_id(REQUEST_TIMEOUT);
             producer
                 .0
@@ -55,7 +58,7 @@ impl SinkProducer {
         self.0.client().fatal_error().is_some()
     }
 
-    /// Without this, a missing topic would look like a timeout.
+    /// Checks that the topic exists. In a send, a missing topic would look like a timeout.
     pub fn check_topic(&self, topic: &str) -> Result<(), LogError> {
         let what = format!("topic `{topic}`");
         let metadata =
@@ -69,13 +72,14 @@ impl SinkProducer {
         }
     }
 
-    /// One result per message.
+    /// Sends the messages, and returns one result for each. When `is_allowed` returns false, the rest fail unsent.
     pub fn send(
         &self,
         topic: &str,
         messages: &[&SinkMessage],
         is_allowed: &dyn Fn() -> bool,
     ) -> Vec<Result<(), LogError>> {
+        // Partition -1 lets the partitioner choose, and timestamp 0 means the current time.
         let records = messages.iter().map(|message| OutgoingRecord {
             partition: -1,
             key: Some(message.key.as_bytes()),
@@ -85,7 +89,7 @@ impl SinkProducer {
         });
         append_while(&self.0, topic, &records.collect::<Vec<_>>(), is_allowed)
             .into_iter()
-            .map(|it| it.map(drop))
+            .map(|delivery| delivery.map(drop))
             .collect()
     }
 

@@ -14,7 +14,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use super::client::{ConsumerClient, not_created};
 use super::{KafkaCluster, REQUEST_TIMEOUT};
 
-/// It does not grow: the operator who creates the missing topic is waiting for the node.
+/// A fixed interval without backoff, because the operator who creates the missing topic is waiting for the node.
 const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,7 +31,7 @@ pub async fn create_topic(cluster: impl Into<KafkaCluster>, topic: &str, partiti
     ensure_topic(cluster.into(), topic.to_owned(), partitions, OutagePolicy::Fail).await
 }
 
-/// Like [`create_topic`], with a choice of what an error leads to.
+/// Like [`create_topic`], but `policy` decides whether an error is returned or retried.
 pub async fn ensure_topic(
     cluster: KafkaCluster,
     topic: String,
@@ -41,18 +41,20 @@ pub async fn ensure_topic(
     policy.spawn_request(move || create_if_missing(&cluster, &topic, partitions, &[("retention.ms", "-1")])).await
 }
 
-/// Blocks.
+/// Creates a topic with these settings, and blocks until its partitions have leaders. Returns `false` if it already
+/// exists.
 pub fn create_if_missing(
     cluster: &KafkaCluster,
     topic: &str,
     partitions: u32,
     config: &[(&str, &str)],
 ) -> Result<bool, LogError> {
-    // Kafka checks the right to create a topic before it looks whether the topic exists.
+    // Look for the topic first, because Kafka checks the permission to create it even if it exists.
     let client = cluster.metadata_client().map_err(not_created)?;
     if describe_topic(&client, cluster, topic)?.is_some() {
         return Ok(false);
     }
+
     let what = format!("the creation of topic `{topic}` at {}", cluster.brokers());
     let admin = cluster.admin_client().map_err(not_created)?;
     let new =
@@ -67,6 +69,7 @@ pub fn create_if_missing(
         }
         Some(Ok(_)) | None => {}
     }
+
     // Metadata takes a moment to propagate from the controller.
     let deadline = Instant::now() + APPEAR_MAX;
     let is_ready = |found: TopicLayout| found.has_leaders && found.partitions >= partitions;
@@ -93,12 +96,12 @@ pub async fn delete_topics(cluster: &KafkaCluster, topics: &[&str]) -> Result<()
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TopicLayout {
-    /// At least one.
+    /// The number of partitions, which is at least one.
     pub(super) partitions: u32,
     has_leaders: bool,
 }
 
-/// `None` if the topic does not exist yet; blocks.
+/// Fetches a topic's layout; blocks. Returns `None` if the topic does not exist yet.
 pub(super) fn describe_topic(
     client: &ConsumerClient,
     cluster: &KafkaCluster,
@@ -111,6 +114,7 @@ pub(super) fn describe_topic(
         None | Some(Code::UnknownTopicOrPartition | Code::LeaderNotAvailable) => {}
         Some(code) => return Err(failed(KafkaError::MetadataFetch(code))),
     }
+
     let partitions = found.partitions().len() as u32;
     let has_leaders = found.partitions().iter().all(|partition| partition.leader() >= 0);
     Ok((partitions > 0).then_some(TopicLayout { partitions, has_leaders }))
@@ -119,7 +123,7 @@ pub(super) fn describe_topic(
 /// Asks the brokers for a topic, and does not wait long; blocks.
 ///
 /// # Errors
-/// No broker has answered. What an answer says does not matter.
+/// No broker has answered. Any answer counts as success, even one with an error for the topic.
 pub fn probe_brokers(cluster: &KafkaCluster, topic: &str) -> Result<(), LogError> {
     let client = cluster.metadata_client().map_err(not_created)?;
     let failed = |error| client.unavailable(format!("the brokers at {}", cluster.brokers()), &error);
@@ -154,7 +158,7 @@ fn topics_where(
     Ok(matching)
 }
 
-/// Blocks.
+/// Checks that a topic exists and that all its partitions have leaders; blocks.
 ///
 /// # Errors
 /// Refused if the topic does not exist. Unavailable if a partition has no leader, or like [`missing_topics`].

@@ -26,6 +26,7 @@ pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), Cla
     if topics.is_empty() {
         return Ok(());
     }
+
     let described = describe(cluster, topics).await.unwrap_or_else(|error| vec![Err(error); plan.sources.len()]);
     check_append_time(plan, &described)?;
     advice::warn_of_settings(plan, &described);
@@ -40,12 +41,13 @@ pub fn batch_limit(cluster: &KafkaCluster, topic: &str) -> Option<usize> {
 /// How a topic loses records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicCleanup {
-    /// `delete.retention.ms`, if it is compacted.
+    /// `delete.retention.ms`, if the topic is compacted.
     pub tombstone_retention: Option<Span>,
     pub has_retention: bool,
 }
 
-/// If the brokers refuse to tell, the topic counts as one with retention and with Kafka's default compaction. Blocks.
+/// Fetches a topic's cleanup policy; blocks. If access is denied, assumes both retention and Kafka's default
+/// compaction.
 ///
 /// # Errors
 /// The request has failed for another reason, and should be repeated.
@@ -53,9 +55,11 @@ pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> Result<TopicCleanup
     if cluster.is_mock {
         return Ok(TopicCleanup::of(&TopicConfig::new()));
     }
+
     let settings = match describe_one(cluster, topic) {
         Err(error) if !error.is_permanent() => return Err(error.context(format!("the settings of topic `{topic}`"))),
-        // The client library reports the refusal of a single topic as no settings too.
+        // Treat a refusal as empty settings, which is also how the client library reports the refusal of a single
+        // topic.
         described => described.unwrap_or_default(),
     };
     if settings.is_empty() {
@@ -71,7 +75,7 @@ pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> Result<TopicCleanup
 impl TopicCleanup {
     fn of(settings: &TopicConfig) -> Self {
         let has = |word: &str| settings.get("cleanup.policy").is_none_or(|policy| policy.contains(word));
-        let millis: i64 = settings.get("delete.retention.ms").and_then(|it| it.parse().ok()).unwrap_or(86_400_000);
+        let millis: i64 = settings.get("delete.retention.ms").and_then(|text| text.parse().ok()).unwrap_or(86_400_000);
         Self {
             tombstone_retention: has("compact").then_some(Span(millis.saturating_mul(1000))),
             has_retention: has("delete"),
@@ -89,6 +93,7 @@ async fn describe(cluster: &KafkaCluster, topics: Vec<&str>) -> Result<Vec<Topic
     if cluster.is_mock {
         return Err(ClassifiedError::refused("the mock cluster has no settings"));
     }
+
     let admin = cluster.admin_client().map_err(classify)?;
     let topics: Vec<ResourceSpecifier<'_>> = topics.into_iter().map(ResourceSpecifier::Topic).collect();
     let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
@@ -107,8 +112,8 @@ fn classify(error: KafkaError) -> ClassifiedError {
     }
 }
 
-fn settings(of: ConfigResource) -> TopicConfig {
-    of.entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect()
+fn settings(resource: ConfigResource) -> TopicConfig {
+    resource.entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect()
 }
 
 #[cfg(test)]

@@ -22,10 +22,11 @@ impl PollWaker {
     /// next message still unparks the thread.
     pub(super) fn take_within(&self, wait: Duration, mut take: impl FnMut() -> usize) -> usize {
         let mut register_and_take = || {
-            // In this order, so that no message arrives unnoticed between the two.
+            // Register before taking, so that no message arrives unnoticed in between.
             *self.0.lock() = Some(std::thread::current());
             take()
         };
+
         let mut count = register_and_take();
         if count == 0 && !wait.is_zero() {
             std::thread::park_timeout(wait);

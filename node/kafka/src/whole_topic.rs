@@ -7,10 +7,11 @@ use featuregrid_base::log::{EventLog, LogError, LogEvent};
 
 use super::{KafkaCluster, KafkaLog, SourceTopics};
 
-/// Longer than a transaction of a dead sink stays open.
+/// How long to wait for the next record. Longer than the transaction of a dead sink stays open.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Blocks until every transaction that is open at the call has ended, since committed records may follow it.
+/// Passes all committed records to `take`. Waits for the transactions that are open at the call, since committed
+/// records may follow them.
 pub fn read_topic(cluster: &KafkaCluster, topic: &str, take: impl FnMut(u32, &RawRecord<'_>)) -> Result<(), LogError> {
     read_newest(cluster, topic, u64::MAX, take)
 }
@@ -31,6 +32,8 @@ pub fn read_newest(
         Ok((*partition, bounds.earliest.max(bounds.end.saturating_sub(share))))
     });
     let mut consumer = log.open(&starts.collect::<Result<Vec<_>, LogError>>()?)?;
+
+    // A partition is removed from `ends` when it has been read to its end.
     let mut progressed = Instant::now();
     ends.retain(|_, end| *end > 0);
     while !ends.is_empty() {

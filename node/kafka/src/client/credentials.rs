@@ -25,19 +25,24 @@ impl CredentialFeed {
         Self { tokens: cluster.tokens.clone(), login: cluster.login.clone(), passed_token: None, passed_password: None }
     }
 
+    /// Passes the token and the password to `handle` if they have changed. A refused value is not passed again.
     pub(super) fn update(&mut self, handle: &dyn ClientHandle) {
         if let Some(source) = &self.tokens
             && let Some(token) = source.current().filter(|token| self.passed_token.as_ref() != Some(token))
-            && let Err(error) = set_token(handle, self.passed_token.insert(token), &source.extensions)
         {
-            tracing::warn!(%error, "librdkafka refuses the token");
+            let token = self.passed_token.insert(token);
+            if let Err(error) = set_token(handle, token, &source.extensions) {
+                tracing::warn!(%error, "librdkafka refuses the token");
+            }
         }
-        if let Some((user, current)) = &self.login
-            && let Some(password) =
-                Some(current.get()).filter(|password| self.passed_password.as_ref() != Some(password))
-            && let Err(error) = set_password(handle, user, self.passed_password.insert(password))
-        {
-            tracing::warn!(%error, "librdkafka refuses the password");
+
+        let Some((user, current)) = &self.login else { return };
+        let password = current.get();
+        if self.passed_password.as_ref() != Some(&password) {
+            let password = self.passed_password.insert(password);
+            if let Err(error) = set_password(handle, user, password) {
+                tracing::warn!(%error, "librdkafka refuses the password");
+            }
         }
     }
 }
@@ -52,6 +57,7 @@ fn set_password(handle: &dyn ClientHandle, user: &str, password: &str) -> anyhow
     if error.is_null() {
         return Ok(());
     }
+
     // SAFETY: the call returned it, and it is not used afterwards.
     unsafe { sys::rd_kafka_error_destroy(error) };
     anyhow::bail!("the user or the password is missing")
@@ -61,14 +67,16 @@ fn set_token(handle: &dyn ClientHandle, token: &BearerToken, extensions: &[Strin
     let value = CString::new(token.value.as_str())?;
     let extensions = extensions.iter().map(|text| CString::new(text.as_str())).collect::<Result<Vec<_>, _>>()?;
     let mut pointers: Vec<_> = extensions.iter().map(|text| text.as_ptr()).collect();
+
     let mut error = [0_u8; 512];
-    // SAFETY: the handle is valid, all texts end with a zero and are copied, and both lengths are those of their buffers.
+    // SAFETY: the handle is valid, all texts end with a zero and are copied, and both lengths are those of their
+    // buffers.
     let code = unsafe {
         sys::rd_kafka_oauthbearer_set_token(
             handle.base().native_ptr(),
             value.as_ptr(),
             token.expires.0 / 1000,
-            // Only for log lines: the broker takes the principal from the token.
+            // The principal's name is only used in log lines. The broker takes the real one from the token.
             c"featuregrid".as_ptr(),
             pointers.as_mut_ptr(),
             pointers.len(),

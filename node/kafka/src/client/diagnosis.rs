@@ -13,20 +13,23 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 
 use super::bootstrap::BrokerLoss;
 
-/// librdkafka repeats the line of a lasting failure every 30 s.
+/// How long a logged connection failure is used to explain errors. librdkafka repeats the line of a lasting failure
+/// every 30 s.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The context of every client.
 #[derive(Default)]
 pub(crate) struct ClientDiagnosis {
     connection_failure: Mutex<Option<(Instant, String)>>,
-    /// Only an event reports this; a commit then fails as if the group had no coordinator.
+    /// Whether access to the consumer group was denied. Only an event reports this, while a commit fails as if the
+    /// group had no coordinator.
     is_group_denied: AtomicBool,
     pub(super) broker_loss: BrokerLoss,
 }
 
 impl ClientDiagnosis {
-    /// Lower levels are more severe, as in syslog.
+    /// Forwards a log line of librdkafka, and remembers connection failures. Lower levels are more severe, as in
+    /// syslog.
     pub(super) fn record_line(&self, level: i32, facility: &str, line: &str) {
         // Consumers and producers share their settings, and each would warn of those of the other.
         if level <= RDKafkaLogLevel::Warning as i32 && facility != "CONFWARN" {
@@ -34,6 +37,7 @@ impl ClientDiagnosis {
         } else {
             tracing::debug!(line, "librdkafka");
         }
+
         // A consumer of batches gets the errors of its client only as such lines, without their code.
         if facility == "ERROR" {
             self.broker_loss.record();
@@ -44,6 +48,7 @@ impl ClientDiagnosis {
         }
     }
 
+    /// Converts the error of a request for `what`. A generic connection error is replaced by its recently logged cause.
     pub(super) fn explain(&self, what: String, error: &KafkaError) -> LogError {
         let code = match error {
             KafkaError::AdminOp(code) => Some(*code),
@@ -52,6 +57,7 @@ impl ClientDiagnosis {
             }
             other => other.rdkafka_error_code(),
         };
+
         let mut why = code.map_or_else(|| error.to_string(), |code| code.to_string());
         let mut help = help_for(code.unwrap_or(Code::Unknown));
         if code.is_some_and(is_about_connection)

@@ -24,7 +24,7 @@ const VISIT_INTERVAL: Duration = Duration::from_millis(100);
 
 static CLIENTS: Mutex<BTreeMap<u64, LiveClient>> = Mutex::new(BTreeMap::new());
 
-/// One per process; it starts with the first client and never ends.
+/// The process's event thread, which starts with the first client and never ends.
 static THREAD: LazyLock<io::Result<ThreadHandle>> = LazyLock::new(|| tasks::spawn_thread(TaskKind::KafkaEvents, run));
 
 struct LiveClient {
@@ -45,6 +45,7 @@ impl ClientRegistration {
     ) -> Result<Self, KafkaError> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         THREAD.as_ref().map_err(|error| KafkaError::ClientCreation(format!("cannot start a thread: {error}")))?;
+
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         let mut client = LiveClient {
             handle,
@@ -66,18 +67,22 @@ impl Drop for ClientRegistration {
 
 fn run(cancellation: &ThreadCancellation) {
     while cancellation.pause(VISIT_INTERVAL) {
-        CLIENTS.lock().values_mut().for_each(LiveClient::visit);
+        for client in CLIENTS.lock().values_mut() {
+            client.visit();
+        }
     }
 }
 
 impl LiveClient {
-    /// Must not block: the list is locked.
+    /// Refreshes the client's credentials and brokers, and drains its events. Must not block, because the list is
+    /// locked.
     fn visit(&mut self) {
         self.credentials.update(&*self.handle);
         bootstrap::repeat_after_loss(&*self.handle, &self.bootstrap_servers);
         if self.server == QueueServer::Owner {
             return;
         }
+
         let client = self.handle.base();
         // SAFETY: the client is valid, and outlives this reference to its queue.
         let queue = unsafe { sys::rd_kafka_queue_get_main(client.native_ptr()) };
@@ -105,6 +110,7 @@ pub(crate) unsafe fn drain_events(
         if event.is_null() {
             return;
         }
+
         // SAFETY: the event is valid until it is destroyed below.
         match unsafe { sys::rd_kafka_event_type(event) } {
             sys::RD_KAFKA_EVENT_LOG => {

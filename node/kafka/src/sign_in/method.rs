@@ -30,9 +30,11 @@ pub(super) enum SignInMethod {
 
 impl SignInMethod {
     pub(super) fn of(brokers: &str, settings: &KafkaSettings) -> anyhow::Result<Option<Self>> {
-        let is_sasl = settings.get("security.protocol").is_some_and(|it| it.to_lowercase().starts_with("sasl"));
+        let is_sasl =
+            settings.get("security.protocol").is_some_and(|protocol| protocol.to_lowercase().starts_with("sasl"));
         let mechanism = settings.get("sasl.mechanism").or(settings.get("sasl.mechanisms")).unwrap_or("GSSAPI");
-        let method = settings.get("sasl.oauthbearer.method").map(str::to_lowercase).filter(|it| it != "default");
+        let method = settings.get("sasl.oauthbearer.method").map(str::to_lowercase).filter(|name| name != "default");
+
         match (is_sasl.then_some(mechanism), method.as_deref()) {
             (Some("GSSAPI"), _) => bail!(
                 "Kerberos (GSSAPI, the default mechanism) is not supported; set sasl.mechanism to SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER"
@@ -83,7 +85,7 @@ pub(super) fn required<'s>(settings: &'s KafkaSettings, name: &str) -> anyhow::R
     settings.get(name).with_context(|| format!("this sasl.oauthbearer.method needs the setting {name}"))
 }
 
-/// Names and values in turn, as RFC 7628 allows them.
+/// Parses the SASL extensions into alternating names and values, and validates them against RFC 7628.
 pub(super) fn extensions(settings: &KafkaSettings) -> anyhow::Result<Vec<String>> {
     let mut all = Vec::new();
     for pair in settings.get("sasl.oauthbearer.extensions").into_iter().flat_map(|list| list.split(',')) {

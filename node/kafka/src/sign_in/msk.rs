@@ -16,7 +16,7 @@ use url::Url;
 
 use super::BearerToken;
 
-/// As in AWS's signers.
+/// The lifetime of a token, the same as in AWS's own signers.
 const LIFETIME: Duration = Duration::from_secs(900);
 
 /// The region in a name such as `b-1.shop.c2.kafka.eu-west-1.amazonaws.com:9098`.
@@ -34,6 +34,7 @@ pub(super) async fn fetch(region: Option<String>) -> anyhow::Result<BearerToken>
     let sdk = loader.load().await;
     let region = sdk.region().context("the region is unknown; set sasl.oauthbearer.region")?;
     let credentials = sdk.credentials_provider().context("no AWS credentials")?.provide_credentials().await?;
+
     let now = SystemTime::now();
     let expires = credentials.expiry().map_or(now + LIFETIME, |expiry| expiry.min(now + LIFETIME));
     let expires = Timestamp(expires.duration_since(SystemTime::UNIX_EPOCH)?.as_micros() as i64);
@@ -46,10 +47,12 @@ pub(super) fn presign(credentials: Credentials, region: &str, now: SystemTime) -
     let mut settings = SigningSettings::default();
     settings.signature_location = SignatureLocation::QueryParams;
     settings.expires_in = Some(LIFETIME);
+
     let identity = credentials.into();
     let signer = SigningParams::builder().identity(&identity).region(region).name("kafka-cluster").time(now);
     let request = SignableRequest::new("GET", url.as_str(), std::iter::empty(), SignableBody::empty())?;
     let (signed, _) = sign(request, &signer.settings(settings).build()?.into())?.into_parts();
+
     let agent = concat!("featuregrid/", env!("CARGO_PKG_VERSION"));
     url.query_pairs_mut().extend_pairs(signed.params()).append_pair("User-Agent", agent);
     Ok(url)

@@ -44,9 +44,13 @@ impl OidcIssuer {
         let url = required(settings, "sasl.oauthbearer.token.endpoint.url")?.parse::<Uri>().ok();
         let url = url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
         let url = url.context("sasl.oauthbearer.token.endpoint.url is no URL; write https://HOST/PATH")?;
+
         let grant = settings.get("sasl.oauthbearer.grant.type").unwrap_or(CLIENT_CREDENTIALS);
         let mut form = vec![("grant_type", grant)];
-        form.extend(settings.get("sasl.oauthbearer.scope").map(|scope| ("scope", scope)));
+        if let Some(scope) = settings.get("sasl.oauthbearer.scope") {
+            form.push(("scope", scope));
+        }
+
         let client_id = required(settings, "sasl.oauthbearer.client.id");
         let credential = match (grant, required(settings, "sasl.oauthbearer.assertion.file")) {
             (JWT_BEARER, file) => ClientCredential::Assertion { field: "assertion", file: file?.into() },
@@ -62,6 +66,7 @@ impl OidcIssuer {
             }
             _ => bail!("sasl.oauthbearer.grant.type must be {CLIENT_CREDENTIALS} or {JWT_BEARER}"),
         };
+
         let authorities = settings.get("https.ca.location").filter(|path| *path != "probe").map(Path::new);
         let client = HttpClient::new(authorities, None).context("https.ca.location")?;
         let form = form.into_iter().map(|(name, value)| (name, value.to_owned())).collect();
@@ -78,6 +83,7 @@ impl OidcIssuer {
         let body: Value = serde_json::from_slice(reply.body()).unwrap_or_default();
         let reason: Vec<_> = ["error", "error_description"].iter().filter_map(|name| body[name].as_str()).collect();
         ensure!(reply.status().is_success(), "{} {:.300}", reply.status(), reason.join(": "));
+
         let value = body["access_token"].as_str().context("the answer has no access_token")?;
         // Some issuers write the number as text.
         let seconds = body["expires_in"].to_string().trim_matches('"').parse::<u32>().ok();
@@ -91,7 +97,8 @@ impl OidcIssuer {
         let mut form = Serializer::new(String::new());
         form.extend_pairs(&self.form);
         match &self.credential {
-            // Not percent-encoded, as in librdkafka and by default in Kafka's Java client.
+            // The id and the secret are not percent-encoded, which matches librdkafka and the default of Kafka's Java
+            // client.
             ClientCredential::Basic { id, secret } => {
                 let pair = BASE64_STANDARD.encode(format!("{id}:{}", secret.get()));
                 request = request.header(header::AUTHORIZATION, format!("Basic {pair}"));

@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use featuregrid_base::clock;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-/// For a token that states no expiry.
+/// The lifetime of a token that states no expiry.
 const ASSUMED_LIFETIME: Span = Span::seconds(300);
 
 #[derive(PartialEq, Eq)]
@@ -18,10 +18,11 @@ pub(crate) struct BearerToken {
 }
 
 impl BearerToken {
-    /// It expires at `expires` or, for a JWT, at its claim `exp`, whichever is earlier.
+    /// Validates a token, which expires at `expires` or at the `exp` claim of a JWT, whichever is earlier.
     pub(super) fn new(value: String, expires: Option<Timestamp>) -> anyhow::Result<Self> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte);
         ensure!(!value.is_empty() && value.bytes().all(is_allowed), "this is not a bearer token");
+
         let now = clock::wall();
         let expires = expires.into_iter().chain(claimed_expiry(&value)).min().unwrap_or(now + ASSUMED_LIFETIME);
         ensure!(expires > now, "the token expired at {expires}");
@@ -35,7 +36,7 @@ impl fmt::Debug for BearerToken {
     }
 }
 
-/// The signature is for the broker to check.
+/// The `exp` claim of a JWT. The signature is not verified, because the broker does that.
 fn claimed_expiry(jwt: &str) -> Option<Timestamp> {
     let claims = BASE64_URL_SAFE_NO_PAD.decode(jwt.split('.').nth(1)?).ok()?;
     let seconds = serde_json::from_slice::<serde_json::Value>(&claims).ok()?["exp"].as_f64()?;

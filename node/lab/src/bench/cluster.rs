@@ -50,7 +50,7 @@ pub struct ClusterBenchSettings {
     pub deadline: Duration,
     /// The sizes of the clusters with the settings of production.
     pub production_nodes: BTreeSet<usize>,
-    /// The events that each of them gets.
+    /// The number of events that each production cluster ingests.
     pub events: u64,
 }
 
@@ -72,6 +72,7 @@ async fn measure_in(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::R
     let definitions = SimulatedWorkload::Payments.definitions_for_topic(&topic);
     let bench =
         ClusterBench { log: Arc::new(KafkaLog::new(&settings.brokers, SourceTopics::one(&topic))?), folder, settings };
+
     let mut report = json!({
         "workload": format!("W1, {} events/s, reads of 1 x 30 features, {RANGES} ranges, 2 copies", settings.rate),
     });
@@ -84,6 +85,7 @@ async fn measure_in(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::R
         let reads = cpu_per_read(cluster, &client, settings.duration).await?;
         report[format!("nodes_{nodes}")] =
             json!({ "cpu_us_per_event": round(events, 2), "cpu_us_per_read": round(reads, 1) });
+
         if nodes == NODES {
             report["read_ms"] = bench.read_latencies(cluster).await?;
             report["large_read_ms"] = bench.large_read_latencies(cluster).await?;
@@ -94,6 +96,7 @@ async fn measure_in(settings: &ClusterBenchSettings, folder: &Path) -> anyhow::R
         }
         ensure!(injector.fenced == 0, "a node has lost its lease; measure on a machine that is less busy");
     }
+
     for &nodes in &settings.production_nodes {
         report[format!("production_{nodes}")] = bench.measure_production(nodes).await?;
     }
@@ -107,7 +110,7 @@ struct ClusterBench<'a> {
 }
 
 impl ClusterBench<'_> {
-    /// Its folder and its store are below `name`.
+    /// Configures a cluster whose data folder and store prefix are named `name`.
     fn prepare_cluster(&self, name: &str, definitions: &str, nodes: usize) -> anyhow::Result<LocalCluster> {
         let below = |given: FlagValue| match given.name {
             "store.url" => FlagValue { value: format!("{}/{name}", given.value), ..given },
@@ -144,6 +147,7 @@ impl ClusterBench<'_> {
             clock::wall(),
             self.settings.rate,
         );
+
         let before = cluster.cpu();
         let producer = WorkloadProducer::start(
             SimulatedWorkload::Payments.records(generator),
@@ -162,6 +166,7 @@ impl ClusterBench<'_> {
         let placed = ranges(&addresses[0]).await?;
         let mut node: FeatureGridClient<_> = client::connect(&addresses[0], Duration::ZERO).await?;
         let smart = Client::connect(&addresses, self.settings.timeouts())?;
+
         let mut held = Vec::new();
         let mut forwarded = Vec::new();
         let mut routed = Vec::new();
@@ -174,12 +179,14 @@ impl ClusterBench<'_> {
             let of_range = placed.get(&range_of(&request)).context("a range has no owner")?;
             let sent = Instant::now();
             node.get_features(request.clone()).await?;
-            let is_held = of_range.placed.contains(&name(1));
-            if is_held { &mut held } else { &mut forwarded }.push(sent.elapsed());
+            let latencies = if of_range.placed.contains(&name(1)) { &mut held } else { &mut forwarded };
+            latencies.push(sent.elapsed());
+
             let sent = Instant::now();
             smart.get_features(request).await?;
             routed.push(sent.elapsed());
         }
+
         let [held, forwarded, routed] = [held, forwarded, routed].map(LatencyPercentiles::of);
         Ok(json!({ "at_a_holder": held, "one_hop": forwarded, "smart_client": routed }))
     }
@@ -190,17 +197,19 @@ impl ClusterBench<'_> {
         let placed = ranges(&address).await?;
         let mut node: FeatureGridClient<_> = client::connect(&address, Duration::ZERO).await?;
         let all = node.get_features(read_request(0)).await?.into_inner().features;
-        let features: Vec<String> = all.iter().take(10).map(|it| format!("{}:{}", it.view, it.feature)).collect();
+        let features: Vec<String> =
+            all.iter().take(10).map(|column| format!("{}:{}", column.view, column.feature)).collect();
         let is_held = |request: &GetFeaturesRequest| {
-            placed.get(&range_of(request)).is_some_and(|it| it.placed.contains(&name(1)))
+            placed.get(&range_of(request)).is_some_and(|range| range.placed.contains(&name(1)))
         };
+
         let mut latencies = [Vec::new(), Vec::new()];
         let mut requests = (0..).map(read_request);
         let begin = Instant::now();
         while begin.elapsed() < self.settings.duration {
             for (wanted, latencies) in [true, false].into_iter().zip(&mut latencies) {
-                let own = requests.by_ref().take(100_000).filter(|request| is_held(request) == wanted).take(1000);
-                let entities = own.flat_map(|request| request.entities).collect();
+                let matching = requests.by_ref().take(100_000).filter(|request| is_held(request) == wanted).take(1000);
+                let entities = matching.flat_map(|request| request.entities).collect();
                 let request = GetFeaturesRequest { entities, features: features.clone(), ..Default::default() };
                 let sent = Instant::now();
                 node.get_features(request).await?;
@@ -212,6 +221,7 @@ impl ClusterBench<'_> {
     }
 }
 
+/// The CPU time that all nodes use during `duration` without load.
 async fn idle(cluster: &LocalCluster, duration: Duration) -> Duration {
     let before = cluster.cpu();
     tokio::time::sleep(duration).await;
@@ -246,7 +256,7 @@ fn range_of(request: &GetFeaturesRequest) -> String {
 
 async fn ranges(address: &str) -> anyhow::Result<BTreeMap<String, Range>> {
     let ranges = all_ranges(&mut client::admin(address, Duration::ZERO).await?, false).await?;
-    Ok(ranges.into_iter().map(|it| (it.range.clone(), it)).collect())
+    Ok(ranges.into_iter().map(|range| (range.range.clone(), range)).collect())
 }
 
 /// Adds a node, and compares the number of moved ranges with the minimum.
@@ -257,8 +267,10 @@ async fn join(injector: &mut FaultInjector) -> anyhow::Result<Value> {
     injector.start_nodes([NODES + 1]).await?;
     injector.require(FaultInjector::is_balanced, "ranges are still moving").await?;
     let took = begin.elapsed();
+
     let after = ranges(&address).await?;
-    let moved = after.values().filter(|it| before.get(&it.range).is_none_or(|was| was.owner != it.owner)).count();
+    let moved =
+        after.values().filter(|range| before.get(&range.range).is_none_or(|was| was.owner != range.owner)).count();
     let least = f64::from(RANGES) / (NODES + 1) as f64;
     Ok(json!({
         "ranges_moved": moved, "limit": least, "ratio": round(moved as f64 / least, 2), "seconds": round(took.as_secs_f64(), 1),
@@ -271,8 +283,8 @@ async fn kill_node(injector: &mut FaultInjector) -> anyhow::Result<(Duration, Du
     let is_replaced = |view: &OwnershipSummary| is_missed(view) && view.is_owned();
     let begin = Instant::now();
     injector.cluster.kill(2).await?;
-    injector.require(|it| it.views.values().any(is_missed), "the lost node is not detected").await?;
+    injector.require(|state| state.views.values().any(is_missed), "the lost node is not detected").await?;
     let noticed = begin.elapsed();
-    injector.require(|it| it.views.values().any(is_replaced), "no node takes over the ranges").await?;
+    injector.require(|state| state.views.values().any(is_replaced), "no node takes over the ranges").await?;
     Ok((noticed, begin.elapsed()))
 }

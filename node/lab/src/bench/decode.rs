@@ -1,4 +1,5 @@
-//! Benchmark of extracting the fields of W1 from JSON, compared with `serde_json` into a struct that has just those.
+//! Benchmark of extracting fields from the JSON records of W1, the standard payments workload. The baseline is
+//! `serde_json` with a struct that has only those fields.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -39,31 +40,34 @@ struct PaymentProperties {
     amount: f64,
 }
 
-/// Runs both in turn over the same valid records, and reports the medians.
+/// Alternates between the decoder and the baseline on the same valid records, and reports the medians.
 pub fn run() -> anyhow::Result<Value> {
     let plan = super::plan()?;
     let source = plan.sources.first().context("W1 has no source")?;
     let decoder = JsonDecoder::new(source.slots().map(|field| Some(field.path.as_slice())), source.reading);
     let records = W1Workload::new(W1Parameters { malformed: 0, ..W1Parameters::new(7, RECORDS) });
     let payloads: Vec<Vec<u8>> = records.filter_map(|record| record.payload).collect();
+
     let mut fields = Vec::new();
-    let mut own = Vec::new();
-    let mut peer = Vec::new();
+    let mut decoder_ns = Vec::new();
+    let mut baseline_ns = Vec::new();
     for _ in 0..ROUNDS {
         let begin = Instant::now();
         for payload in &payloads {
             ensure!(decoder.decode(payload, &mut fields), "a record of W1 is refused");
             black_box(&fields);
         }
-        own.push(begin.elapsed().as_nanos() as f64);
+        decoder_ns.push(begin.elapsed().as_nanos() as f64);
+
         let begin = Instant::now();
         for payload in &payloads {
             let PaymentEnvelope { metadata, payload } = serde_json::from_slice(payload)?;
             black_box((metadata.timestamp, payload.user_id, payload.event_type, payload.properties.amount));
         }
-        peer.push(begin.elapsed().as_nanos() as f64);
+        baseline_ns.push(begin.elapsed().as_nanos() as f64);
     }
-    let [value, limit] = [own, peer].map(|rounds| median(rounds) / payloads.len() as f64);
+
+    let [value, limit] = [decoder_ns, baseline_ns].map(|rounds| median(rounds) / payloads.len() as f64);
     let bytes_per_record = payloads.iter().map(Vec::len).sum::<usize>() / payloads.len();
     Ok(json!({
         "workload": format!("four fields of W1's records of {bytes_per_record} bytes"),

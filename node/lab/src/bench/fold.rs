@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::rows::{FrameGenerator, GeneratedRow, shard};
 use crate::statistics::round;
 
-/// Ranges of the shard measured: as many as one of eight shards has.
+/// The number of ranges in the measured shard, which is what each of eight shards has.
 const RANGES: u32 = 32;
 /// Events per second of event time: busy enough that several fall into one tile.
 const RATE: i64 = 10_000;
@@ -48,6 +48,7 @@ fn fold(entities: u64, events: u64) -> anyhow::Result<f64> {
     for frame in generator.frames(entities, |event, _| GeneratedRow::at_rate(event, event, RATE)) {
         shard.apply(&frame, &ranges);
     }
+
     let mut spent = std::time::Duration::ZERO;
     for frame in generator.frames(events, |event, random| GeneratedRow::at_rate(random.below(entities), event, RATE)) {
         let begin = Instant::now();
@@ -66,6 +67,7 @@ fn limit(entities: u64, events: u64) -> f64 {
         let hash = hash(user);
         index.insert_unique(hash, (hash, user as u32), |(hash, _)| *hash);
     }
+
     let mut random = RandomStream::new(2);
     let mut spent = std::time::Duration::ZERO;
     for _ in 0..events / BATCH as u64 {

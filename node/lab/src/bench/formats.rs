@@ -1,4 +1,4 @@
-//! Workload W1 in each record format.
+//! The definitions and records of W1, the standard payments workload, in each record format.
 
 use featuregrid_protocol::schema::SchemaKind;
 use featuregrid_simulations::workload::GeneratedRecord;
@@ -28,7 +28,8 @@ impl BenchFormat {
         }
     }
 
-    /// Records have a schema id, as with a registry, but its schema is in the definitions.
+    /// The definitions for this format. Binary records carry a schema id, as with a registry, but the schema is
+    /// declared inline.
     #[must_use]
     pub fn definitions(self) -> String {
         let Some(kind) = self.kind() else { return DEFINITIONS.to_owned() };
@@ -37,7 +38,8 @@ impl BenchFormat {
         DEFINITIONS.replace("format: json", &format)
     }
 
-    /// Payloads that are not JSON objects stay as they are, and so stay undecodable.
+    /// Converts JSON records to this format. Payloads that are not JSON objects are left unchanged, and so stay
+    /// undecodable.
     pub fn encode(self, records: impl Iterator<Item = GeneratedRecord>) -> impl Iterator<Item = GeneratedRecord> {
         let shape = ValueShape::payment();
         records.map(move |record| {

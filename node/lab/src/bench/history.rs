@@ -33,45 +33,50 @@ pub fn run(events: u64) -> anyhow::Result<Value> {
             ..RawRecord::default()
         })
     };
+
     let begin = cpu::used();
-    let mut reader = RecordDecoder::new(Arc::clone(plan), PARTITION, PartitionPosition::start(0));
+    let mut decoder = RecordDecoder::new(Arc::clone(plan), PARTITION, PartitionPosition::start(0));
     for record in records() {
-        reader.record(&record);
-        if reader.is_full() {
-            std::hint::black_box(reader.cut());
+        decoder.record(&record);
+        if decoder.is_full() {
+            std::hint::black_box(decoder.cut());
         }
     }
     let decode_seconds = (cpu::used() - begin).as_secs_f64();
+
     let begin = cpu::used();
     let first = produced.first().map_or(Timestamp(0), |record| record.log_timestamp);
     let mut end = HistoryLink { next: 0, max: Timestamp::MIN, logged: first, applied: Timestamp::MIN };
     let mut file_bytes = 0;
     let mut rest = records().peekable();
     while rest.peek().is_some() {
-        let mut draft = HistoryFileBuilder::new(plan, PARTITION, end, HISTORY_FILE_BYTES)?;
+        let mut builder = HistoryFileBuilder::new(plan, PARTITION, end, HISTORY_FILE_BYTES)?;
         while let Some(record) = rest.peek() {
-            let has_room = draft.record(record, record.log_timestamp);
-            if draft.next() > record.offset {
+            let has_room = builder.record(record, record.log_timestamp);
+            // A record that the builder has not accepted goes into the next file.
+            if builder.next() > record.offset {
                 rest.next();
             }
             if !has_room {
                 break;
             }
         }
-        let file = draft.finish()?;
-        (end, file_bytes) = (file.contents.to, file_bytes + file.bytes.len());
+        let file = builder.finish()?;
+        end = file.contents.to;
+        file_bytes += file.bytes.len();
     }
     let write_seconds = (cpu::used() - begin).as_secs_f64();
+
     let payload_bytes: usize = produced.iter().filter_map(|record| record.payload.as_ref()).map(Vec::len).sum();
-    let each = |all: f64| round(all / events as f64, 3);
+    let per_event = |all: f64| round(all / events as f64, 3);
     Ok(json!({
         "workload": "W1 into Parquet files, one partition on one core",
         "events": events,
-        "value": each(write_seconds * 1e6),
+        "value": per_event(write_seconds * 1e6),
         "unit": "cpu us/event",
-        "limit": each(decode_seconds * 1e6),
+        "limit": per_event(decode_seconds * 1e6),
         "ratio": round(write_seconds / decode_seconds.max(f64::MIN_POSITIVE), 2),
-        "bytes_per_event": each(file_bytes as f64),
-        "payload_bytes_per_event": each(payload_bytes as f64),
+        "bytes_per_event": per_event(file_bytes as f64),
+        "payload_bytes_per_event": per_event(payload_bytes as f64),
     }))
 }

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use super::rows::{FrameGenerator, GeneratedRow, shard};
 use crate::statistics::round;
 
-/// W1's payments with ids. The longest window is far shorter than a quarter of the run, so that what grows after that
-/// can only be ids.
+/// The payments workload with event ids. The longest window is far shorter than a quarter of the run, so any later
+/// growth in memory can only come from ids.
 const DEFINITIONS: &str = "project: ids
 entities:
   user: { join_keys: [user_id] }
@@ -38,12 +38,13 @@ const KEYS: u64 = 100_000;
 const SPAN: Span = Span::seconds(86_400);
 const RANGES: u32 = 32;
 
-/// Applies `count` events with distinct ids. Memory is measured after folding all pages, as a snapshot does, so that
-/// rows waiting to be folded do not count as growth.
+/// Applies `count` events with distinct ids. Before each memory measurement, `digest` folds all buffered rows into
+/// their aggregates, as a snapshot does, so that these rows do not count as growth.
 pub fn run(count: u64) -> anyhow::Result<Value> {
     let plan = Arc::new(definition::compile(DEFINITIONS, "ids", None, ControlIndex(0))?);
     let (mut shard, ranges) = shard(&plan, RANGES);
     let row_of = |event, random: &mut _| GeneratedRow::spread(event % KEYS, event, count, SPAN, random);
+
     let mut bytes_after_quarter = 0;
     for frame in FrameGenerator::new(&plan).frames(count, row_of) {
         if bytes_after_quarter == 0 && frame.chunk.from >= count / 4 {
@@ -52,6 +53,7 @@ pub fn run(count: u64) -> anyhow::Result<Value> {
         }
         shard.apply(&frame, &ranges);
     }
+
     shard.digest();
     Ok(json!({
         "workload": format!(

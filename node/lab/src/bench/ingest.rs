@@ -93,6 +93,7 @@ pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<ResourceUsage> {
     for (partition, offset) in &from {
         assignment.add_partition_offset(topic, partition.0 as i32, rdkafka::Offset::Offset(*offset as i64))?;
     }
+
     let meter = UsageMeter::start();
     consumer.assign(&assignment)?;
     let mut events = 0;
@@ -125,6 +126,7 @@ pub fn read(brokers: &str, topic: &str, stage: IngestBenchStage, format: BenchFo
     let plan = definition::compile(&format.definitions(), "W1", None, ControlIndex(0))?;
     let history = Arc::new(ActivationHistory::new(Arc::new(plan)));
     let all = RangeId::split_evenly(256).into_iter().map(|range| (range, BTreeMap::new())).collect();
+
     let mut actions = Vec::new();
     let mut partitions: BTreeMap<PartitionId, BenchPartition> = BTreeMap::new();
     for (partition, next) in &from {
@@ -134,6 +136,7 @@ pub fn read(brokers: &str, topic: &str, stage: IngestBenchStage, format: BenchFo
         feed.attach(Timestamp(0), &all, *next, &mut actions);
         partitions.insert(*partition, BenchPartition { decoder, feed, next: *next });
     }
+
     let meter = UsageMeter::start();
     let mut reader = log.open(&from)?;
     let mut events = 0;
@@ -148,7 +151,9 @@ pub fn read(brokers: &str, topic: &str, stage: IngestBenchStage, format: BenchFo
                     IngestBenchStage::Limit | IngestBenchStage::Poll => {}
                     IngestBenchStage::Decode => drop(state.decoder.record(&record)),
                     IngestBenchStage::Feed | IngestBenchStage::Node => {
-                        state.feed.decoder().and_then(|decoder| decoder.record(&record));
+                        if let Some(decoder) = state.feed.decoder() {
+                            decoder.record(&record);
+                        }
                     }
                 }
             }
@@ -183,6 +188,7 @@ impl BenchPartition {
             }
             IngestBenchStage::Feed | IngestBenchStage::Node => {}
         }
+
         for chunk in self.feed.decoded() {
             self.feed.chunk(Timestamp(0), chunk, actions);
         }

@@ -22,9 +22,9 @@ const FULL_BYTES: usize = 5_000;
 
 #[derive(Debug)]
 struct MemoryBenchReport {
-    /// Keys with a page.
+    /// The number of keys that have state.
     entities: usize,
-    /// Used slots and index.
+    /// The bytes in used memory slots and in the index.
     bytes_per_entity: usize,
     /// Allocated bytes, including free slots.
     reserved_bytes_per_entity: usize,
@@ -73,6 +73,7 @@ pub fn measure_six_windows(keys: u64, events: u64, span: Span, exponent: f64) ->
         }));
         Ok(measured)
     };
+
     let count_and_sum = measure("count and sum", six_windows::COUNT_AND_SUM, COUNT_AND_SUM_BYTES)?;
     let full = measure("full statistics", six_windows::FULL, FULL_BYTES)?;
     Ok(json!({
@@ -110,22 +111,30 @@ fn memory(
             on_progress(done);
         }
     }
+
     let entities = shard.entities();
     let bytes_per_entity = shard.bytes_per_entity();
     let reserved_bytes_per_entity = shard.reserved_bytes().div_ceil(entities.max(1));
-    // Inspect last, because inspecting a page folds it.
+
+    // Inspect last, because inspecting an entity folds its buffered rows into tiles, which changes its size.
     let mut tiles: Vec<(Span, f64)> = Vec::new();
     let mut raw_rows: f64 = 0.0;
     let mut sampled: f64 = 0.0;
     for user in (0..keys).step_by((keys / INSPECTED_ENTITIES).max(1) as usize) {
         for page in pages(&mut shard, user) {
             tiles.resize(page.levels.len().max(tiles.len()), (Span(0), 0.0));
-            tiles.iter_mut().zip(&page.levels).for_each(|(sum, level)| *sum = (level.hop, sum.1 + level.tiles as f64));
+            for ((hop, sum), level) in tiles.iter_mut().zip(&page.levels) {
+                *hop = level.hop;
+                *sum += level.tiles as f64;
+            }
             raw_rows += page.raw_rows as f64;
             sampled += 1.0;
         }
     }
-    tiles.iter_mut().for_each(|(_, sum)| *sum /= f64::max(sampled, 1.0));
+    for (_, sum) in &mut tiles {
+        *sum /= f64::max(sampled, 1.0);
+    }
+
     MemoryBenchReport {
         entities,
         bytes_per_entity,

@@ -1,7 +1,7 @@
 //! Benchmark of each operator and window type: the time of a row and of a read, on quiet and on busy keys.
 //!
-//! Events and reads take turns, so a read also pays for what the events before it have outdated. Some reads are
-//! compared with the reference implementation.
+//! Events and reads alternate, so a read also pays for the cached results that the preceding events have invalidated.
+//! Some reads are compared with the reference implementation.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -22,7 +22,7 @@ use super::rows::{PARTITION, START, encode, shard};
 use crate::reference::copy_of;
 use crate::statistics::{median, round};
 
-/// What precedes `window: 7d` in a feature. The first is the baseline of all.
+/// The operators that are measured with `window: 7d`. The first is the baseline for all cases.
 const OPERATORS: &[&str] = &[
     "sum: x",
     "count: true",
@@ -58,7 +58,7 @@ const OPERATORS: &[&str] = &[
     "anomaly_count: x, sigmas: 2, baseline: 24h",
     "anomaly_rate: x, sigmas: 2, baseline: 24h",
 ];
-/// These have a half-life instead of a window.
+/// The operators that have a half-life instead of a window.
 const DECAYED: &[&str] =
     &["decayed_count: true", "decayed_sum: x", "decayed_mean: x", "decayed_variance: x", "decayed_stddev: x"];
 /// The other window types, each for a sum.
@@ -97,7 +97,7 @@ pub struct OperatorCase {
 pub struct OperatorCost {
     pub row_ns: f64,
     pub read_ns: f64,
-    /// Of a read and the rows before it, to those of the sum.
+    /// The cost of a read and the rows before it, relative to the same cost for the baseline `sum`.
     pub ratio: f64,
     pub compared: usize,
     pub differing: usize,
@@ -122,14 +122,17 @@ pub fn operators(reads: usize, filter: &str, mut on_case: impl FnMut(OperatorCas
         features.iter().any(|feature| feature.contains(filter)),
         "--only {filter}: no feature contains this text; write an operator such as `percentile`, or a window such as `session`"
     );
+
     let logs = [QUIET_KEYS, BUSY_KEYS].map(|keys| events(keys, WARM_UP_EVENTS + reads * EVENTS_PER_READ));
     let total = |cost: &OperatorCost| cost.read_ns + EVENTS_PER_READ as f64 * cost.row_ns;
-    let mut sum = None;
+    let mut baseline_costs = None;
     for (_, feature) in features.into_iter().enumerate().filter(|(at, feature)| *at == 0 || feature.contains(filter)) {
         let plan = Arc::new(plan(&feature)?);
         let mut costs = [measure(&plan, &logs[0])?, measure(&plan, &logs[1])?];
-        let sum = *sum.get_or_insert(costs);
-        costs.iter_mut().zip(&sum).for_each(|(cost, sum)| cost.ratio = round(total(cost) / total(sum), 1));
+        let baselines = *baseline_costs.get_or_insert(costs);
+        for (cost, baseline) in costs.iter_mut().zip(&baselines) {
+            cost.ratio = round(total(cost) / total(baseline), 1);
+        }
         let [quiet, busy] = costs;
         on_case(OperatorCase { feature, quiet, busy });
     }
@@ -146,7 +149,7 @@ fn plan(feature: &str) -> anyhow::Result<Plan> {
     Ok(definition::compile(&text, "bench", None, ControlIndex(0))?)
 }
 
-/// Small numbers are the most frequent. There are 100 tags and 8 kinds.
+/// Generates random events in which small values of `x` are the most frequent. There are 100 tags and 8 kinds.
 fn events(keys: u64, count: usize) -> Vec<BenchEvent> {
     let mut random = RandomStream::new(keys);
     let event = |nth: i64| {
@@ -165,8 +168,10 @@ fn measure(plan: &Arc<Plan>, events: &[BenchEvent]) -> anyhow::Result<OperatorCo
     let mut decoder = RecordDecoder::new(Arc::clone(plan), PARTITION, PartitionPosition::start(0));
     let mut reference = ReferenceModel::new();
     reference.activate(ControlIndex(0), OffsetVector::default(), Arc::clone(plan));
+
     let mut cost = OperatorCost::default();
     let mut key = Vec::new();
+    // For each step, the time to apply its rows and the time of its read.
     let mut times = Vec::new();
     let compares_every = ((events.len() - WARM_UP_EVENTS) / EVENTS_PER_READ / COMPARED_READS).max(1);
     for (step, events) in events.chunks(EVENTS_PER_READ).enumerate() {
@@ -180,6 +185,7 @@ fn measure(plan: &Arc<Plan>, events: &[BenchEvent]) -> anyhow::Result<OperatorCo
         let frame = decoder.cut().context("the events have no rows")?.into_local_frame(PARTITION);
         encode(events[0].user, &mut key);
         let at = frame.chunk.max_after + Span::TICK;
+
         let began = Instant::now();
         shard.apply(&frame, &ranges);
         if first < WARM_UP_EVENTS {
@@ -188,6 +194,7 @@ fn measure(plan: &Arc<Plan>, events: &[BenchEvent]) -> anyhow::Result<OperatorCo
         let applied = Instant::now();
         let reading = shard.read(0, &key, AsOf::At(at));
         times.push([applied - began, applied.elapsed()]);
+
         if times.len().is_multiple_of(compares_every) {
             let state = reference.state_at(ControlIndex(0), &OffsetVector([(PARTITION, frame.chunk.to)].into()))?;
             let wanted = state.read_with(&plan.views[0].name, &key, ReferenceAsOf::At(at), &[])?;
@@ -195,6 +202,7 @@ fn measure(plan: &Arc<Plan>, events: &[BenchEvent]) -> anyhow::Result<OperatorCo
             cost.differing += usize::from(reading.is_none_or(|reading| reading.readings != wanted.readings));
         }
     }
+
     let median_ns = |part: usize| {
         let mean = |batch: &[[std::time::Duration; 2]]| {
             batch.iter().map(|times| times[part].as_nanos() as f64).sum::<f64>() / batch.len() as f64

@@ -57,6 +57,7 @@ pub async fn read(settings: ReadBenchSettings) -> anyhow::Result<Value> {
         Some(peer) => Some(RedisBaseline::start(peer, &folder).await?),
         None => None,
     };
+
     let node = Arc::new(Node::start(node_settings(definitions(), log, data)).await?);
     let (server, readers) = BenchClients::serve(&node).await?;
     let measured = measure(&settings, &node, readers, redis).await;
@@ -86,6 +87,8 @@ async fn measure(
             redis.round(duration).await?;
         }
     }
+
+    // Measure again while events arrive at half of the maximum rate.
     let mut ingesting = CaseResults::default();
     let mut fresh = Vec::new();
     let mut behind = 0;

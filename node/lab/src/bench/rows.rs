@@ -52,10 +52,13 @@ impl GeneratedRow {
 /// each.
 pub(super) struct FrameGenerator {
     has_ids: bool,
+    /// A bit mask with one set bit for each measure of the view.
     present: u64,
     numbers: Vec<i64>,
     index: featuregrid_protocol::ids::ControlIndex,
+    /// The offset of the next event.
     next: u64,
+    /// The newest event time so far.
     max: Timestamp,
     key: Vec<u8>,
     random: RandomStream,
@@ -107,6 +110,7 @@ impl FrameGenerator {
             self.next += 1;
             self.max = self.max.max(ts);
         }
+
         DecodedChunk {
             index: self.index,
             from,

@@ -40,7 +40,7 @@ feature_views:
       events: { count: true, windows: [1h, 24h, 7d] }
 ";
 const SNAPSHOT_INTERVAL: Span = Span::seconds(10);
-/// The time that the first events span, and then the measured ones.
+/// The event time covered by each of the two phases: the first events, and the measured events.
 const PHASE: Span = Span::seconds(12 * 3600);
 const READS: usize = 20_000;
 /// About this many entities are checked, from the busiest to the quietest.
@@ -57,7 +57,7 @@ pub struct ScaleBenchSettings {
 #[derive(Clone, Debug, Serialize)]
 pub struct ScaleBenchReport {
     pub entities: u64,
-    /// Those on disk after the measured events.
+    /// The number of entities on disk after the measured events.
     pub evicted: u64,
     pub cpu_us_per_event: f64,
     pub read_p99_ms: f64,
@@ -89,6 +89,8 @@ pub async fn scale(settings: ScaleBenchSettings) -> anyhow::Result<ScaleBenchRep
     write(&*series.log, began, entities, |nth| nth, &mut sums)?;
     let (node, _data) = series.start(&store, SNAPSHOT_INTERVAL, memory_budget).await?;
     node.make_durable(&catch_up(&node).await?).await;
+
+    // The producer runs in this process, so its CPU time is subtracted.
     let meter = UsageMeter::start();
     let producer = crate::cpu::used_by_this_thread();
     write(&*series.log, began + PHASE, events, |_| zipf(entities, &mut random), &mut sums)?;
@@ -130,7 +132,9 @@ fn write(
     let records = (0..events).map(|nth| {
         let user = user_of(nth);
         let x = (nth % 100) as i64;
-        sums.entry(user).and_modify(|sum| *sum += x);
+        if let Some(sum) = sums.get_mut(&user) {
+            *sum += x;
+        }
         let ts = from + Span((PHASE.0 as f64 * nth as f64 / events as f64) as i64);
         let payload = format!(r#"{{"u":"u{user}","x":{x},"t":{}}}"#, ts.0 / 1000);
         GeneratedRecord { partition: PartitionId(0), key: Vec::new(), log_timestamp: ts, payload: Some(payload.into()) }
@@ -154,7 +158,7 @@ async fn count_differing(node: &Node, sums: &ExpectedSums) -> anyhow::Result<usi
     Ok(differing)
 }
 
-/// Without it, the peak may be that of an earlier run in this process.
+/// Resets Linux's record of the peak resident memory, which may stem from an earlier run in this process.
 fn reset_resident_peak() {
     let _ = std::fs::write("/proc/self/clear_refs", "5");
 }

@@ -1,5 +1,5 @@
-//! What a sink adds to the CPU time of an event: trigger row, evaluation, outbox, JSON and headers. The client of the
-//! destination is not included.
+//! Benchmark of the CPU time that a sink adds to each event: trigger row, evaluation, outbox, JSON and headers. The
+//! destination's client is not included.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -23,18 +23,20 @@ use crate::statistics::round;
 const SINK: &str =
     "sinks: { out: { trigger: event, fields: [amount], features: [user_spend], kafka: { topic: out } } }";
 const EVENTS_PER_TICK: usize = 256;
-/// Before and after the events, for the sink to start and to finish.
+/// The number of empty ticks before and after the events, in which the sink starts and finishes.
 const IDLE_TICKS: usize = 100;
 
-/// The limit is the time to decode and apply an event without the sink.
+/// Runs the benchmark. The baseline (`limit`) is the time to decode and apply an event without the sink.
 pub fn run(events: u64) -> anyhow::Result<Value> {
     // Without a log timestamp, a malformed event from the future would make all others late.
     let span = Span::millis(10 * events as i64);
     let parameters = W1Parameters { partitions: 1, span, late: 0, malformed: 0, ..W1Parameters::new(1, events) };
     let payloads: Vec<_> = W1Workload::new(parameters).filter_map(|record| record.payload).collect();
+
     let (without, _) = measure("", &payloads)?;
     let (with, records) = measure(SINK, &payloads)?;
     ensure!(records >= events * 9 / 10, "only {records} of {events} events have a record");
+
     let features = super::plan()?.views[0].results().count();
     Ok(json!({
         "workload": "W1 at 100 events per second of event time, one record for each",
@@ -50,10 +52,13 @@ fn measure(sinks: &str, payloads: &[Vec<u8>]) -> anyhow::Result<(f64, u64)> {
     let mut store = SimStore::new(RandomStream::new(0));
     let mut records = 0;
     let idle = || std::iter::repeat_n(&[][..], IDLE_TICKS);
+
     let began = cpu::used();
     for (payloads, tick) in idle().chain(payloads.chunks(EVENTS_PER_TICK)).chain(idle()).zip(0..) {
         let now = MonotonicTime(tick * 10_000);
-        payloads.iter().for_each(|payload| rig.append(payload));
+        for payload in payloads {
+            rig.append(payload);
+        }
         for command in rig.tick(now, Timestamp::MAX) {
             let reply = match command {
                 SinkCommand::Store(request) => SinkReply::Store(store.perform(now.0, &request)),

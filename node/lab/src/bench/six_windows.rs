@@ -1,5 +1,5 @@
-//! Definitions of a view with six windows from one minute to thirty days, for measuring reads and memory of a long
-//! ladder.
+//! Definitions of a view with six windows from one minute to thirty days, for measuring the reads and the memory of
+//! entities that keep aggregates at many resolutions.
 
 use featuregrid_protocol::definition;
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;

@@ -34,13 +34,15 @@ pub async fn run(settings: &IngestBenchSettings) -> anyhow::Result<Value> {
         Some(topic) => topic.clone(),
         None => create_filled_topic(brokers, settings.events, settings.format).await?,
     };
+
     let mut used = Vec::new();
     for &stage in IngestBenchStage::value_variants() {
         used.push(spawn_stage(settings, &topic, stage).await?);
     }
+
     let [limit, poll, decode, feed, node] = used[..] else { bail!("a stage has no result") };
     let value = node.cpu_us_per_event;
-    let least = limit.cpu_us_per_event;
+    let baseline = limit.cpu_us_per_event;
     let share = |upper: ResourceUsage, lower: f64| round((upper.cpu_us_per_event - lower).max(0.0) / value * 100.0, 1);
     Ok(json!({
         "workload": "W1 from Kafka, thirty features of one view",
@@ -48,8 +50,8 @@ pub async fn run(settings: &IngestBenchSettings) -> anyhow::Result<Value> {
         "events": node.events,
         "value": round(value, 3),
         "unit": "cpu us/event",
-        "limit": round(least, 3),
-        "ratio": round(value / least, 2),
+        "limit": round(baseline, 3),
+        "ratio": round(value / baseline, 2),
         "share_percent": {
             "poll": share(poll, 0.0),
             "decode": share(decode, poll.cpu_us_per_event),
@@ -57,7 +59,8 @@ pub async fn run(settings: &IngestBenchSettings) -> anyhow::Result<Value> {
             "dead_letters_and_fold": share(node, feed.cpu_us_per_event),
         },
         "cpu_us_per_event": {
-            "limit": round(least, 3), "poll": round(poll.cpu_us_per_event, 3), "decode": round(decode.cpu_us_per_event, 3),
+            "limit": round(baseline, 3), "poll": round(poll.cpu_us_per_event, 3),
+            "decode": round(decode.cpu_us_per_event, 3),
             "feed": round(feed.cpu_us_per_event, 3), "node": round(value, 3),
         },
         "events_per_second": (node.events as f64 / node.wall_s).round(),
@@ -81,6 +84,7 @@ async fn spawn_stage(
         .output()
         .await
         .with_context(|| format!("running stage {name}"))?;
+
     let text = String::from_utf8_lossy(&output.stdout);
     let used: ResourceUsage = serde_json::from_str(text.lines().last().unwrap_or_default())
         .with_context(|| format!("stage {name} ended with {}", output.status))?;

@@ -1,5 +1,5 @@
-//! Measures a cluster as people run it: with a store, the event history, snapshots, two replicas, many partitions and
-//! some late events. The CPU time of an event includes the idle part.
+//! Measures a cluster with production settings: an object store, the event history, snapshots, two replicas, many
+//! partitions and some late events. The CPU time per event includes the cluster's idle usage.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl ClusterUsage {
         Self { total: cluster.cpu(), by_thread: cluster.cpu_by_thread() }
     }
 
-    /// The seconds since this sample, multiplied by `factor`. The total includes threads that have ended.
+    /// The CPU seconds used since this sample, multiplied by `factor`. The total includes threads that have ended.
     fn report(&self, cluster: &LocalCluster, factor: f64) -> Value {
         let now = Self::of(cluster);
         let scaled = |now: Duration, then: Duration| round(now.saturating_sub(then).as_secs_f64() * factor, 4);
@@ -70,7 +70,8 @@ impl ClusterBench<'_> {
         let per_event = 1e6 / self.settings.events as f64;
         let usage = ClusterUsage::of(cluster);
         fill(Arc::new(log), W1Workload::new(W1Parameters { partitions: PARTITIONS, start, ..standard })).await?;
-        // First the snapshots, and then the history.
+
+        // Wait until the events are in the snapshots, and then until they are in the history.
         for history in [false, true] {
             let mut request = tonic::Request::new(WaitDurableRequest { history });
             request.set_timeout(DURABLE_TIMEOUT);

@@ -24,9 +24,9 @@ const USER: &str = "probe";
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FreshnessRound {
     events: usize,
-    /// From the log's acknowledgement to the reply.
+    /// The latency from the log's acknowledgement to the reply.
     visible: LatencyPercentiles,
-    /// From the append to its acknowledgement.
+    /// The latency from the append to its acknowledgement.
     append: LatencyPercentiles,
 }
 
@@ -42,6 +42,7 @@ pub(super) async fn round(
             let begin = Instant::now();
             let offsets = log.append(&[event()])?;
             let acknowledged = Instant::now();
+
             let at = offsets.first().context("the log did not return the offset of the event")?;
             let token = Token { offsets: [(at.partition.0, at.offset + 1)].into() };
             Handle::current().block_on(readers.read_at_least(USER, token))?;

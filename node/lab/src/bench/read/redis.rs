@@ -20,7 +20,7 @@ use crate::statistics::LatencyPercentiles;
 const CASE: ReadCase = CASES[2];
 const KEYS: usize = CASE.entities;
 const FLOATS: usize = CASE.features;
-/// Blobs of one SET pipeline.
+/// The number of blobs written in one pipeline of `SET` commands.
 const FILL: u32 = 1000;
 /// Time to live of the keys, so that they do not stay in the server.
 const EXPIRE_S: u64 = 3600;
@@ -53,6 +53,7 @@ impl RedisBaseline {
                 (address, Some(server))
             }
         };
+
         let filled = spawn_blocking(move || {
             let mut connection = connect(&address)?;
             let version = version(&mut connection)?;
@@ -83,6 +84,7 @@ impl RedisBaseline {
             std::hint::black_box(sum);
             anyhow::Ok((connection, LatencyPercentiles::of(latencies)))
         });
+
         let (connection, percentiles) = task.await.context("the Redis client panicked")??;
         eprintln!("Redis MGET: p50 {:.2} ms, p99 {:.2} ms", percentiles.p50_ms, percentiles.p99_ms);
         self.connection = Some(connection);
@@ -112,6 +114,7 @@ fn connect(address: &str) -> anyhow::Result<Connection> {
     let url = if address.contains("://") { address.to_owned() } else { format!("redis://{address}/") };
     let client =
         redis::Client::open(url).with_context(|| format!("`{address}` is not an address of a Redis server"))?;
+
     let begin = Instant::now();
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {

@@ -66,7 +66,7 @@ impl ValueType {
         }
     }
 
-    /// Whether it is a number, exact or not.
+    /// Whether the type is numeric, either exact or a float.
     #[must_use]
     pub fn is_number(self) -> bool {
         self == Self::Float || self.scale().is_some()
@@ -116,7 +116,7 @@ pub struct Expression {
 pub enum ExpressionKind {
     /// A field by slot, or a result or request value as defined by [`crate::plan::ViewPlan::formula_input`].
     Input(usize),
-    /// In a joined view, the evaluation time.
+    /// The time of the event or, in a joined view, the evaluation time.
     EventTime,
     Literal(ExpressionLiteral),
     Call(ExpressionFunction, Vec<Expression>),
@@ -213,19 +213,20 @@ pub enum ExpressionFunction {
     Tangent,
     ArcSine,
     ArcCosine,
-    /// Of y and x.
+    /// Takes y and then x.
     ArcTangent2,
     /// Degrees times the float that is nearest to π / 180.
     Radians,
-    /// Of two pairs of latitude and longitude, in degrees.
+    /// The distance between two pairs of latitude and longitude, which are given in degrees.
     DistanceKm,
-    /// A text, the index of a character, and optionally that after the last one.
+    /// Takes a text, the index of the first character, and optionally the exclusive end index.
     Substring,
-    /// In the first text, each occurrence of the second by the third.
+    /// Replaces each occurrence of the second text in the first with the third.
     Replace,
-    /// The same with a regular expression and a replacement that are literals.
+    /// Replaces each match of a regular expression. The pattern and the replacement are literals.
     ReplaceMatches,
-    /// The arguments as the text of a [record](crate::value::record). It is bad if one of them is, or does not fit.
+    /// Packs the arguments into the text of a [record](crate::value::record). The result is bad if an argument is bad
+    /// or does not fit.
     Record,
     List(ListFunction),
 }
@@ -311,7 +312,7 @@ impl Expression {
         Self { kind: ExpressionKind::Call(function, arguments), of }
     }
 
-    /// Empty unless it is a call.
+    /// The arguments of a call; empty for any other expression.
     #[must_use]
     pub fn arguments(&self) -> &[Self] {
         if let ExpressionKind::Call(_, arguments) = &self.kind { arguments } else { &[] }

@@ -18,7 +18,7 @@ pub struct YamlFile {
     pub documents: Vec<YamlNode>,
     /// In the order in which they were found.
     pub problems: Vec<LocatedValue<YamlProblem>>,
-    /// The first tab that separates a key from its value, if the parser needed help with it.
+    /// The first tab between a key and its value, if such tabs had to be replaced for the parser.
     pub separating_tab: Option<TextLocation>,
     /// The lists and maps that are not complete yet, each map with the key that waits for its value.
     open: Vec<(YamlNode, Option<LocatedText>)>,
@@ -44,7 +44,7 @@ pub enum YamlValue {
 pub struct YamlScalar {
     pub text: String,
     pub style: YamlStyle,
-    /// The location just after it.
+    /// The location just after the scalar.
     pub end: TextLocation,
 }
 
@@ -52,7 +52,7 @@ pub struct YamlScalar {
 pub enum YamlProblem {
     /// The parser's message. Parsing ends.
     Syntax(String),
-    /// Parsing ends.
+    /// An alias such as `*name`. Parsing ends.
     Alias,
     /// More than [`limits::DEFINITIONS_DEPTH_MAX`] levels. Parsing ends.
     TooDeep,
@@ -75,27 +75,42 @@ impl YamlFile {
     pub fn parse(text: &str) -> Self {
         let file = Self::parse_unchanged(text);
         let is_about_tab = |why: &str| why.starts_with("':' must be followed");
-        match file.problems.iter().find(|it| matches!(&it.value, YamlProblem::Syntax(why) if is_about_tab(why))) {
+        let tab_problem = file
+            .problems
+            .iter()
+            .find(|problem| matches!(&problem.value, YamlProblem::Syntax(why) if is_about_tab(why)));
+        match tab_problem {
             Some(tab) => Self { separating_tab: Some(tab.at), ..Self::parse_unchanged(&spaces_after_colons(text)) },
             None => file,
         }
     }
 
-    /// Like [`Self::parse`], with the locations that `text` has after `lines` other lines.
+    /// Like [`Self::parse`], with all locations shifted down by `lines`.
     pub(crate) fn parse_after(text: &str, lines: usize) -> Self {
         let mut file = Self::parse(text);
-        file.documents.iter_mut().for_each(|root| root.move_down(lines));
-        file.problems.iter_mut().map(|it| &mut it.at).chain(&mut file.separating_tab).for_each(|at| at.line += lines);
+        for root in &mut file.documents {
+            root.move_down(lines);
+        }
+        for problem in &mut file.problems {
+            problem.at.line += lines;
+        }
+        if let Some(tab) = &mut file.separating_tab {
+            tab.line += lines;
+        }
         file
     }
 
     fn parse_unchanged(text: &str) -> Self {
         let mut file = Self::default();
-        let ended = file.read_events(text);
-        file.problems.extend(ended.err());
+        if let Err(problem) = file.read_events(text) {
+            file.problems.push(problem);
+        }
+
+        // Close the collections that a problem has left open.
         while let Some((node, _)) = file.open.pop() {
-            let added = file.add(node);
-            file.problems.extend(added.err());
+            if let Err(problem) = file.add(node) {
+                file.problems.push(problem);
+            }
         }
         file
     }
@@ -106,7 +121,10 @@ impl YamlFile {
             let (event, span) =
                 event.map_err(|error| YamlProblem::Syntax(error.info().to_owned()).at(mark(*error.marker())))?;
             let at = mark(span.start);
-            self.problems.extend(anchor_or_tag(&event).map(|problem| problem.at(at)));
+            if let Some(problem) = anchor_or_tag(&event) {
+                self.problems.push(problem.at(at));
+            }
+
             match event {
                 Event::DocumentStart(_) if !self.documents.is_empty() => {
                     self.problems.push(YamlProblem::FurtherDocument.at(at))
@@ -118,7 +136,11 @@ impl YamlFile {
                 }
                 Event::SequenceStart(..) => self.open.push((YamlNode { at, value: YamlValue::List(Vec::new()) }, None)),
                 Event::MappingStart(..) => self.open.push((YamlNode { at, value: YamlValue::Map(Vec::new()) }, None)),
-                Event::SequenceEnd | Event::MappingEnd => self.open.pop().map_or(Ok(()), |(node, _)| self.add(node))?,
+                Event::SequenceEnd | Event::MappingEnd => {
+                    if let Some((node, _)) = self.open.pop() {
+                        self.add(node)?;
+                    }
+                }
                 _ => {}
             }
             if self.open.len() > limits::DEFINITIONS_DEPTH_MAX {
@@ -153,19 +175,19 @@ impl YamlNode {
         Self { at, value: YamlValue::Scalar(YamlScalar { text, style, end: at }) }
     }
 
-    /// `None` for a list or a map.
+    /// The text of a scalar; `None` for a list or a map.
     #[must_use]
     pub fn text(&self) -> Option<&str> {
         if let YamlValue::Scalar(scalar) = &self.value { Some(&scalar.text) } else { None }
     }
 
-    /// Empty unless it is a map.
+    /// The entries of a map; empty for other nodes.
     #[must_use]
     pub fn entries(&self) -> &[(LocatedText, Self)] {
         if let YamlValue::Map(entries) = &self.value { entries } else { &[] }
     }
 
-    /// Empty unless it is a list.
+    /// The items of a list; empty for other nodes.
     #[must_use]
     pub fn items(&self) -> &[Self] {
         if let YamlValue::List(items) = &self.value { items } else { &[] }
@@ -192,7 +214,11 @@ impl YamlNode {
         self.at.line += lines;
         match &mut self.value {
             YamlValue::Scalar(scalar) => scalar.end.line += lines,
-            YamlValue::List(items) => items.iter_mut().for_each(|item| item.move_down(lines)),
+            YamlValue::List(items) => {
+                for item in items {
+                    item.move_down(lines);
+                }
+            }
             YamlValue::Map(entries) => {
                 for (key, value) in entries {
                     key.at.line += lines;
@@ -214,11 +240,15 @@ fn spaces_after_colons(text: &str) -> String {
     let all_replaced = text.replace(":\t", ": ");
     let events = Parser::new_from_str(&all_replaced).map_while(Result::ok);
     let mut scalars = events.filter(|(event, _)| matches!(event, Event::Scalar(..))).map(|(_, span)| span).peekable();
-    let choose = |(at, (own, replaced))| {
+
+    let mut result = String::with_capacity(text.len());
+    for (at, (original, replaced)) in text.chars().zip(all_replaced.chars()).enumerate() {
+        // Skip the scalars that end before this character.
         while scalars.next_if(|span| span.end.index() <= at).is_some() {}
-        if scalars.peek().is_some_and(|span| span.start.index() <= at) { own } else { replaced }
-    };
-    text.chars().zip(all_replaced.chars()).enumerate().map(choose).collect()
+        let is_in_scalar = scalars.peek().is_some_and(|span| span.start.index() <= at);
+        result.push(if is_in_scalar { original } else { replaced });
+    }
+    result
 }
 
 fn as_key(YamlNode { at, value }: YamlNode) -> Result<LocatedText, LocatedValue<YamlProblem>> {

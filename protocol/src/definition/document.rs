@@ -1,4 +1,4 @@
-//! The YAML of a definitions file: one document without anchors, aliases, tags and duplicate keys.
+//! Parses the YAML of a definitions file, which must be one document without anchors, aliases, tags or duplicate keys.
 
 use std::collections::BTreeMap;
 
@@ -20,17 +20,19 @@ pub(super) fn parse(text: &str, errors: &mut ErrorCollector) -> Option<YamlNode>
     root
 }
 
-/// Like [`parse`], for a file that follows `lines` lines of others. It may be empty.
+/// Like [`parse`], for one of several files, whose line numbers start after `lines`. The file may be empty.
 pub(super) fn parse_after(text: &str, lines: usize, errors: &mut ErrorCollector) -> Option<YamlNode> {
     let file = YamlFile::parse_after(text, lines);
     if let Some(at) = file.separating_tab {
         errors.require_level(FormatLevel::THREE, at, "a tab after a colon");
     }
+
     let problem = file.problems.first();
     let mut root = file.documents.into_iter().next();
     if let Some(root) = &mut root {
         remove_duplicates(root, problem.map(|problem| problem.at), errors);
     }
+
     if let Some(problem) = problem {
         let line = SourceText::new(text).line(problem.at.line - lines);
         let advice = if line.contains("${") { VARIABLE_ADVICE } else { "" };
@@ -63,15 +65,23 @@ fn message(problem: &YamlProblem) -> String {
 fn remove_duplicates(node: &mut YamlNode, end: Option<TextLocation>, errors: &mut ErrorCollector) {
     match &mut node.value {
         YamlValue::Scalar(_) => {}
-        YamlValue::List(nodes) => nodes.iter_mut().for_each(|node| remove_duplicates(node, end, errors)),
+        YamlValue::List(nodes) => {
+            for node in nodes {
+                remove_duplicates(node, end, errors);
+            }
+        }
         YamlValue::Map(entries) => {
             let mut seen: BTreeMap<String, TextLocation> = BTreeMap::new();
             let all = std::mem::take(entries).into_iter();
             for (key, mut value) in all.take_while(|(_, value)| end.is_none_or(|end| value.at < end)) {
                 remove_duplicates(&mut value, end, errors);
-                if entries.last_mut().is_some_and(|(_, before)| complete_decimal_type(before, &key)) {
-                    continue;
+                if let Some((_, before)) = entries.last_mut() {
+                    let was_joined = complete_decimal_type(before, &key);
+                    if was_joined {
+                        continue;
+                    }
                 }
+
                 if let Some(first) = seen.get(&key.value) {
                     report_duplicate(&key, *first, errors);
                 } else {
@@ -89,7 +99,7 @@ pub(super) fn report_duplicate(key: &LocatedText, first: TextLocation, errors: &
 }
 
 /// Inside braces YAML splits `decimal(38, 2)` at the comma, and takes `2)` for the next key. Joins the two again, so
-/// that no type needs quotes.
+/// that no type needs quotes. Returns whether `key` was appended to the value `before` it.
 fn complete_decimal_type(before: &mut YamlNode, key: &LocatedText) -> bool {
     let YamlValue::Scalar(scalar) = &mut before.value else { return false };
     let halves = [scalar.text.strip_prefix("decimal("), key.value.strip_suffix(')')];

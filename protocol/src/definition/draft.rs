@@ -33,7 +33,7 @@ pub(super) struct DefinitionsDraft {
     pub(super) project: Option<LocatedText>,
     /// `None` if the section is invalid; unknown names are then not reported.
     pub(super) entities: Option<Vec<EntityDraft>>,
-    /// With the tables.
+    /// The sources, followed by the tables.
     pub(super) sources: Option<Vec<SourceDraft>>,
     pub(super) views: Option<Vec<ViewDraft>>,
     pub(super) joined_views: Vec<joined::JoinedViewDraft>,
@@ -52,7 +52,7 @@ impl DefinitionsDraft {
 #[derive(Debug)]
 pub(super) struct EntityDraft {
     pub(super) name: LocatedText,
-    /// `None` if they are invalid.
+    /// `None` if the list of join keys is invalid.
     pub(super) join_keys: Option<Vec<LocatedText>>,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct SourceDraft {
     pub(super) late_policy: LatePolicy,
     pub(super) undated: UndatedPolicy,
     pub(super) table: Option<table::TableDraft>,
-    /// If set, the other settings are those of the parent, and have no meaning here.
+    /// Set for a derived source, which inherits its settings from its parent. The settings above are then placeholders.
     pub(super) derived: Option<derived_source::DerivedSourceDraft>,
 }
 
@@ -85,7 +85,7 @@ impl SourceDraft {
         self.table.as_ref()?.row_key.as_deref()
     }
 
-    /// Whether it is declared under `tables`.
+    /// Whether the source is declared under `tables`.
     pub(super) fn is_readable_table(&self) -> bool {
         self.table.is_some() && self.row_key().is_none()
     }
@@ -102,7 +102,7 @@ pub(super) struct FieldDraft {
 pub(super) enum FieldOrigin {
     /// A path in the record.
     Path(FieldPlan),
-    /// An expression over other fields; `None` if it is invalid.
+    /// An expression over other fields; `None` if the expression is invalid.
     Computed(Option<SyntaxTree>),
 }
 
@@ -138,7 +138,7 @@ pub(super) struct RequestValueDraft {
     pub(super) name: LocatedText,
     /// `None` if the type is invalid; the name is still defined.
     pub(super) kind: Option<FieldKind>,
-    /// The list of records of which it is a field.
+    /// If the value is a field of a list of records, the name of that list.
     pub(super) records: Option<LocatedText>,
 }
 
@@ -167,7 +167,7 @@ pub(super) struct FeatureDraft {
     pub(super) operator: Option<(Operator, Option<SyntaxTree>)>,
     /// The fields of a sequence, which has no other argument.
     pub(super) fields: Vec<LocatedText>,
-    /// `None` for the default of the operator.
+    /// The size up to which the result is exact rather than estimated; `None` for the operator's default.
     pub(super) exact_up_to: Option<u32>,
     /// The `by` expression of operators that rank rows.
     pub(super) rank: Option<SyntaxTree>,
@@ -178,14 +178,15 @@ pub(super) struct FeatureDraft {
 }
 
 impl FeatureDraft {
-    /// The names of its results. Each window of a sequence has one for each field.
+    /// The names of the feature's results: one per window, or for a sequence one per window and field.
     pub(super) fn result_names(&self) -> impl Iterator<Item = LocatedText> {
         self.results.iter().flat_map(|NamedWindow { name, .. }| {
             let of_fields = self
                 .fields
                 .iter()
                 .map(|field| LocatedText { at: field.at, value: field_name(&name.value, &field.value) });
-            self.fields.is_empty().then(|| name.clone()).into_iter().chain(of_fields)
+            let of_window = self.fields.is_empty().then(|| name.clone());
+            of_window.into_iter().chain(of_fields)
         })
     }
 }
@@ -199,7 +200,7 @@ pub(super) struct NamedWindow {
     pub(super) shift: WindowShift,
     /// Location of the hop, if it is explicit.
     pub(super) hop_at: Option<TextLocation>,
-    /// Whether it was declared as `lifetime`, even if the view's `ttl` limits it.
+    /// Whether the window was declared as `lifetime`, even if the view's `ttl` limits it.
     pub(super) is_lifetime: bool,
 }
 
@@ -286,25 +287,33 @@ pub(super) fn read(
     let Some(file) = YamlSection::with_keys(root, root.at, "the file", &FILE, errors) else {
         return DefinitionsDraft::default();
     };
-    // Merging resolves these two.
+
+    // These two keys are resolved and removed when the files are merged, before definitions are stored.
     for (key, _) in file.entries.iter().filter(|(key, _)| ["variables", "owner"].contains(&&*key.value)) {
         errors
             .add(key.at, format!("stored definitions have no `{}`; give this file to `featuregrid apply`", key.value));
     }
+
     let project = file.require("project", "project: payments", errors).and_then(|node| node.word("`project`", errors));
-    let project = project.filter(|word| check_name(word, "a project", errors));
+    let project = project.and_then(|word| {
+        let is_valid = check_name(&word, "a project", errors);
+        is_valid.then_some(word)
+    });
+
     let entities = match is_part {
         true => file.get("entities"),
         false => file.require("entities", "entities: { user: { join_keys: [user_id] } }", errors),
     };
     let entities = entities.and_then(|node| section(node, "entities", "an entity", errors, entity));
-    // Tables need neither.
-    let mut unless_tables = |key, example| match is_part || file.get("tables").is_some() {
+
+    // A file with tables needs neither sources nor feature views.
+    let mut require_unless_tables = |key, example| match is_part || file.get("tables").is_some() {
         true => file.get(key),
         false => file.require(key, example, errors),
     };
-    let sources = unless_tables("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }");
-    let views = unless_tables("feature_views", "feature_views: { user_spend: { entity: user, ... } }");
+    let sources =
+        require_unless_tables("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }");
+    let views = require_unless_tables("feature_views", "feature_views: { user_spend: { entity: user, ... } }");
     let mut sources = sources.map_or(file.get("tables").map(|_| Vec::new()), |node| {
         section(node, "sources", "a source", errors, |name, node, errors| {
             match node.member("from").or(node.member("with")) {
@@ -318,11 +327,13 @@ pub(super) fn read(
             view::read(name, node, text, errors)
         })
     });
+
     if let Some(node) = file.get("tables") {
         errors.require_level(FormatLevel::THREE, node.at, "`tables`");
         let read = |name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector| {
-            let names = sources.iter().flatten().map(|it| &it.name).chain(views.iter().flatten().map(|it| &it.name));
-            match names.into_iter().find(|other| other.value == name.value) {
+            let source_names = sources.iter().flatten().map(|source| &source.name);
+            let view_names = views.iter().flatten().map(|view| &view.name);
+            match source_names.chain(view_names).find(|other| other.value == name.value) {
                 Some(other) => {
                     let message =
                         format!("the name {} is used in {} too", quoted(&name.value), errors.line_name(other.at));
@@ -336,6 +347,7 @@ pub(super) fn read(
             sources.extend(tables);
         }
     }
+
     let joined_views = file.get("joined_views").and_then(|node| {
         errors.require_level(FormatLevel::THREE, node.at, "`joined_views`");
         section(node, "joined_views", "a joined view", errors, |name, node, errors| {
@@ -348,6 +360,7 @@ pub(super) fn read(
         errors.require_level(FormatLevel::TWO, node.at, "`sinks`");
         section(node, "sinks", "a sink", errors, |name, node, errors| sink::read(name, node, text, errors))
     });
+
     DefinitionsDraft {
         project,
         entities,
@@ -359,14 +372,14 @@ pub(super) fn read(
     }
 }
 
-/// Parses an expression. The text names its context in messages.
+/// A function that parses an expression. The `&str` names the expression's context in error messages.
 type ExpressionParser = fn(&YamlNode, &str, &SourceText<'_>, &mut ErrorCollector) -> Option<SyntaxTree>;
 
 fn expression(node: &YamlNode, owner: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<SyntaxTree> {
     parse(node, owner, false, text, errors)
 }
 
-/// Its names may be `JOIN.RESULT`.
+/// Parses an expression in which names may have the form `JOIN.RESULT`.
 fn joined_expression(
     node: &YamlNode,
     owner: &str,
@@ -401,6 +414,7 @@ fn section<T>(
     if let Some((extra, _)) = section.entries.get(limits::VIEWS_MAX) {
         return reject(errors, extra.at, format!("`{key}` can have at most {} names; remove some", limits::VIEWS_MAX));
     }
+
     let mut parts = Vec::new();
     for (name, node) in section.entries {
         check_name(name, what, errors);
@@ -439,7 +453,7 @@ fn service(name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector) -> O
     Some(ServiceDraft { entries, name })
 }
 
-/// A list of at most `most` different names.
+/// Parses a list of at most `most` distinct names.
 fn words(
     node: &YamlNode,
     what: &str,

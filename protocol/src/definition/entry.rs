@@ -1,4 +1,5 @@
-//! Runs the stages of the compiler for one control entry.
+//! Runs the stages of the compiler for one entry of the control log: from text to YAML tree, to draft, to plan. Also
+//! handles amendments, which are entries that change only metadata.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ pub(super) struct EntryCompiler<'p> {
     pub(super) index: ControlIndex,
     pub(super) level: FormatLevel,
     pub(super) backfill: Option<&'p BackfillRequest>,
-    /// Only a proposal must respect `protected`. An entry of the control log compiles whatever it removes.
+    /// Whether the change is only proposed, and so must respect `protected`. An entry that is already in the control
+    /// log compiles regardless of what it removes.
     pub(super) is_proposal: bool,
     /// Whether any section may be missing.
     pub(super) is_part: bool,
@@ -39,6 +41,7 @@ impl<'p> EntryCompiler<'p> {
             );
             return Err(errors.finish(file, &source));
         }
+
         match document::parse(text, &mut errors).and_then(|root| self.compile_tree(&root, &source, &mut errors)) {
             Some(plan) if errors.is_empty() => Ok(plan),
             _ => Err(errors.finish(file, &source)),
@@ -54,7 +57,10 @@ impl<'p> EntryCompiler<'p> {
         let draft = draft::read(root, source, self.is_part, errors);
         let metadata = Arc::new(metadata::read(root, &draft, errors));
         let plan = Plan { metadata, ..compile::plan(&draft, self.previous, self.index, self.backfill, errors)? };
-        if let Some(previous) = self.previous.filter(|_| self.is_proposal && errors.is_empty()) {
+        if self.is_proposal
+            && errors.is_empty()
+            && let Some(previous) = self.previous
+        {
             redefinition::check_protection(previous, &plan, root, errors);
         }
         Some(plan)
@@ -70,10 +76,10 @@ pub fn is_amendment(served: &Plan, target: &Plan) -> bool {
         && *served == Plan { index, metadata, backfills, ..target.clone() }
 }
 
-/// `served` with the metadata of `text`, which is that of the amendment in entry `index`.
+/// Applies the amendment in entry `index`: returns `served` with the metadata of the definitions `text`.
 #[must_use]
 pub fn amended(served: &Plan, text: &str, index: ControlIndex) -> Plan {
-    // The node that proposed it has compiled it.
+    // Errors are ignored, because the node that proposed the amendment has already compiled the text.
     let errors = &mut ErrorCollector::default();
     let root = objects::tree(text);
     let metadata = metadata::read(&root, &draft::read(&root, &SourceText::new(text), false, errors), errors);

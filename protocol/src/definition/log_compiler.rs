@@ -16,10 +16,11 @@ use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::plan::{Plan, PlanMetadata, SourcePlan};
 
-/// Enough for the definitions in force, the target of a backfill, and versions that are rolled back to.
+/// The size of the cache of parsed texts: enough for the definitions in force, the target of a backfill, and versions
+/// that are rolled back to.
 const PARSED_TEXTS_MAX: usize = 4;
 
-/// Returns the same plans as [`next_plan`](super::next_plan).
+/// A caching compiler that returns the same plans as [`next_plan`](super::next_plan).
 #[derive(Clone, Debug, Default)]
 pub struct ControlLogCompiler {
     texts: BTreeSet<Arc<str>>,
@@ -148,7 +149,8 @@ fn have_same_state(one: &Plan, other: &Plan) -> bool {
     one.views == other.views && one.row_views == other.row_views && one.sinks == other.sinks
 }
 
-/// Takes over what imports and erasures change in a source. The compiler passes these fields on without reading them.
+/// Takes the source fields that imports and erasures change from the plan `from`. The compiler passes these fields on
+/// without reading them.
 fn with_imports_and_erasures(mut sources: Vec<SourcePlan>, from: &Plan) -> Vec<SourcePlan> {
     for (source, from) in sources.iter_mut().zip(&from.sources) {
         source.past.import.clone_from(&from.past.import);

@@ -1,4 +1,7 @@
-//! Texts that stand for the values of results. They are hashed into stored ids of lookups, so they must not change.
+//! The "meaning" of a result: a canonical text of all settings that determine its values.
+//!
+//! Comparing meanings shows whether a change redefines a result. Meanings are also hashed into the stored ids of
+//! lookups, so their format must not change.
 
 use std::collections::BTreeSet;
 
@@ -6,23 +9,24 @@ use super::change::signatures;
 use crate::expression::canonical;
 use crate::plan::{FieldPlan, FormulaInput, JoinKey, SourcePlan, TableRow, TableValue, ViewPlan};
 
-/// Stands for a result of a view of `source`, with all that it is computed from.
+/// The meaning of one result of a view, including the meanings of all results that it is computed from.
 #[must_use]
 pub fn result_meaning(source: &SourcePlan, view: &ViewPlan, result: usize) -> String {
-    let own = own_meanings(source, view);
+    let meanings = own_meanings(source, view);
     let inputs = view.formula_inputs(result).into_iter().skip(1).filter_map(|input| match input {
-        FormulaInput::Result(used) => Some(format!("\n{} {}", view.results().nth(used)?, own[used])),
+        FormulaInput::Result(used) => Some(format!("\n{} {}", view.results().nth(used)?, meanings[used])),
         FormulaInput::Request(_) => None,
     });
-    own[result].clone() + &String::from_iter(BTreeSet::from_iter(inputs))
+    meanings[result].clone() + &String::from_iter(BTreeSet::from_iter(inputs))
 }
 
-/// A text for each result, which stays the same when other results are added or changed.
+/// The meaning of each result, without those of its inputs. Adding or changing other results does not affect it.
 pub(super) fn own_meanings(source: &SourcePlan, view: &ViewPlan) -> Vec<String> {
     if let Some(row) = &view.table {
         return table_meanings(source, view, row);
     }
-    // Another event id drops other events as duplicates.
+
+    // The event id matters, because it determines which events are dropped as duplicates.
     let event_id = source.event_id.as_ref().map(field_meaning).unwrap_or_default();
     let rows = format!("{} {:?} {:?} {event_id}", view.id, view.max_age, view.missing);
     signatures(view).into_iter().map(|(_, result)| format!("{rows} {result}")).collect()
@@ -35,9 +39,12 @@ fn table_meanings(source: &SourcePlan, view: &ViewPlan, row: &TableRow) -> Vec<S
         JoinKey::Computed(expression) => format!("{name} {}", canonical(expression, &field)),
     });
     let dated = source.table.as_ref().and_then(|table| table.dated);
-    let dated = dated.map(|it| format!("{:?} {:?} {}", it.delay, it.ttl, field_meaning(&source.event_timestamp)));
-    let rows: Vec<_> = keys.chain(row.delete_if.iter().map(|it| canonical(it, &field))).chain(dated).collect();
-    let values = row.fields.iter().map(|it| match &it.value {
+    let dated =
+        dated.map(|times| format!("{:?} {:?} {}", times.delay, times.ttl, field_meaning(&source.event_timestamp)));
+    let rows: Vec<_> =
+        keys.chain(row.delete_if.iter().map(|condition| canonical(condition, &field))).chain(dated).collect();
+
+    let values = row.fields.iter().map(|result| match &result.value {
         TableValue::Scalar(value) => canonical(value, &field),
         TableValue::List(slot, _) | TableValue::Vector(slot, _) => field(*slot),
     });

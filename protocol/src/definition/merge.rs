@@ -1,4 +1,6 @@
-//! Merges files to one tree. Its locations count through all files, so that an error can name its own.
+//! Merges several definitions files into one YAML tree, and resolves each file's `variables` and default `owner`.
+//!
+//! Line numbers continue from one file to the next, so the location of an error also identifies its file.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +13,7 @@ use crate::yaml::{YamlNode, YamlValue};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DefinitionFile {
-    /// For messages.
+    /// The file name that messages show.
     pub name: String,
     pub text: String,
 }
@@ -19,13 +21,13 @@ pub struct DefinitionFile {
 #[derive(Clone, Debug)]
 pub(super) struct MergedFiles {
     pub(super) root: YamlNode,
-    /// The names that any file declares.
+    /// The names of the variables that any file declares.
     pub(super) variables: BTreeSet<String>,
     /// The `owner` at the top of each file that has one.
     pub(super) owners: Vec<LocatedText>,
-    /// Whether a file has one of these two keys, and so cannot be stored as it is.
+    /// Whether any file has a top-level `variables` or `owner`, and so cannot be stored verbatim.
     pub(super) has_resolved_keys: bool,
-    /// The texts of all files in a row.
+    /// The concatenated texts of all files.
     pub(super) text: String,
     pub(super) starts: Vec<FileStart>,
     lines: usize,
@@ -42,17 +44,22 @@ impl MergedFiles {
             starts: Vec::new(),
             lines: 0,
         };
-        let mut inserted = 0;
+
+        let mut inserted_bytes = 0;
         for file in files {
             let Some(mut root) = merged.parse(&file.name, &file.text, errors) else { continue };
-            merged.has_resolved_keys |= root.member("variables").or(root.member("owner")).is_some();
-            if let Some(variables) =
-                root.take_member("variables").and_then(|it| FileVariables::declare(&it, values, errors))
-            {
-                variables.substitute(&mut root, &mut inserted, errors);
+            if root.member("variables").is_some() || root.member("owner").is_some() {
+                merged.has_resolved_keys = true;
+            }
+
+            let declarations = root.take_member("variables");
+            if let Some(variables) = declarations.and_then(|node| FileVariables::declare(&node, values, errors)) {
+                variables.substitute(&mut root, &mut inserted_bytes, errors);
                 merged.variables.extend(variables.0.into_keys());
             }
-            if let Some(owner) = root.take_member("owner").and_then(|node| node.word("`owner`", errors)) {
+
+            let owner = root.take_member("owner");
+            if let Some(owner) = owner.and_then(|node| node.word("`owner`", errors)) {
                 metadata::label(&owner, "an owner", errors);
                 add_owner(&mut root, &owner);
                 merged.owners.push(owner);
@@ -62,20 +69,25 @@ impl MergedFiles {
         merged
     }
 
-    /// Gives the file its lines. Returns `None` if it is empty or no map.
+    /// Parses a file and assigns it the next range of line numbers. Returns `None` if the file is empty or not a map.
     pub(super) fn parse(&mut self, name: &str, text: &str, errors: &mut ErrorCollector) -> Option<YamlNode> {
         let text = text.trim_start_matches('\u{feff}');
         let start = FileStart { name: name.to_owned(), lines_before: self.lines };
         errors.files.push(start.clone());
         self.starts.push(start);
         let root = document::parse_after(text, self.lines, errors);
+
         // An error at the end of a file is in the line after its last.
         let padded = format!("{text}\n\n");
         self.lines += SourceText::new(&padded).line_count();
         self.text += &padded;
-        root.filter(|root| !root.is_empty() && YamlSection::open(root, root.at, "the file", errors).is_some())
+
+        let root = root.filter(|root| !root.is_empty())?;
+        YamlSection::open(&root, root.at, "the file", errors)?;
+        Some(root)
     }
 
+    /// Merges the tree of one file into `root`, and reports objects that are defined twice.
     pub(super) fn add(&mut self, file: &YamlNode, errors: &mut ErrorCollector) {
         let Some(entries) = self.root.entries_mut() else { return };
         for (key, value) in file.entries() {
@@ -83,6 +95,7 @@ impl MergedFiles {
             if is_section && YamlSection::open(value, key.at, quoted(&key.value), errors).is_none() {
                 continue;
             }
+
             match entries.iter_mut().find(|(known, _)| known.value == key.value) {
                 None => entries.push((key.clone(), value.clone())),
                 Some((_, YamlNode { value: YamlValue::Map(known), .. })) if is_section => {
@@ -116,7 +129,7 @@ impl MergedFiles {
         errors
     }
 
-    /// `name` is that of all files together.
+    /// Fails with the collected errors, if there are any. `name` refers to the whole set of files.
     pub(super) fn check(&self, errors: ErrorCollector, name: &str) -> Result<(), DefinitionErrors> {
         if errors.is_empty() { Ok(()) } else { Err(errors.finish(name, &SourceText::new(&self.text))) }
     }
@@ -127,7 +140,9 @@ fn add_owner(root: &mut YamlNode, owner: &LocatedText) {
     let key = |name: &str| LocatedText { at: owner.at, value: name.to_owned() };
     let sections = root.entries_mut().into_iter().flatten().filter(|(key, _)| objects::section(&key.value).is_some());
     for (section, objects) in sections {
-        for (_, object) in objects.entries_mut().into_iter().flatten().filter(|(_, it)| it.member("owner").is_none()) {
+        let entries = objects.entries_mut().into_iter().flatten();
+        for (_, object) in entries.filter(|(_, object)| object.member("owner").is_none()) {
+            // A service that is written as a plain list needs the map form to hold an owner.
             if section.value == "feature_services" && object.entries().is_empty() {
                 object.value = YamlValue::Map(vec![(key("features"), object.clone())]);
             }

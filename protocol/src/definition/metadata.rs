@@ -1,4 +1,4 @@
-//! Reads `description`, `owner`, `tags`, `protected` and `deprecated`, wherever they stand.
+//! Reads the metadata of all objects and features: `description`, `owner`, `tags`, `protected` and `deprecated`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,23 +13,28 @@ use crate::limits::{DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, TAGS_MAX};
 use crate::plan::{DeclaredMetadata, ObjectKind, ObjectMetadata, PlanMetadata};
 use crate::yaml::{YamlNode, YamlValue};
 
-/// The keys of an object that have features or fields by name.
+/// The keys under which an object lists its named features or fields.
 const MEMBER_SECTIONS: [&str; 3] = ["features", "derived", "fields"];
 
 pub(super) fn read(root: &YamlNode, draft: &DefinitionsDraft, errors: &mut ErrorCollector) -> PlanMetadata {
     let mut all = PlanMetadata::default();
     for object in objects::all(root) {
-        let own = declared(object.node, errors);
-        let protected_parts = if own.is_protected { parts(object) } else { BTreeSet::new() };
-        let metadata = ObjectMetadata { own, results: of_results(object, draft, errors), protected_parts };
-        for kind in object.section.kinds.iter().filter(|_| metadata != ObjectMetadata::default()) {
+        let of_object = declared(object.node, errors);
+        let protected_parts = if of_object.is_protected { parts(object) } else { BTreeSet::new() };
+        let metadata = ObjectMetadata { own: of_object, results: of_results(object, draft, errors), protected_parts };
+        if metadata == ObjectMetadata::default() {
+            continue;
+        }
+
+        for kind in object.section.kinds {
             all.objects[*kind as usize].insert(object.name.value.clone(), metadata.clone());
         }
     }
     all
 }
 
-/// What an object is, apart from its metadata: one text for each feature, field or lookup, and one for all else.
+/// Describes an object without its metadata, so that two versions can be compared. Returns one text for each feature,
+/// field or lookup, and one for all other settings.
 pub(super) fn parts(object: WrittenObject<'_>) -> BTreeSet<String> {
     let entry = |(key, value)| format!("{key}: {}", inline(value));
     let mut settings = BTreeSet::new();
@@ -37,6 +42,7 @@ pub(super) fn parts(object: WrittenObject<'_>) -> BTreeSet<String> {
     if !object.node.items().is_empty() {
         settings.insert(entry(("features", object.node)));
     }
+
     for (key, value) in without_metadata(object.node) {
         if !(MEMBER_SECTIONS.contains(&key) || key == "with") || value.entries().is_empty() {
             settings.insert(entry((key, value)));
@@ -51,11 +57,12 @@ pub(super) fn parts(object: WrittenObject<'_>) -> BTreeSet<String> {
             ));
         }
     }
+
     parts.insert(format!("{} {settings:?}", object.section.key));
     parts
 }
 
-/// What a member of a section means if it is only a text.
+/// The key that the short form of a member implies: for example, `amount: a.b` means `amount: { path: a.b }`.
 fn implied_key(object: WrittenObject<'_>, section: &str) -> &'static str {
     match section {
         "with" => "view",
@@ -64,12 +71,14 @@ fn implied_key(object: WrittenObject<'_>, section: &str) -> &'static str {
     }
 }
 
+/// Reads the metadata of an object's features and fields, by result name.
 fn of_results(
     object: WrittenObject<'_>,
     draft: &DefinitionsDraft,
     errors: &mut ErrorCollector,
 ) -> BTreeMap<String, DeclaredMetadata> {
-    let features = draft.views.iter().flatten().filter(|view| view.name == *object.name).flat_map(|it| &it.features);
+    let views = draft.views.iter().flatten().filter(|view| view.name == *object.name);
+    let features = views.flat_map(|view| &view.features);
     let mut results = BTreeMap::new();
     for (name, node) in MEMBER_SECTIONS.iter().filter_map(|key| object.node.member(key)).flat_map(YamlNode::entries) {
         let Some((key, _)) = node.entries().iter().find(|(key, _)| METADATA_KEYS.contains(&&*key.value)) else {
@@ -81,6 +90,7 @@ fn of_results(
                 format!("a field of a source has no `{}`; move it to the source or to a feature", key.value),
             );
         }
+
         let metadata = declared(node, errors);
         match features.clone().find(|feature| feature.name == *name) {
             Some(feature) => results.extend(feature.result_names().map(|result| (result.value, metadata.clone()))),
@@ -98,6 +108,7 @@ fn declared(node: &YamlNode, errors: &mut ErrorCollector) -> DeclaredMetadata {
             metadata.tags = tags(value, errors).unwrap_or_default();
             continue;
         }
+
         let Some(word) = value.word(&quoted(&key.value), errors) else { continue };
         match &*key.value {
             "description" => metadata.description = prose(&word, errors),
@@ -106,6 +117,7 @@ fn declared(node: &YamlNode, errors: &mut ErrorCollector) -> DeclaredMetadata {
                 Some(is_protected) => metadata.is_protected = is_protected,
                 None => errors.add(word.at, "`protected`: write true or false"),
             },
+            // The remaining key is `deprecated`.
             _ if ["", "true", "false", "yes", "no"].contains(&&*word.value.trim().to_lowercase()) => {
                 errors.add(word.at, "`deprecated` is a text for its users; write what to use instead, or remove it");
             }
@@ -122,6 +134,7 @@ fn tags(node: &YamlNode, errors: &mut ErrorCollector) -> Option<BTreeMap<String,
     if node.items().len() + node.entries().len() > TAGS_MAX {
         return reject(errors, node.at, format!("`tags`: the limit is {TAGS_MAX} tags; remove some"));
     }
+
     let mut tags = BTreeMap::new();
     for item in node.items() {
         tags.insert(label(&item.word("a tag", errors)?, "a tag", errors), String::new());
@@ -143,7 +156,7 @@ fn prose(word: &LocatedText, errors: &mut ErrorCollector) -> String {
     word.value.trim().to_owned()
 }
 
-/// Rights compare it, so it has nothing that a reader cannot see.
+/// Validates an owner or a tag. Access rights compare such labels, so invisible characters are not allowed.
 pub(super) fn label(LocatedText { at, value }: &LocatedText, what: &str, errors: &mut ErrorCollector) -> String {
     if !(1..=LABEL_BYTES_MAX).contains(&value.len()) || value.trim() != value || value.contains(char::is_control) {
         errors.add(*at, format!("{what} is one line of 1 to {LABEL_BYTES_MAX} bytes, without spaces at its ends"));

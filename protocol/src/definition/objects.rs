@@ -1,4 +1,5 @@
-//! The objects of a YAML tree, and the names that they use. The tree need not be valid, or complete.
+//! Finds the objects (entities, sources, views and so on) in the YAML tree of definitions, and the references between
+//! them. This works before compilation, so the tree may be invalid or incomplete.
 
 use super::document;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
@@ -6,7 +7,7 @@ use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::plan::{ObjectKind, ObjectScope};
 use crate::yaml::{self, YamlNode, YamlValue};
 
-/// A key of the file that has objects by name.
+/// A top-level key of the definitions that contains named objects.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ObjectSection {
     pub(super) key: &'static str,
@@ -24,6 +25,7 @@ const SECTIONS: [ObjectSection; 7] = [
     ObjectSection { key: "sinks", noun: "sink", kinds: &[ObjectKind::Sink] },
 ];
 
+/// An object as it is written in the YAML tree.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WrittenObject<'n> {
     pub(super) section: &'static ObjectSection,
@@ -61,7 +63,7 @@ impl DataPlace<'_> {
     }
 }
 
-/// A text that is no YAML has no objects.
+/// Parses definitions and ignores errors. Invalid YAML yields an empty tree.
 pub(super) fn tree(text: &str) -> YamlNode {
     document::parse(text.trim_start_matches('\u{feff}'), &mut ErrorCollector::default()).unwrap_or_else(empty_tree)
 }
@@ -74,7 +76,7 @@ pub(super) fn section(key: &str) -> Option<&'static ObjectSection> {
     SECTIONS.iter().find(|section| section.key == key)
 }
 
-/// The place of a key in a merged file: `project` comes first.
+/// The sort key of a top-level key in a merged file. `project` has `None`, and so comes first.
 pub(super) fn rank(key: &str) -> Option<usize> {
     SECTIONS.iter().position(|section| section.key == key)
 }
@@ -92,14 +94,17 @@ pub(super) fn find<'n>(root: &'n YamlNode, reference: ObjectReference<'_>) -> Op
 
 /// A copy with only some objects, and without empty sections.
 pub(super) fn select(root: &YamlNode, is_kept: impl Fn(WrittenObject<'_>) -> bool) -> YamlNode {
-    let entries = root.entries().iter().cloned().filter_map(|(key, mut value)| {
+    let mut entries = Vec::new();
+    for (key, mut value) in root.entries().iter().cloned() {
         if let Some((section, objects)) = section(&key.value).zip(value.entries_mut()) {
             objects.retain(|(name, node)| is_kept(WrittenObject { section, name, node }));
-            objects.first()?;
+            if objects.is_empty() {
+                continue;
+            }
         }
-        Some((key, value))
-    });
-    YamlNode { at: root.at, value: YamlValue::Map(entries.collect()) }
+        entries.push((key, value));
+    }
+    YamlNode { at: root.at, value: YamlValue::Map(entries) }
 }
 
 impl<'n> WrittenObject<'n> {
@@ -111,14 +116,14 @@ impl<'n> WrittenObject<'n> {
         self.section.key == "sources" && self.node.member("from").is_some()
     }
 
-    /// Its name in messages.
+    /// The object's kind and name, for messages.
     pub(super) fn label(self) -> String {
         format!("{} {}", self.section.noun, quoted(&self.name.value))
     }
 
-    /// Empty if it has none.
+    /// The declared owner; empty if there is none.
     pub(super) fn owner(self) -> &'n str {
-        self.node.member("owner").filter(|it| !it.is_empty()).and_then(YamlNode::text).unwrap_or_default()
+        self.node.member("owner").filter(|owner| !owner.is_empty()).and_then(YamlNode::text).unwrap_or_default()
     }
 
     pub(super) fn place(self) -> Option<DataPlace<'n>> {
@@ -129,26 +134,29 @@ impl<'n> WrittenObject<'n> {
     }
 
     pub(super) fn is_covered(self, scope: &ObjectScope) -> bool {
-        scope.owners.contains(self.owner()) || self.section.kinds.iter().any(|it| scope.lists(*it, &self.name.value))
+        scope.owners.contains(self.owner())
+            || self.section.kinds.iter().any(|kind| scope.lists(*kind, &self.name.value))
     }
 
-    /// The object of another tree that cannot exist beside this one.
+    /// The object in the tree `root` that has the same name in the same namespace.
     pub(super) fn namesake(self, root: &YamlNode) -> Option<WrittenObject<'_>> {
         self.section.kinds.iter().find_map(|&kind| find(root, ObjectReference { kind, name: &self.name.value }))
     }
 
     pub(super) fn is_unchanged_in(self, root: &YamlNode) -> bool {
         self.namesake(root)
-            .is_some_and(|it| it.section == self.section && yaml::write(it.node) == yaml::write(self.node))
+            .is_some_and(|other| other.section == self.section && yaml::write(other.node) == yaml::write(self.node))
     }
 
-    /// A name in a sink is that of a service, if one of `roots` has it.
+    /// The objects that this object refers to. A name in a sink's `features` refers to a service if one of `roots` has
+    /// such a service, and otherwise to a view.
     pub(super) fn references(self, roots: &[&YamlNode]) -> Vec<ObjectReference<'n>> {
         let node = self.node;
         let parent = if self.is_derived_source() { ObjectKind::Source } else { ObjectKind::Sink };
         let keys = [("entity", ObjectKind::Entity), ("source", ObjectKind::Source), ("from", parent)];
         let single =
             keys.into_iter().filter_map(|(key, kind)| Some(ObjectReference { kind, name: node.member(key)?.text()? }));
+
         let joins = ["joins", "with"].into_iter().filter_map(|key| node.member(key)).flat_map(YamlNode::members);
         let joined = joins.map(|(_, join)| join.member("view").unwrap_or(join));
         let listed =

@@ -1,4 +1,5 @@
-//! Replaces the objects of one owner in the definitions of a cluster, and leaves all others as they are.
+//! Implements `apply --only`: replaces the objects of one owner (a team) in the definitions of a cluster, and leaves
+//! all other objects unchanged.
 
 use super::merge::MergedFiles;
 use super::shape::reject;
@@ -28,6 +29,7 @@ pub(super) fn sole_owner(files: &MergedFiles, errors: &mut ErrorCollector) -> Op
     if owners.is_empty() && errors.is_empty() {
         return reject(errors, TextLocation::START, "the files have no owner, which --only needs; add `owner: NAME`");
     }
+
     let first = owners.first()?;
     if let Some(other) = owners.iter().find(|other| other.value != first.value) {
         let [one, another] = [first, other].map(|owner| quoted(&owner.value));
@@ -42,19 +44,21 @@ pub(super) fn sole_owner(files: &MergedFiles, errors: &mut ErrorCollector) -> Op
     Some(first.value.clone())
 }
 
-/// Whether the objects of `owner` in `cluster` are those of `own`.
-pub(super) fn is_in(own: &YamlNode, owner: &str, cluster: &YamlNode) -> bool {
-    let mut settings = own.members().filter(|(key, _)| objects::section(key).is_none());
-    settings.all(|(key, value)| cluster.member(key).is_some_and(|it| it.text() == value.text()))
-        && objects::all(own).all(|object| object.is_unchanged_in(cluster))
-        && objects::all(cluster).filter(|object| object.owner() == owner).count() == objects::all(own).count()
+/// Whether `cluster` already has the settings of `files`, and exactly their objects for `owner`.
+pub(super) fn is_in(files: &YamlNode, owner: &str, cluster: &YamlNode) -> bool {
+    let mut settings = files.members().filter(|(key, _)| objects::section(key).is_none());
+    settings.all(|(key, value)| cluster.member(key).is_some_and(|stored| stored.text() == value.text()))
+        && objects::all(files).all(|object| object.is_unchanged_in(cluster))
+        && objects::all(cluster).filter(|object| object.owner() == owner).count() == objects::all(files).count()
 }
 
-/// All errors are located in the owner's files.
-pub(super) fn replace(own: &MergedFiles, owner: &str, cluster: &str, errors: &mut ErrorCollector) -> MergedFiles {
-    let mut merged = own.clone();
+/// Merges the owner's `files` with the objects of all other owners from `cluster`. All errors are located in `files`.
+pub(super) fn replace(files: &MergedFiles, owner: &str, cluster: &str, errors: &mut ErrorCollector) -> MergedFiles {
+    let mut merged = files.clone();
     let Some(cluster) = merged.parse(CLUSTER_FILE, cluster, errors) else { return merged };
-    for object in objects::all(&own.root) {
+
+    // The owner must not take the names of others.
+    for object in objects::all(&files.root) {
         let problem = match object.namesake(&cluster).filter(|other| other.owner() != owner) {
             Some(other) if !other.owner().is_empty() => "belongs to another owner; choose another name",
             Some(other) if metadata::parts(other) != metadata::parts(object) => {
@@ -64,22 +68,27 @@ pub(super) fn replace(own: &MergedFiles, owner: &str, cluster: &str, errors: &mu
         };
         errors.add(object.name.at, format!("{} {problem}", object.label()));
     }
+
     let must_stay = |object: &objects::WrittenObject<'_>| {
         object.section.key == "sources" && !object.is_derived_source() && object.owner() == owner
     };
-    for source in objects::all(&cluster).filter(must_stay).filter(|source| source.namesake(&own.root).is_none()) {
+    for source in objects::all(&cluster).filter(must_stay).filter(|source| source.namesake(&files.root).is_none()) {
         errors.add(
             TextLocation::START,
             format!("{} is missing; a running cluster cannot remove a source, so keep it", source.label()),
         );
     }
-    let others = objects::select(&cluster, |object| object.owner() != owner && object.namesake(&own.root).is_none());
+
+    let others = objects::select(&cluster, |object| object.owner() != owner && object.namesake(&files.root).is_none());
     merged.root = others.clone();
-    merged.add(&own.root, errors);
+    merged.add(&files.root, errors);
     keep_order(&mut merged.root, &cluster);
+
+    // The owner must not remove an object that others still use.
     for user in objects::all(&others) {
-        let gone = user.references(&[&cluster]).into_iter().filter(|it| objects::find(&merged.root, *it).is_none());
-        if let Some(removed) = gone.filter_map(|it| objects::find(&cluster, it)).next() {
+        let references = user.references(&[&cluster]).into_iter();
+        let mut dangling = references.filter(|reference| objects::find(&merged.root, *reference).is_none());
+        if let Some(removed) = dangling.find_map(|reference| objects::find(&cluster, reference)) {
             let [removed, user] = [removed, user].map(|object| object.label());
             errors.add(
                 TextLocation::START,
@@ -90,12 +99,12 @@ pub(super) fn replace(own: &MergedFiles, owner: &str, cluster: &str, errors: &mu
     merged
 }
 
-/// New objects come last, so that two versions differ only where something has changed.
+/// Orders the objects as in `earlier`, with new ones last, so that the two texts differ only where something changed.
 fn keep_order(root: &mut YamlNode, earlier: &YamlNode) {
     for (key, section) in root.entries_mut().into_iter().flatten() {
         let Some((objects, earlier)) = section.entries_mut().zip(earlier.member(&key.value)) else { continue };
         objects.sort_by_cached_key(|(name, _)| {
-            earlier.members().position(|(it, _)| it == name.value).unwrap_or(usize::MAX)
+            earlier.members().position(|(known, _)| known == name.value).unwrap_or(usize::MAX)
         });
     }
 }

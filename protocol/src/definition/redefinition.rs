@@ -12,7 +12,7 @@ use crate::expression::{Expression, canonical};
 use crate::plan::{JoinedViewPlan, ObjectKind, Plan, ReadableView, ServicePlan, ServiceResult};
 use crate::yaml::YamlNode;
 
-/// The results of `old` that `new` lacks, or that have another definition there. What uses them is not listed.
+/// The results of `old` that `new` lacks or defines differently. Results that merely depend on these are not included.
 #[must_use]
 pub fn redefined_results(old: &Plan, new: &Plan) -> BTreeSet<ServiceResult> {
     let mut found = BTreeSet::new();
@@ -32,12 +32,15 @@ pub fn redefined_results(old: &Plan, new: &Plan) -> BTreeSet<ServiceResult> {
 /// The services of `old` that `new` lacks, or that have other columns there.
 pub fn redefined_services<'p>(old: &'p Plan, new: &Plan) -> impl Iterator<Item = &'p ServicePlan> {
     old.services.iter().filter(|before| {
-        let columns = before.results.iter().map(|it| old.feature_reference(*it));
-        new.service(&before.name).is_none_or(|now| !now.results.iter().map(|it| new.feature_reference(*it)).eq(columns))
+        let old_columns = before.results.iter().map(|result| old.feature_reference(*result));
+        new.service(&before.name).is_none_or(|now| {
+            let new_columns = now.results.iter().map(|result| new.feature_reference(*result));
+            !new_columns.eq(old_columns)
+        })
     })
 }
 
-/// The owners of which `new` keeps no object, as when one team applies its files as if they were all.
+/// The owners whose objects `new` removes entirely, as happens when one team applies its files without `--only`.
 pub fn removed_owners<'p>(old: &'p Plan, new: &'p Plan) -> impl Iterator<Item = &'p str> {
     let mut remaining = new.metadata.owners();
     for kind in ObjectKind::ALL {
@@ -49,7 +52,8 @@ pub fn removed_owners<'p>(old: &'p Plan, new: &'p Plan) -> impl Iterator<Item = 
 /// Reports what is protected in `old`, and would be removed or redefined. `root` is the tree of `new`.
 pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: &mut ErrorCollector) {
     let redefined = redefined_results(old, new);
-    let mut refuse = |subject: String, object: ObjectReference<'_>, is_changed: bool, results: Vec<ServiceResult>| {
+    // Reports an error if the object is removed or changed, or if any of its results or their inputs is redefined.
+    let mut check = |subject: String, object: ObjectReference<'_>, is_changed: bool, results: Vec<ServiceResult>| {
         let cause = old.with_inputs(results).intersection(&redefined).next().copied();
         let (what, place) = match cause {
             _ if objects::find(root, object).is_none() => ("removes it".to_owned(), object),
@@ -65,7 +69,9 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
             format!("{subject} is protected, and this change {what}; its owner must first lift `protected`, with an `apply` that changes nothing else of it"),
         );
     };
+
     for kind in ObjectKind::ALL {
+        // A table is both a source and a view, and is checked only as a view.
         for (name, metadata) in
             old.metadata.of_kind(kind).iter().filter(|(name, _)| kind != ObjectKind::Source || !old.has_table(name))
         {
@@ -77,25 +83,29 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
                     ObjectKind::Service => redefined_services(old, new).any(|service| service.name == *name),
                     ObjectKind::Sink if has_other_records(old, new, name) => true,
                     _ => objects::find(root, object)
-                        .is_some_and(|it| !metadata.protected_parts.is_subset(&metadata::parts(it))),
+                        .is_some_and(|now| !metadata.protected_parts.is_subset(&metadata::parts(now))),
                 };
-                refuse(format!("{} `{name}`", kind.name()), object, is_changed, results);
+                check(format!("{} `{name}`", kind.name()), object, is_changed, results);
                 continue;
             }
-            let is_protected =
-                |it: &ServiceResult| metadata.results.get(old.result_name(*it)).is_some_and(|it| it.is_protected);
+
+            let is_protected = |result: &ServiceResult| {
+                metadata.results.get(old.result_name(*result)).is_some_and(|declared| declared.is_protected)
+            };
             for result in results.into_iter().filter(is_protected) {
-                refuse(format!("feature `{}`", old.feature_reference(result)), object, false, vec![result]);
+                check(format!("feature `{}`", old.feature_reference(result)), object, false, vec![result]);
             }
         }
     }
 }
 
-/// The text of a sink does not show what it takes from a service or from another sink.
+/// Whether a sink's records change. Compares the plans, because the sink's text does not show what it inherits from a
+/// service or another sink.
 fn has_other_records(old: &Plan, new: &Plan, sink: &str) -> bool {
     let [before, now] = [old, new].map(|plan| {
-        plan.sink(sink)
-            .map(|sink| (declared_sink(sink), Vec::from_iter(sink.results().map(|it| plan.feature_reference(it)))))
+        let sink = plan.sink(sink)?;
+        let features = Vec::from_iter(sink.results().map(|result| plan.feature_reference(result)));
+        Some((declared_sink(sink), features))
     });
     before != now
 }
@@ -114,13 +124,13 @@ fn results_of(plan: &Plan, ObjectReference { kind, name }: ObjectReference<'_>) 
     }
 }
 
-/// A text for each result, which stays the same when other results are added.
+/// A canonical text of each result's definition, which stays the same when other results are added.
 fn meanings(plan: &Plan, view: ReadableView<'_>) -> Vec<String> {
     match view {
         ReadableView::Joined(view) => view
             .derived
             .iter()
-            .map(|it| format!("{} {:?}", joined_meaning(plan, view, &it.formula), it.default))
+            .map(|feature| format!("{} {:?}", joined_meaning(plan, view, &feature.formula), feature.default))
             .collect(),
         ReadableView::Stored(view) => own_meanings(plan.source_of(view), view),
     }
@@ -130,14 +140,10 @@ fn joined_meaning(plan: &Plan, view: &JoinedViewPlan, formula: &Expression) -> S
     canonical(formula, &|number| {
         let Some(input) = view.inputs.get(number) else {
             let request = view.request.iter().map(|value| format!("request.{} {:?}", value.name, value.kind));
-            return view
-                .derived
-                .iter()
-                .map(|it| it.name.clone())
-                .chain(request)
-                .nth(number - view.inputs.len())
-                .unwrap_or_default();
+            let derived = view.derived.iter().map(|feature| feature.name.clone());
+            return derived.chain(request).nth(number - view.inputs.len()).unwrap_or_default();
         };
+
         let join = &view.joins[input.join];
         let key: Vec<_> = join.key.iter().flatten().map(|part| joined_meaning(plan, view, &part.formula)).collect();
         format!("{} {key:?}", plan.feature_reference(ServiceResult { view: join.view, result: input.result }))

@@ -1,4 +1,4 @@
-//! What somebody with limited rights may change and see of the definitions.
+//! Access control for definitions: what a caller whose grants are limited to some objects may change and see.
 
 use super::metadata;
 use super::objects::{self, ObjectReference, WrittenObject};
@@ -10,19 +10,20 @@ use crate::plan::sink::SinkPlan;
 use crate::plan::{ObjectKind, ObjectScope, Plan};
 use crate::yaml::{self, YamlNode};
 
-/// A refusal names only what the caller has written itself, and continues the sentence "IDENTITY may not".
+/// The scopes of a caller that proposes a change. Each check returns a refusal that continues the sentence "IDENTITY
+/// may not". A refusal mentions only names that the caller has written, so that it reveals no hidden object.
 #[derive(Clone, Copy, Debug)]
 pub struct ChangeRights<'s> {
     pub define: &'s ObjectScope,
-    /// `None` if it may read everything.
+    /// `None` if the caller may read everything.
     pub read: Option<&'s ObjectScope>,
 }
 
 impl ChangeRights<'_> {
-    /// Checks a change of the text `served`. It comes before the compiler, whose errors list names.
+    /// Checks a change of the definitions text `served`. Must run before the compiler, whose errors may reveal names.
     pub fn check(self, served: &str, proposed: &DefinitionSet) -> Result<(), String> {
         let [before, after] = [served, proposed.text()].map(objects::tree);
-        // The checks compare each object with all others.
+        // Bound the input first, because the checks below take quadratic time.
         if after.members().any(|(_, section)| section.entries().len() > VIEWS_MAX) {
             return Err(format!("define more than {VIEWS_MAX} objects of one kind, the limit"));
         }
@@ -31,13 +32,14 @@ impl ChangeRights<'_> {
         {
             return Err(format!("define the objects of owner {}; its grant is for {}", quoted(owner), self.define));
         }
-        let is_replaced = |object: &WrittenObject<'_>| proposed.owner().is_none_or(|owner| owner == object.owner());
+
+        // Check the objects that are added or changed.
         for object in objects::all(&after).filter(|object| !object.is_unchanged_in(&before)) {
             let earlier = object.namesake(&before);
-            // In the list of a sink, a new service would take the place of a view.
+            // In a sink's `features`, a new service would shadow a view of the same name.
             let view = objects::find(&before, ObjectReference { kind: ObjectKind::View, name: &object.name.value });
             let displaced = earlier.or(view.filter(|_| object.is(ObjectKind::Service)));
-            if !object.is_covered(self.define) || displaced.is_some_and(|it| !it.is_covered(self.define)) {
+            if !object.is_covered(self.define) || displaced.is_some_and(|other| !other.is_covered(self.define)) {
                 return Err(format!(
                     "define {}; its grant is for {}, and it cannot take the names of others",
                     object.label(),
@@ -48,10 +50,11 @@ impl ChangeRights<'_> {
                 self.check_names(object, &before, &after)?;
             }
         }
-        if objects::all(&before)
-            .filter(is_replaced)
-            .any(|it| !it.is_covered(self.define) && !it.is_unchanged_in(&after))
-        {
+
+        // Check the objects that are removed.
+        let is_replaced = |object: &WrittenObject<'_>| proposed.owner().is_none_or(|owner| owner == object.owner());
+        let mut replaced = objects::all(&before).filter(is_replaced);
+        if replaced.any(|object| !object.is_covered(self.define) && !object.is_unchanged_in(&after)) {
             let advice =
                 if proposed.owner().is_some() { "" } else { "; add --only to change just the objects of their owner" };
             return Err(format!(
@@ -62,19 +65,21 @@ impl ChangeRights<'_> {
         Ok(())
     }
 
-    /// Checks what only the compiled change shows.
+    /// Checks the indirect effects that show only after compilation: on the features of others, and on what sinks read.
     pub fn check_effects(self, served: &Plan, target: &Plan) -> Result<(), String> {
-        let mut views = redefined_results(served, target).into_iter().map(|it| served.readable(it.view).name());
+        let mut views = redefined_results(served, target).into_iter().map(|result| served.readable(result.view).name());
         if views.any(|view| !self.define.covers(served, ObjectKind::View, view)) {
             return Err(
                 "redefine the features of others, which use a field, a lookup or an entity that changes; add a new one instead"
                     .to_owned(),
             );
         }
+
         for sink in target.sinks.iter().filter(|sink| self.define.covers(target, ObjectKind::Sink, &sink.name)) {
             self.check_sink_results(served, target, sink)?;
             let source = &target.sources[usize::from(sink.source.0)].name;
-            let is_known = served.sink(&sink.name).is_some_and(|it| it.continues(sink) && it.slots == sink.slots);
+            let is_known =
+                served.sink(&sink.name).is_some_and(|before| before.continues(sink) && before.slots == sink.slots);
             let covers = |scope: &ObjectScope| scope.covers(target, ObjectKind::Source, source);
             if !(sink.inputs.is_empty() || is_known || covers(self.define) || self.read.is_none_or(covers)) {
                 return Err(format!("read source `{source}`, whose fields sink `{}` uses", sink.name));
@@ -83,16 +88,18 @@ impl ChangeRights<'_> {
         Ok(())
     }
 
-    /// The rows of a table, the events of a derived source and the dead letters of a sink outlast them, and go with the
-    /// name. `history` has the oldest plan first.
+    /// Refuses to reuse a name under which another owner's data is stored. The rows of a table, the events of a derived
+    /// source and the dead letters of a sink are stored by name, and outlive their object. `history` is oldest first.
     pub fn check_former_names(self, history: &[&Plan], target: &Plan) -> Result<(), String> {
         let tables = target.tables().map(|table| match table.is_row_view() {
             true => (ObjectKind::Source, &target.source_of(table).name),
             false => (ObjectKind::View, &table.name),
         });
         let derived = target.declared_derived().map(|(source, _)| (ObjectKind::Source, &source.name));
+
         for (kind, name) in tables.chain(derived).chain(target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name)))
         {
+            // The latest plan that declared an object of this name.
             let last = history.iter().rev().find_map(|&plan| match kind {
                 ObjectKind::Sink => plan.sink(name).map(|_| plan),
                 ObjectKind::Source if plan.has_row_key(plan.source_id(name)?) => {
@@ -111,7 +118,8 @@ impl ChangeRights<'_> {
         Ok(())
     }
 
-    /// An unchanged name in a sink stands for a view once the service of that name is gone.
+    /// Checks that the caller may read each view that is new in a sink. Even an unchanged sink can gain a view: a name
+    /// refers to a view after the service of that name is removed.
     fn check_sink_results(self, served: &Plan, target: &Plan, sink: &SinkPlan) -> Result<(), String> {
         let may_read = |kind, name| {
             self.define.covers(target, kind, name) || self.read.is_none_or(|read| read.covers(target, kind, name))
@@ -119,22 +127,21 @@ impl ChangeRights<'_> {
         let services = target.services.iter().filter(|service| may_read(ObjectKind::Service, &service.name));
         let earlier = served.sink(&sink.name).into_iter().flat_map(|before| &before.views).map(|view| &view.name);
         for view in sink.views.iter().filter(|view| earlier.clone().all(|name| *name != view.name)) {
-            if !may_read(ObjectKind::View, &view.name)
-                && services.clone().flat_map(|it| &it.results).all(|it| it.view != view.view)
-            {
+            let mut service_results = services.clone().flat_map(|service| &service.results);
+            if !may_read(ObjectKind::View, &view.name) && service_results.all(|result| result.view != view.view) {
                 return Err(format!("read all views of sink `{}`; check its `features`", sink.name));
             }
         }
         Ok(())
     }
 
+    /// Checks that the caller may read the objects that `object` refers to, and may use its topic or files.
     fn check_names(self, object: WrittenObject<'_>, before: &YamlNode, after: &YamlNode) -> Result<(), String> {
-        // An entity has no data.
-        for reference in object
-            .references(&[before, after])
-            .into_iter()
-            .filter(|it| it.kind != ObjectKind::Entity && self.read.is_some())
-        {
+        for reference in object.references(&[before, after]) {
+            // An entity has no data, so anyone may refer to it.
+            if reference.kind == ObjectKind::Entity || self.read.is_none() {
+                continue;
+            }
             let named = objects::find(after, reference).or_else(|| objects::find(before, reference));
             if !named.is_some_and(|named| self.may_read(named)) {
                 let named = format!("{} {}", reference.kind.name(), quoted(reference.name));
@@ -144,14 +151,16 @@ impl ChangeRights<'_> {
                 ));
             }
         }
-        // Otherwise a table could read the events of others, and a sink could write them.
+
+        // Without this check of topics and files, a table could read the events of others, and a sink could write them.
         let is_new = object.namesake(before).is_none_or(|earlier| earlier.place() != object.place());
         let Some(place) = object.place().filter(|_| is_new) else { return Ok(()) };
         let is_allowed = |other: WrittenObject<'_>| match object.is(ObjectKind::Sink) {
             true => other.is_covered(self.define),
             false => self.may_read(other),
         };
-        match objects::all(before).filter(|other| other.place().is_some_and(|it| it.overlaps(&place))).all(is_allowed) {
+        let mut users = objects::all(before).filter(|other| other.place().is_some_and(|used| used.overlaps(&place)));
+        match users.all(is_allowed) {
             true => Ok(()),
             false => Err(format!("use {} for {}, because an object of others does", place.label(), object.label())),
         }
@@ -169,6 +178,7 @@ pub fn is_backfill_within(served: &Plan, text: &str, scope: &ObjectScope) -> boo
     if let Some(source) = served.running_import() {
         return scope.covers(served, ObjectKind::Source, &source.name);
     }
+
     let fill = &backfill.request.fill;
     let [before, after] = [text, &backfill.request.definitions].map(objects::tree);
     objects::all(&after).all(|object| object.is_covered(scope) || object.is_unchanged_in(&before))
@@ -177,31 +187,33 @@ pub fn is_backfill_within(served: &Plan, text: &str, scope: &ObjectScope) -> boo
         && fill.refill.union(&fill.repair).all(|source| scope.covers(&backfill.target, ObjectKind::Source, source))
 }
 
-/// The objects in `scope`, with the entities that they use.
+/// The definitions text reduced to the objects in `scope` and the entities that they use.
 #[must_use]
 pub fn visible_text(text: &str, scope: &ObjectScope) -> String {
     let root = objects::tree(text);
-    let used = objects::all(&root).filter(|object| object.is_covered(scope)).flat_map(|it| it.references(&[]));
-    let entities: Vec<&str> = used.filter(|it| it.kind == ObjectKind::Entity).map(|it| it.name).collect();
+    let used = objects::all(&root).filter(|object| object.is_covered(scope)).flat_map(|object| object.references(&[]));
+    let entities: Vec<&str> =
+        used.filter(|reference| reference.kind == ObjectKind::Entity).map(|reference| reference.name).collect();
     let is_used = |object: WrittenObject<'_>| object.is(ObjectKind::Entity) && entities.contains(&&*object.name.value);
     let mut visible = objects::select(&root, |object| object.is_covered(scope) || is_used(object));
+
+    // The entities of other owners show only their join keys.
     let sections = visible.entries_mut().into_iter().flatten().filter(|(key, _)| key.value == "entities");
     for (_, entity) in sections.filter_map(|(_, section)| section.entries_mut()).flatten() {
-        let is_own = entity.member("owner").and_then(YamlNode::text).is_some_and(|it| scope.owners.contains(it));
-        entity
-            .entries_mut()
-            .into_iter()
-            .for_each(|entries| entries.retain(|(key, _)| is_own || key.value == "join_keys"));
+        let is_own = entity.member("owner").and_then(YamlNode::text).is_some_and(|owner| scope.owners.contains(owner));
+        if !is_own && let Some(entries) = entity.entries_mut() {
+            entries.retain(|(key, _)| key.value == "join_keys");
+        }
     }
     yaml::write(&visible)
 }
 
-/// A [`visible_text`] without the objects that name missing ones.
+/// Repeatedly removes the objects of a [`visible_text`] that refer to missing objects, until no such object is left.
 pub(super) fn complete_part(text: &str) -> String {
     let mut root = objects::tree(text);
     loop {
         let complete = objects::select(&root, |object| {
-            object.references(&[&root]).iter().all(|it| objects::find(&root, *it).is_some())
+            object.references(&[&root]).iter().all(|reference| objects::find(&root, *reference).is_some())
         });
         if objects::all(&complete).count() == objects::all(&root).count() {
             return yaml::write(&root);

@@ -1,4 +1,5 @@
-//! What a running cluster cannot do without a backfill. `apply` and `plan` share it, so both refuse the same files.
+//! Detects the changes that a running cluster cannot make without a backfill. The commands `apply` and `plan` share
+//! these checks, so both refuse the same files.
 
 use super::objects;
 use crate::diagnostics::errors::ErrorCollector;
@@ -9,7 +10,7 @@ use crate::yaml::YamlNode;
 
 const ADVICE: &str = "use `featuregrid apply` of this release, without --from-now";
 
-/// Reports the new sources of `plan`, and its tables that would be empty. `root` is its tree.
+/// Reports the sources and tables of `plan` that are new or would lack past data. `root` is the YAML tree of `plan`.
 pub(super) fn check_new_sources(
     served: &Plan,
     plan: &Plan,
@@ -22,6 +23,7 @@ pub(super) fn check_new_sources(
         true => "stop all nodes, then start them with this file; or run `featuregrid upgrade` first",
         false => ADVICE,
     };
+
     for source in objects::all(root).filter(|object| object.is(ObjectKind::Source)) {
         let name = &source.name.value;
         if plan.tables().any(|table| table.name == *name && is_empty(table)) {
@@ -42,11 +44,12 @@ pub(super) fn check_new_sources(
     }
 }
 
-/// A column that began without the current rows would get their retractions (trace U8).
+/// Whether a source with `row_key` must be reloaded. A new column would otherwise subtract replaced rows that it never
+/// added (trace U8).
 fn needs_rows(served: &Plan, plan: &Plan, source: SourceId) -> bool {
     let ladders = plan.served_views().filter(|view| view.source == source).flat_map(|view| &view.ladders);
     let has_new_column = ladders.flat_map(|ladder| &ladder.columns).any(|column| column.since == plan.index);
-    let [before, now] = [served, plan].map(|plan| plan.source(source).map(|it| &it.format));
+    let [before, now] = [served, plan].map(|plan| plan.source(source).map(|declared| &declared.format));
     plan.has_row_key(source) && (has_new_column || before != now)
 }
 

@@ -1,4 +1,4 @@
-//! Definitions as people hand them in: one or more files, with variables, of all owners or of one.
+//! Definitions as a user submits them: one or more files, possibly with variables, for all owners or for only one.
 
 use std::sync::Arc;
 
@@ -19,12 +19,13 @@ use crate::limits::DEFINITIONS_BYTES_MAX;
 use crate::plan::Plan;
 use crate::yaml::{self, YamlNode};
 
-/// A plan is always compiled from the text that a cluster stores. The files only give its errors their places.
+/// Submitted definitions, merged into the single text that a cluster stores. Plans are always compiled from that text.
+/// The original files are used only to locate errors.
 #[derive(Clone, Debug, Default)]
 pub struct DefinitionSet {
     name: String,
     text: String,
-    /// `None` if the text is that of the only file.
+    /// The merged files; `None` if `text` is a single file, unchanged.
     merged: Option<Arc<MergedFiles>>,
     owner: Option<String>,
     /// Whether errors must not show the objects of other owners.
@@ -41,13 +42,13 @@ pub enum ChangeRefusal {
 }
 
 impl DefinitionSet {
-    /// For a text without variables. `name` is for messages.
+    /// Wraps a single text without variables. `name` identifies it in messages.
     #[must_use]
     pub fn of_text(text: impl Into<String>, name: &str) -> Self {
         Self { name: name.to_owned(), text: text.into(), ..Self::default() }
     }
 
-    /// With `is_only`, the files stand for the objects of their owner, and not for all definitions.
+    /// Merges files and substitutes their variables. With `is_only`, the files replace only the objects of their owner.
     ///
     /// # Errors
     /// The files cannot be merged. Other errors show when the result is compiled.
@@ -64,12 +65,18 @@ impl DefinitionSet {
             errors.add(TextLocation::START, format!("{subject} {bytes} bytes; the limit is {DEFINITIONS_BYTES_MAX}"));
             return Err(errors.finish(name, &SourceText::new("")));
         }
+
         let merged = MergedFiles::new(files, values, &mut errors);
-        if let ([file], false) = (files, is_only || merged.has_resolved_keys) {
+        if let [file] = files
+            && !is_only
+            && !merged.has_resolved_keys
+        {
+            // A single file that needs no rewriting is stored verbatim.
             let set = Self::of_text(&file.text, &file.name);
-            // The compiler has the same errors, and more.
+            // After an error, run the compiler, which reports the same errors and possibly more.
             return if errors.is_empty() { Ok(set) } else { set.plan().map(|_| set) };
         }
+
         let owner = if is_only && errors.is_empty() { owned::sole_owner(&merged, &mut errors) } else { None };
         merged.check(errors, name)?;
         Ok(Self { owner, ..Self::of_merged(merged, name) })
@@ -90,7 +97,7 @@ impl DefinitionSet {
         &self.text
     }
 
-    /// Set if it has only the objects of this owner.
+    /// The owner whose objects the set replaces; `None` if the set replaces all definitions.
     #[must_use]
     pub fn owner(&self) -> Option<&str> {
         self.owner.as_deref()
@@ -100,7 +107,7 @@ impl DefinitionSet {
     /// No file declares the variable, so its value would be lost.
     pub fn require_variable(&self, name: &str) -> Result<(), String> {
         let declared = || self.merged.iter().flat_map(|merged| &merged.variables).map(String::as_str);
-        if declared().any(|it| it == name) {
+        if declared().any(|variable| variable == name) {
             return Ok(());
         }
         Err(format!(
@@ -111,7 +118,7 @@ impl DefinitionSet {
         ))
     }
 
-    /// Whether applying it to the definitions `cluster` would leave them as they are.
+    /// Whether applying this set would leave the definitions text `cluster` unchanged.
     #[must_use]
     pub fn is_in(&self, cluster: &str) -> bool {
         match self.owner().zip(self.merged.as_ref()) {
@@ -120,26 +127,26 @@ impl DefinitionSet {
         }
     }
 
-    /// All definitions after it is applied to those of `cluster`.
+    /// The complete definitions that result from applying this set to the definitions text `cluster`.
     ///
     /// # Errors
-    /// It has an owner, and takes a name of another one, or removes what another one uses.
+    /// The set is limited to one owner, and takes a name of another owner or removes an object that another owner uses.
     pub fn applied_to(&self, cluster: &str) -> Result<Self, DefinitionErrors> {
-        let Some((owner, own)) = self.owner().zip(self.merged.as_ref()) else { return Ok(self.clone()) };
-        let mut errors = own.error_collector();
-        let merged = owned::replace(own, owner, cluster, &mut errors);
+        let Some((owner, files)) = self.owner().zip(self.merged.as_ref()) else { return Ok(self.clone()) };
+        let mut errors = files.error_collector();
+        let merged = owned::replace(files, owner, cluster, &mut errors);
         merged.check(errors, &self.name)?;
         let all = Self { conceals_others: self.conceals_others, ..Self::of_merged(merged, &self.name) };
         Ok(if self.is_in(cluster) { Self { text: cluster.to_owned(), ..all } } else { all })
     }
 
-    /// For somebody who may not see the objects of other owners.
+    /// Hides the objects of other owners in error messages, for a caller that may not see them.
     #[must_use]
     pub fn concealing_others(self) -> Self {
         Self { conceals_others: true, ..self }
     }
 
-    /// Compiles it as the first plan of a cluster.
+    /// Compiles the set as the first plan of a cluster.
     pub fn plan(&self) -> Result<Plan, DefinitionErrors> {
         self.plan_at(FormatLevel::NEWEST)
     }
@@ -149,7 +156,7 @@ impl DefinitionSet {
         self.compile(EntryCompiler { level, ..EntryCompiler::new(None, ControlIndex(0)) })
     }
 
-    /// Compiles it as the next plan of a cluster at `level`.
+    /// Compiles the set as the next plan of a cluster at `level`.
     pub fn plan_after(&self, served: &Plan, level: FormatLevel) -> Result<Plan, DefinitionErrors> {
         self.compile(proposal(served, level))
     }
@@ -157,6 +164,7 @@ impl DefinitionSet {
     /// Like [`Self::plan_after`], for a cluster that is running, and reads no past events.
     pub fn plan_from_now(&self, served: &Plan, level: FormatLevel) -> Result<Plan, ChangeRefusal> {
         let plan = self.plan_after(served, level)?;
+
         let single = || {
             let file = DefinitionFile { name: self.name.clone(), text: self.text.clone() };
             Arc::new(MergedFiles::new(&[file], &VariableValues::new(), &mut ErrorCollector::default()))
@@ -168,7 +176,7 @@ impl DefinitionSet {
         Ok(plan)
     }
 
-    /// Compiles the plan that answers after the backfill of `request`, which has its text.
+    /// Compiles the plan that is served after the backfill of `request`, whose definitions are this set's text.
     pub fn plan_backfill(
         &self,
         request: &BackfillRequest,
@@ -182,19 +190,25 @@ impl DefinitionSet {
     fn compile(&self, compiler: EntryCompiler<'_>) -> Result<Plan, DefinitionErrors> {
         let compiled = compiler.compile(&self.text, &self.name);
         let Some(merged) = self.merged.as_ref().filter(|_| compiled.is_err()) else { return compiled };
+
+        // Compile the merged tree too, so that the errors point into the original files.
         let mut errors = ErrorCollector::at_level(compiler.level);
         errors.files.clone_from(&merged.starts);
         compiler.compile_tree(&merged.root, &SourceText::new(&merged.text), &mut errors);
-        if merged.root.member("project").is_none() && objects::all(&merged.root).any(|it| !it.owner().is_empty()) {
+        let has_owners = objects::all(&merged.root).any(|object| !object.owner().is_empty());
+        if merged.root.member("project").is_none() && has_owners {
             errors.add(
                 TextLocation::START,
                 "if these are the files of one team, name the shared files too, or use --only with a running cluster",
             );
         }
+
         if self.conceals_others {
-            // A join key is looked up in the fields of all who use its entity.
+            // A join key is resolved in every source that uses its entity, so suggestions could reveal hidden fields.
             let join_keys = objects::all(&merged.root).filter_map(|object| object.node.member("join_keys"));
-            join_keys.flat_map(YamlNode::items).for_each(|key| errors.drop_advice(key.at));
+            for key in join_keys.flat_map(YamlNode::items) {
+                errors.drop_advice(key.at);
+            }
             errors.conceal(CLUSTER_FILE, "this change removes or alters something that an object of another owner needs; keep it until that object has changed");
         }
         merged.check(errors, &self.name).and(compiled)

@@ -47,7 +47,7 @@ pub(super) use with_metadata;
 
 pub(super) const METADATA_KEYS: &[&str] = with_metadata![];
 
-/// The members of an object or a feature that say what it is.
+/// The members of an object or a feature, except for its metadata.
 pub(super) fn without_metadata(node: &YamlNode) -> impl Iterator<Item = (&str, &YamlNode)> {
     node.members().filter(|(key, _)| !METADATA_KEYS.contains(key))
 }
@@ -61,7 +61,7 @@ pub(super) struct SectionKeys {
 
 /// A YAML map and its name in messages.
 pub(super) struct YamlSection<'n> {
-    /// For messages: "feature `total`".
+    /// The section's name in messages, such as "feature `total`".
     owner: String,
     at: TextLocation,
     pub(super) entries: &'n [(LocatedText, YamlNode)],
@@ -84,7 +84,7 @@ impl<'n> YamlSection<'n> {
         }
     }
 
-    /// A map with these keys and no others.
+    /// Opens a map, and reports every key that `keys` does not list as known.
     pub(super) fn with_keys(
         node: &'n YamlNode,
         at: TextLocation,
@@ -167,7 +167,7 @@ impl YamlNode {
     }
 }
 
-/// Checks that a name is valid in expressions and result names.
+/// Checks that a name is valid in expressions and result names. Returns false after reporting an error.
 pub(super) fn check_name(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> bool {
     let name = word.value.as_str();
     let first = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
@@ -185,7 +185,7 @@ pub(super) fn check_name(word: &LocatedText, what: &str, errors: &mut ErrorColle
     false
 }
 
-/// A boolean in one of YAML's spellings.
+/// Parses a boolean in one of YAML's spellings.
 pub(super) fn truth(word: &LocatedText, errors: &mut ErrorCollector) -> Option<bool> {
     if matches!(word.value.as_str(), "True" | "TRUE" | "False" | "FALSE") {
         errors.require_level(FormatLevel::THREE, word.at, format!("`{}` with a capital letter", word.value));
@@ -194,7 +194,7 @@ pub(super) fn truth(word: &LocatedText, errors: &mut ErrorCollector) -> Option<b
     word.value.parse().ok()
 }
 
-/// A duration within bounds.
+/// Parses a duration and checks its upper limit.
 pub(super) fn duration(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<Span> {
     match Span::parse(&word.value) {
         Ok(span) if span <= limits::DURATION_MAX => Some(span),
@@ -213,7 +213,7 @@ pub(super) fn duration(word: &LocatedText, what: &str, errors: &mut ErrorCollect
     }
 }
 
-/// A duration in the units of pandas and SQL.
+/// Parses a duration in the units of pandas or SQL, such as `5 minutes`, in order to suggest the right spelling.
 fn in_known_unit(text: &str) -> Option<Span> {
     let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
     let seconds = match unit.trim().to_lowercase().trim_end_matches('s') {

@@ -1,4 +1,4 @@
-//! Finds the features that a change of definitions affects although it does not touch them.
+//! Finds the features that a change of definitions affects although their own definitions stay the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,23 +12,27 @@ pub fn side_effects(old: &Plan, new: &Plan) -> Vec<String> {
     nulls.chain(renamed_columns(old, new)).collect()
 }
 
+/// An entity is NOT_FOUND if it has no event in the view's longest window. Changing that window therefore changes when
+/// the view's other features are null.
 fn changed_nulls(before: &ViewPlan, now: &ViewPlan) -> Option<String> {
-    let [was, is] = [before, now].map(ViewPlan::longest_window);
-    if was == is || [before.missing, now.missing].contains(&MissingPolicy::Empty) {
+    let [old_window, new_window] = [before, now].map(ViewPlan::longest_window);
+    if old_window == new_window || [before.missing, now.missing].contains(&MissingPolicy::Empty) {
         return None;
     }
+
     let known = signatures(before);
     let results = signatures(now).into_iter().enumerate();
     let unchanged = results.filter(|(result, signature)| known.contains(signature) && !now.is_request_only(*result));
     let names: Vec<String> = unchanged.map(|(_, (name, _))| format!("`{name}`")).collect();
-    let grows = was.is_some_and(|was| is.is_none_or(|is| is.span + is.hop > was.span + was.hop));
+
+    let grows = old_window.is_some_and(|old| new_window.is_none_or(|new| new.span + new.hop > old.span + old.hop));
     let mut states = ["null (NOT_FOUND)", "the value of an empty window, such as 0"];
     if !grows {
         states.reverse();
     }
     let [from, to] = states;
-    let [was, is] =
-        [was, is].map(|level| level.map_or_else(|| "lifetime".to_owned(), |it| it.span.max(it.hop).to_string()));
+    let [was, is] = [old_window, new_window]
+        .map(|window| window.map_or_else(|| "lifetime".to_owned(), |level| level.span.max(level.hop).to_string()));
     (!names.is_empty()).then(|| format!(
         "feature view `{}`: its longest window changes from {was} to {is}, so for an entity whose last event lies between the two, {} change from {from} to {to}; use another view, or `missing: empty`",
         now.name,
@@ -47,15 +51,18 @@ fn views_by_result(plan: &Plan) -> BTreeMap<&str, BTreeSet<&str>> {
     views
 }
 
+/// A column is named `VIEW__RESULT` instead of `RESULT` if several requested views have that result. Adding or removing
+/// a result in one view can therefore rename the column of another.
 fn renamed_columns(old: &Plan, new: &Plan) -> Vec<String> {
     let [before, now] = [old, new].map(views_by_result);
     let mut lines = Vec::new();
-    for (result, [were, are]) in now.iter().filter_map(|(result, are)| Some((result, [before.get(result)?, are]))) {
-        for view in were.intersection(are) {
+    for (result, new_views) in &now {
+        let Some(old_views) = before.get(result) else { continue };
+        for view in old_views.intersection(new_views) {
             let full = format!("{view}__{result}");
-            let added = are.difference(were).next().map(|other| (other, *result, &*full));
+            let added = new_views.difference(old_views).next().map(|other| (other, *result, &*full));
             // Requests that name a removed view are refused.
-            let mut lost = were.difference(are).filter(|other| new.readable_index(other).is_some());
+            let mut lost = old_views.difference(new_views).filter(|other| new.readable_index(other).is_some());
             if let Some((other, from, to)) = added.or(lost.next().map(|other| (other, &*full, *result))) {
                 lines.push(format!(
                     "the column `{from}` is renamed to `{to}` where `{view}` and `{other}` are both requested; request full names, which never change"

@@ -1,4 +1,5 @@
-//! Replaces `${NAME}` and `${NAME:-default}` in the values of a parsed file, so a variable can never add a key.
+//! Replaces `${NAME}` and `${NAME:-default}` in the values of a definitions file. Substitution runs after parsing, so a
+//! variable can never add a key.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +11,13 @@ use crate::diagnostics::suggest;
 use crate::limits::DEFINITIONS_BYTES_MAX;
 use crate::yaml::{YamlNode, YamlStyle, YamlValue};
 
-/// By name.
+/// The values of variables, by name.
 pub type VariableValues = BTreeMap<String, String>;
 
 /// The variables that one file declares, each with its value if it has one.
 pub(super) struct FileVariables(pub(super) BTreeMap<String, Option<String>>);
 
-/// The values in a file of variables, by name. Each is located at its name.
+/// Parses a file of variables. The location of each value is that of its name.
 ///
 /// # Errors
 /// The file is not a map of single values.
@@ -27,6 +28,7 @@ pub fn read_variables(text: &str, file: &str) -> Result<BTreeMap<String, Located
     if let Some(root) = root.as_ref().filter(|root| !matches!(root.value, YamlValue::Map(_))) {
         errors.add(root.at, "a file of variables has a line `NAME: value` for each");
     }
+
     let values = root.iter().flat_map(YamlNode::entries).filter_map(|(name, node)| {
         let word = node.word(&format!("variable {}", quoted(&name.value)), &mut errors)?;
         Some((name.value.clone(), LocatedText { at: name.at, ..word }))
@@ -45,6 +47,7 @@ impl FileVariables {
                 "`variables`: write a list such as [ENV], or defaults such as { ENV: staging }",
             );
         }
+
         let mut declared = Vec::new();
         for item in section.items() {
             declared.push((item.word("the name of a variable", errors)?, None));
@@ -57,6 +60,7 @@ impl FileVariables {
             }
             declared.push((name.clone(), default.map(|word| word.value)));
         }
+
         for (LocatedText { at, value }, _) in &declared {
             if value.is_empty() || !value.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
                 errors.add(
@@ -65,6 +69,7 @@ impl FileVariables {
                 );
             }
         }
+
         let with_values = declared.into_iter().map(|(name, default)| {
             let value = values.get(&name.value).cloned().or(default);
             (name.value, value)
@@ -72,11 +77,13 @@ impl FileVariables {
         Some(Self(with_values.collect()))
     }
 
-    /// `inserted` counts the bytes of all replacements, which are bounded like the files themselves.
+    /// Replaces the variables in all values below `node`. `inserted` counts the bytes of all replacements, which are
+    /// limited like the files themselves.
     pub(super) fn substitute(&self, node: &mut YamlNode, inserted: &mut usize, errors: &mut ErrorCollector) {
         match &mut node.value {
             YamlValue::Scalar(scalar) if scalar.text.contains("${") => match self.replaced(&scalar.text, inserted) {
                 Ok(text) => {
+                    // Quote a result that YAML would otherwise read as null.
                     if ["", "~", "null"].contains(&&*text) {
                         scalar.style = YamlStyle::SingleQuoted;
                     }
@@ -85,7 +92,11 @@ impl FileVariables {
                 Err(message) => errors.add(node.at, message),
             },
             YamlValue::Scalar(_) => {}
-            YamlValue::List(items) => items.iter_mut().for_each(|item| self.substitute(item, inserted, errors)),
+            YamlValue::List(items) => {
+                for item in items {
+                    self.substitute(item, inserted, errors);
+                }
+            }
             YamlValue::Map(entries) => {
                 for (key, value) in entries {
                     if key.value.contains("${") {
@@ -101,11 +112,13 @@ impl FileVariables {
         let mut text = String::new();
         while let Some((before, after)) = rest.split_once("${") {
             text.push_str(before);
+            // `$${` is the escape for a literal `${`.
             if before.ends_with('$') {
                 text.push('{');
                 rest = after;
                 continue;
             }
+
             let closed = after.split_once('}').filter(|(inside, _)| !inside.contains("${"));
             let (inside, after) =
                 closed.ok_or("write a variable as `${NAME}` or `${NAME:-default}`, and `$${` for the text `${`")?;
@@ -120,7 +133,7 @@ impl FileVariables {
         Ok(text + rest)
     }
 
-    /// As in a shell, a default also replaces an empty value.
+    /// Resolves `NAME` or `NAME:-default`. As in a shell, the default also replaces an empty value.
     fn value<'a>(&'a self, written: &'a str) -> Result<&'a str, String> {
         let (name, default) = written.split_once(":-").map_or((written, None), |(name, default)| (name, Some(default)));
         let Some(value) = self.0.get(name) else {

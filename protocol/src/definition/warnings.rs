@@ -11,13 +11,15 @@ use crate::plan::{
 
 const DEBEZIUM_TIMES: [&str; 3] = ["ts_ms", "ts_us", "ts_ns"];
 
-/// One sentence for each doubtful field or sink.
+/// Returns all warnings about a plan, one sentence each, sorted and without duplicates.
 #[must_use]
 pub fn warnings(plan: &Plan) -> Vec<String> {
     let mut found = BTreeSet::new();
     for view in &plan.views {
         let source = plan.source_of(view);
-        found.extend(counted_snapshot(source, view).filter(|_| source.row_key().is_none()));
+        if source.row_key().is_none() {
+            found.extend(counted_snapshot(source, view));
+        }
         found.extend(view.features.iter().filter_map(|feature| unused_default(view, feature)));
         for (slot, of) in expressions(view).flat_map(Expression::inputs) {
             let field = &source.fields[slot];
@@ -31,9 +33,11 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             }
         }
     }
+
     found.extend(deprecated_uses(plan));
-    found.extend(plan.row_views.iter().flat_map(|rows| doubts_about_rows(plan.source_of(rows), rows)));
+    found.extend(plan.row_views.iter().flat_map(|rows| row_key_warnings(plan.source_of(rows), rows)));
     found.extend(plan.tables().filter_map(|table| undeletable(plan.source_of(table), table)));
+
     for source in plan.sources.iter().filter(|source| source.derived.is_none()) {
         for field in source.slots() {
             if let [PathStep::Name(root), rest @ ..] = field.path.as_slice()
@@ -49,6 +53,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             }
         }
     }
+
     for sink in plan.sinks.iter().filter(|sink| sink.follows_log()) {
         let source = &plan.sources[usize::from(sink.source.0)];
         if source.slack < source.allowed_lateness && !matches!(sink.destination, SinkDestination::Redis(_)) {
@@ -58,10 +63,11 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             ));
         }
     }
+
     found.into_iter().collect()
 }
 
-/// A default replaces only the null of a window, and these operators have none.
+/// Warns about a default that is never used. A default replaces only null, and some operators never return null.
 fn unused_default(view: &ViewPlan, feature: &FeaturePlan) -> Option<String> {
     use Operator::{Count, DecayedCount, DecayedSum, DistinctCount, Rate, Sum};
     let is_zero = matches!(feature.default.as_ref()?, ConstantValue::Number { unscaled: 0, .. });
@@ -80,33 +86,34 @@ fn unused_default(view: &ViewPlan, feature: &FeaturePlan) -> Option<String> {
     })
 }
 
-/// A tombstone has only the key of its record.
+/// Warns about a table whose key is in the payload. A tombstone has only a record key, so it cannot delete such a row.
 fn undeletable(source: &SourcePlan, table: &ViewPlan) -> Option<String> {
+    if source.topic.is_empty() || table.is_row_view() {
+        return None;
+    }
     let is_in_payload = |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from == RecordPart::Payload);
-    let (name, _) = table
-        .keys
-        .iter()
-        .find(|(_, key)| is_in_payload(key))
-        .filter(|_| !source.topic.is_empty() && !table.is_row_view())?;
+    let (name, _) = table.keys.iter().find(|(_, key)| is_in_payload(key))?;
     Some(format!(
         "table `{}`: a tombstone has no payload, so it cannot delete a row; write `{name}: {{ from: key }}`",
         table.name
     ))
 }
 
-fn doubts_about_rows(source: &SourcePlan, rows: &ViewPlan) -> impl Iterator<Item = String> {
+fn row_key_warnings(source: &SourcePlan, rows: &ViewPlan) -> impl Iterator<Item = String> {
     let is_outside = |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from != RecordPart::Key);
     let key = rows.keys.iter().find(|(_, key)| is_outside(key)).map(|(name, _)| format!(
         "`{name}` of `row_key` is not in the key of the record, so a tombstone may not find its row, and changes in different partitions have no order; read it with `from: key`"
     ));
+
     let time = source.event_timestamp.path.last().and_then(PathStep::name);
-    let time = time.filter(|name| DEBEZIUM_TIMES.iter().any(|it| name.ends_with(it))).map(|name| format!(
+    let time = time.filter(|name| DEBEZIUM_TIMES.iter().any(|suffix| name.ends_with(suffix))).map(|name| format!(
         "`{name}` is the time of the change or snapshot, so with `row_key` each of them moves the row to the present; use a column such as `created_at` as `event_timestamp`"
     ));
     key.into_iter().chain(time).map(|doubt| format!("source `{}`: {doubt}", source.name))
 }
 
-/// Debezium dates the rows of a snapshot (`op` is `r`) with the time of the snapshot, and each snapshot repeats them.
+/// Warns about a view that counts the rows of Debezium snapshots (`op` is `r`). Debezium dates these rows with the time
+/// of the snapshot, and each snapshot repeats them.
 fn counted_snapshot(source: &SourcePlan, view: &ViewPlan) -> Option<String> {
     let [.., PathStep::Name(parent), PathStep::Name(time)] = source.event_timestamp.path.as_slice() else {
         return None;
@@ -114,14 +121,16 @@ fn counted_snapshot(source: &SourcePlan, view: &ViewPlan) -> Option<String> {
     if parent != "source" || !DEBEZIUM_TIMES.contains(&time.as_str()) {
         return None;
     }
+
     let op = source.fields.iter().position(|field| field.path.last().and_then(PathStep::name) == Some("op"))?;
-    (view.filter.as_ref().and_then(|filter| truth_for_snapshot(filter, op)) != Some(false)).then(|| format!(
+    let excludes_snapshots = view.filter.as_ref().and_then(|filter| truth_for_snapshot(filter, op)) == Some(false);
+    (!excludes_snapshots).then(|| format!(
         "feature view `{}` counts the rows of Debezium's snapshot as new events, at the time of each snapshot; write `where: {} == \"c\"`, or follow the changes of rows with `row_key`",
         view.name, source.fields[op].name
     ))
 }
 
-/// The value of a condition if the field `op` is `r`; `None` if that depends on more.
+/// Evaluates a condition for `op == "r"`. Returns `None` if the result also depends on other fields.
 fn truth_for_snapshot(condition: &Expression, op: FieldSlot) -> Option<bool> {
     let ExpressionKind::Call(function, arguments) = &condition.kind else { return None };
     let truths = || arguments.iter().map(|argument| truth_for_snapshot(argument, op));
@@ -137,6 +146,7 @@ fn truth_for_snapshot(condition: &Expression, op: FieldSlot) -> Option<bool> {
         });
         texts.collect::<Option<Vec<_>>>()?.split_first().map(|(first, others)| others.contains(first))
     };
+
     match function {
         ExpressionFunction::And => decided_by(false),
         ExpressionFunction::Or => decided_by(true),
@@ -161,11 +171,13 @@ pub fn deprecated_uses(plan: &Plan) -> Vec<String> {
             found.extend(deprecations.iter().map(|sentence| format!("{} `{name}`: {sentence}", kind.name())));
         }
     };
+
     for view in &plan.views {
         let source = plan.metadata.deprecation(ObjectKind::Source, &plan.source_of(view).name);
         let entity = plan.metadata.deprecation(ObjectKind::Entity, &view.entity);
         add(ObjectKind::View, &view.name, source.into_iter().chain(entity).collect());
     }
+
     for (source, derived) in plan.declared_derived() {
         let parent = plan.metadata.deprecation(ObjectKind::Source, &derived.parent_name);
         let looked_up = plan.deprecations(&plan.looked_up_results(derived, &derived.inputs), "");
@@ -175,8 +187,10 @@ pub fn deprecated_uses(plan: &Plan) -> Vec<String> {
             BTreeSet::from_iter(parent.into_iter().chain(looked_up)).into_iter().collect(),
         );
     }
+
     for view in &plan.joined_views {
-        let inputs = view.inputs.iter().map(|it| ServiceResult { view: view.joins[it.join].view, result: it.result });
+        let inputs =
+            view.inputs.iter().map(|input| ServiceResult { view: view.joins[input.join].view, result: input.result });
         add(ObjectKind::View, &view.name, plan.deprecations(&inputs.collect::<Vec<_>>(), ""));
     }
     for service in &plan.services {

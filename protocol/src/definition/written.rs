@@ -4,7 +4,7 @@ use super::shape::without_metadata;
 use crate::plan::Operator;
 use crate::yaml::{YamlFile, YamlNode, YamlValue};
 
-/// Definitions that have compiled.
+/// The YAML tree of definitions that are known to compile.
 #[derive(Debug)]
 pub struct WrittenDefinitions(Option<YamlNode>);
 
@@ -14,18 +14,21 @@ impl WrittenDefinitions {
         Self(YamlFile::parse(text.trim_start_matches('\u{feff}')).documents.into_iter().next())
     }
 
-    /// A result on one line, such as `sum: amount, window: 1h`. Empty if there is no such result.
+    /// The definition of a result on one line, such as `sum: amount, window: 1h`. Empty if there is no such result.
     #[must_use]
     pub fn result(&self, view: &str, result: &str) -> String {
         let sections = ["features", "derived", "fields"].map(|section| self.view(view)?.member(section));
-        // The name of a result is that of its feature, and with `windows` also that of its window.
+        // A result is named `FEATURE`, or `FEATURE_WINDOW` if the feature has `windows`, so several features can match.
         let candidates = sections.into_iter().flatten().flat_map(YamlNode::members).filter_map(|(name, node)| {
             let result = without_field(result, node)?;
             let window = if name == result { "" } else { result.strip_prefix(name)?.strip_prefix('_')? };
             let windows = node.member("windows").map(|windows| &windows.value);
-            let is_listed = matches!(windows, Some(YamlValue::List(all)) if all.iter().any(|it| inline(it) == window));
+            let is_listed =
+                matches!(windows, Some(YamlValue::List(all)) if all.iter().any(|entry| inline(entry) == window));
             (window.is_empty() == windows.is_none()).then_some((is_listed, name, window, node))
         });
+
+        // Prefer an exact match of the name or the window, and then the longest feature name.
         let best = candidates.max_by_key(|(is_listed, name, window, _)| (*is_listed || window.is_empty(), name.len()));
         match best {
             Some((is_listed, _, window, node @ YamlNode { value: YamlValue::Map(_), .. })) => {
@@ -35,7 +38,8 @@ impl WrittenDefinitions {
                 };
                 let members: Vec<_> = without_metadata(node).collect();
                 match members[..] {
-                    // Metadata needs the long form, which must not count as another definition.
+                    // Adding metadata forces the long form. Show the short form, so that the definition looks
+                    // unchanged.
                     [("expr" | "path", short)] if node.entries().len() > 1 => inline(short),
                     _ => members.into_iter().map(entry).collect::<Vec<_>>().join(", "),
                 }
@@ -44,7 +48,7 @@ impl WrittenDefinitions {
         }
     }
 
-    /// What a view says about all of its results.
+    /// The settings of a view that apply to all its results, on one line.
     #[must_use]
     pub fn scope(&self, view: &str) -> String {
         let parts = ["entity", "source", "where", "joins"].map(|key| Some(inline(self.view(view)?.member(key)?)));
@@ -57,16 +61,17 @@ impl WrittenDefinitions {
     }
 }
 
-/// The name of a result without that of its field, if `feature` is a sequence. `None` if it has no such field.
+/// Strips the suffix `_FIELD` from a result name if `feature` is a sequence. Returns `None` if no field matches.
 fn without_field<'r>(result: &'r str, feature: &YamlNode) -> Option<&'r str> {
     let argument = Operator::ALL.into_iter().find_map(|operator| feature.member(operator.name()));
-    let Some(YamlValue::List(fields)) = argument.map(|it| &it.value) else { return Some(result) };
+    let Some(YamlValue::List(fields)) = argument.map(|node| &node.value) else { return Some(result) };
     fields
         .iter()
         .filter_map(|field| result.strip_suffix(&inline(field))?.strip_suffix('_'))
         .min_by_key(|rest| rest.len())
 }
 
+/// Formats a YAML node on one line.
 pub(super) fn inline(node: &YamlNode) -> String {
     match &node.value {
         YamlValue::Scalar(scalar) => scalar.text.trim().replace('\n', " "),

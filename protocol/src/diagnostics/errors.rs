@@ -82,7 +82,7 @@ impl ErrorCollector {
     /// Reports `what`, a key, type or function that older releases cannot compile, if the cluster is below `needed`.
     pub(crate) fn require_level(&mut self, needed: FormatLevel, at: TextLocation, what: impl fmt::Display) {
         if let Some(Err(too_low)) = self.level.map(|level| level.require(needed, what)) {
-            // The `owner` of a file is that of many objects.
+            // Skip duplicates: the `owner` at the top of a file is copied into many objects.
             if !self.list.contains(&(at, too_low.to_string())) {
                 self.add(at, too_low.to_string());
             }
@@ -112,7 +112,7 @@ impl ErrorCollector {
         }
     }
 
-    /// How a message names another line than its own.
+    /// Names a line that a message refers to: `FILE:LINE` with several files, and otherwise `line LINE`.
     pub(crate) fn line_name(&self, at: TextLocation) -> String {
         match self.file_of(at) {
             Some(file) => format!("{}:{}", file.name, at.line - file.lines_before),
@@ -120,16 +120,17 @@ impl ErrorCollector {
         }
     }
 
-    /// Drops the errors in one file. If there are no others, `message` stands for them.
+    /// Drops the errors located in `file`. If these were the only errors, reports `message` instead.
     pub(crate) fn conceal(&mut self, file: &str, message: &str) {
         let all = std::mem::take(&mut self.list);
-        self.list = all.iter().filter(|(at, _)| self.file_of(*at).is_none_or(|it| it.name != file)).cloned().collect();
+        self.list =
+            all.iter().filter(|(at, _)| self.file_of(*at).is_none_or(|start| start.name != file)).cloned().collect();
         if self.list.is_empty() && !all.is_empty() {
             self.add(TextLocation::START, message);
         }
     }
 
-    /// Keeps only the problem of the errors at one place, without the names that they suggest.
+    /// Removes the advice, which may suggest names, from the errors at `place`.
     pub(crate) fn drop_advice(&mut self, place: TextLocation) {
         for (_, message) in self.list.iter_mut().filter(|(at, _)| *at == place) {
             message.truncate(message.find("; ").unwrap_or(message.len()));
@@ -166,7 +167,8 @@ impl ErrorCollector {
     }
 }
 
-/// Adds a likely cause that the reader cannot see. YAML notices a broken key only in the next line.
+/// Appends a hint if the line has a lookalike character, such as a no-break space. Also checks the previous non-empty
+/// line, because YAML detects a broken key only in the next line.
 fn with_lookalike<'t>(message: String, line: usize, text: impl Fn(usize) -> &'t str) -> String {
     let previous = (1..line).rev().find(|number| !text(*number).trim_ascii().is_empty());
     match [line].into_iter().chain(previous).find_map(|number| lookalikes::describe(number, text(number))) {

@@ -40,7 +40,7 @@ pub(crate) struct SourceText<'t> {
     text: &'t str,
     /// Byte and character offset of each line start.
     lines: Vec<(usize, usize)>,
-    /// The byte of every [`STRIDE`]th character.
+    /// The byte offset of every [`STRIDE`]th character.
     strides: Vec<usize>,
 }
 
@@ -95,6 +95,7 @@ impl<'t> SourceText<'t> {
             YamlStyle::Plain | YamlStyle::Block => {}
             YamlStyle::SingleQuoted | YamlStyle::DoubleQuoted => cursor.advance(1),
         }
+
         // A block's location is its first non-space character, but leading empty lines are part of the value.
         let empty = if style == YamlStyle::Block { value.len() - value.trim_start().len() } else { 0 };
         let mut marks = vec![cursor.at; value[..empty].chars().count()];
@@ -124,6 +125,7 @@ impl Cursor<'_> {
         self.rest.chars().next().filter(|_| self.at < self.end)
     }
 
+    /// Whether the character `found` in the file can be the source of the character `wanted` in the scalar's value.
     fn is(&self, found: char, wanted: char, style: YamlStyle) -> bool {
         found == wanted
             || (found.is_whitespace() && wanted.is_whitespace())

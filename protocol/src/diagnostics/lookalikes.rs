@@ -1,5 +1,5 @@
-//! Names characters that are not what they look like: those from web pages and word processors, and the start of a
-//! comment inside the quotes of an expression.
+//! Explains errors that are caused by misleading characters: typographic or invisible ones pasted from web pages and
+//! word processors, and a `#` that starts a YAML comment inside the quotes of an expression.
 
 /// Describes the first such character of a line, outside its comment.
 pub(super) fn describe(number: usize, line: &str) -> Option<String> {
@@ -22,7 +22,7 @@ pub(super) fn describe(number: usize, line: &str) -> Option<String> {
         .or_else(|| comment_in_quotes(number, line))
 }
 
-/// Quotes protect a `#` only if they enclose the whole value.
+/// Detects a ` #` inside quotes that YAML still reads as a comment, because the quotes do not enclose the whole value.
 fn comment_in_quotes(number: usize, line: &str) -> Option<String> {
     let (before, _) = line.split_once(" #")?;
     let (quote, other) =

@@ -1,34 +1,36 @@
-//! Texts that may contain keys, cells or payloads. Formatting never yields these, so they cannot reach a log by
-//! mistake, and a reply has them only through a [`QuotationPolicy`].
+//! Error texts that may quote sensitive input, such as keys, cells or payloads. `Display` and `Debug` hide the
+//! quotation, so it cannot reach a log by mistake. A reply includes it only if a [`QuotationPolicy`] allows that.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Precedes the quotation of a message. It is invisible, because 0.2.0 prints what a peer sends as it is.
+/// Separates the public part of a message from its quotation. The character is invisible, because release 0.2.0 prints
+/// the messages of peers verbatim.
 const SEPARATOR: char = '\u{2063}';
 const HIDDEN: &str = "(the rest may quote input, and needs the role `operate`)";
 
 /// Whether the receiver of a message may see input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuotationPolicy {
-    /// It has the role `operate`, or has supplied the input itself.
+    /// The receiver has the role `operate`, or has supplied the input itself.
     Show,
     Hide,
 }
 
 impl QuotationPolicy {
-    /// A call with this metadata gets no quotations, whatever its roles. It is for a caller that passes replies on.
+    /// A request header that hides quotations regardless of the caller's roles. Meant for callers that forward replies.
     pub const HIDE_HEADER: &str = "featuregrid-hide-input";
 }
 
-/// A text that is made from input, or that another system has answered to input.
+/// A text that is derived from input, or from another system's response to input.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct InputQuotation(String);
 
 impl InputQuotation {
-    /// For the sender of the input, and for dead letters, which have the whole record anyway.
+    /// Returns the text unconditionally. Use only for the sender of the input, and for dead letters, which contain the
+    /// whole record anyway.
     #[must_use]
     pub fn reveal(self) -> String {
         self.0
@@ -57,7 +59,7 @@ impl fmt::Debug for InputQuotation {
     }
 }
 
-/// A message for any reader, which may go on with an [`InputQuotation`]. It is encoded as one text.
+/// A public message, optionally followed by an [`InputQuotation`]. Both parts are encoded as one text.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct QuotingMessage(String);
@@ -69,13 +71,13 @@ impl QuotingMessage {
         Self(format!("{public}{SEPARATOR}{}", quotation.0))
     }
 
-    /// With `context` and a colon before it.
+    /// Prefixes the message with `context` and a colon.
     #[must_use]
     pub fn context(&self, context: impl fmt::Display) -> Self {
         Self(format!("{context}: {}", self.0))
     }
 
-    /// With `text` at its end, where it is hidden if a quotation precedes it.
+    /// Appends `text`. If the message has a quotation, `text` is hidden together with it.
     #[must_use]
     pub fn followed_by(&self, text: &str) -> Self {
         Self(format!("{}{text}", self.0))

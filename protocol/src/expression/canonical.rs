@@ -21,12 +21,14 @@ pub fn canonical(expression: &Expression, input: &dyn Fn(usize) -> String) -> St
         ExpressionKind::Literal(ExpressionLiteral::Timestamp(timestamp)) => format!("timestamp {}", timestamp.0),
         ExpressionKind::Call(function, arguments) => {
             let mut parts: Vec<String> = arguments.iter().map(|argument| canonical(argument, input)).collect();
-            let joined = match function {
+            // Sort and deduplicate the operands whose order does not matter.
+            let unordered = match function {
                 ExpressionFunction::And | ExpressionFunction::Or => parts.split_off(0),
                 ExpressionFunction::In => parts.split_off(1),
                 _ => Vec::new(),
             };
-            parts.extend(joined.into_iter().collect::<BTreeSet<_>>());
+            parts.extend(unordered.into_iter().collect::<BTreeSet<_>>());
+
             match (function, parts.as_slice()) {
                 (ExpressionFunction::And | ExpressionFunction::Or, [only]) => only.clone(),
                 _ => format!("({function:?} {of:?} {})", parts.join(" ")),

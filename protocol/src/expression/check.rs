@@ -28,7 +28,7 @@ pub(crate) enum TypeClass {
 }
 
 impl TypeClass {
-    /// For messages.
+    /// The name of the class in messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Bool => "true or false",
@@ -132,6 +132,7 @@ pub fn read(
     let lines = text.lines().count().max(1);
     let end = TextLocation { line: lines, column: text.lines().last().unwrap_or_default().chars().count() + 1 };
     let marks = source.marks(text, YamlStyle::Plain, TextLocation::START, end);
+
     let mut errors = ErrorCollector::default();
     let tree = parse(ExpressionText { text, marks: &marks, owner: "expression", has_joins: false }, &mut errors);
     let checked = tree.and_then(|tree| check_result(&tree, None, &mut InputList { inputs, has_event }, &mut errors));
@@ -173,7 +174,7 @@ impl NameResolver for InputList<'_> {
 struct TypeChecker<'c> {
     names: &'c mut dyn NameResolver,
     errors: &'c mut ErrorCollector,
-    /// Of the loops around the current part, the innermost last.
+    /// The variables of the enclosing loops, innermost last.
     variables: Vec<LoopVariable>,
     /// Where the expression first uses a list.
     first_list: Option<TextLocation>,
@@ -184,10 +185,11 @@ impl<'c> TypeChecker<'c> {
         Self { names, errors, variables: Vec::new(), first_list: None }
     }
 
-    /// Checks what concerns the whole expression.
+    /// Runs the checks on a whole expression that uses lists: its format level and its worst-case number of steps.
     fn finish(&mut self, tree: &SyntaxTree, checked: Expression) -> Option<Expression> {
         let Some(at) = self.first_list else { return Some(checked) };
         self.errors.require_level(FormatLevel::FOUR, at, "a list in an expression");
+
         let steps = checked.steps_max();
         let most = self.names.steps_max();
         if steps > most {
@@ -226,6 +228,7 @@ impl<'c> TypeChecker<'c> {
             SyntaxKind::List(_) => return self.reject_list(tree),
             SyntaxKind::Call(name, arguments) => self.call(tree.at, name, arguments, wanted)?,
         };
+
         match wanted {
             Some(wanted) if checked.of.class() != wanted => {
                 let message = format!("this is {}; expected {}", checked.of, wanted.name());
@@ -297,7 +300,7 @@ impl<'c> TypeChecker<'c> {
     ) -> Option<Expression> {
         let condition = self.check(condition, Some(TypeClass::Bool));
         let branches = self.unify(&[then, otherwise], wanted);
-        let [condition] = [condition?];
+        let condition = condition?;
         let branches = branches?;
         let of = branches.first()?.of;
         Some(Expression::call(ExpressionFunction::If, [condition].into_iter().chain(branches).collect(), of))
@@ -356,6 +359,7 @@ impl<'c> TypeChecker<'c> {
             }
             _ => {}
         }
+
         let number = Some(TypeClass::Number);
         let left = self.check(left, number);
         let right = self.check(right, number);

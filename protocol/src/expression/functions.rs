@@ -27,7 +27,7 @@ pub struct FunctionSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ParameterKind {
     Any,
-    /// Of one type with the other arguments of this kind.
+    /// Must have the same type as the other arguments of this kind.
     Same,
     Number,
     NumberOrText,
@@ -87,7 +87,7 @@ pub(super) enum CallLowering {
     OfList(ListFunction),
 }
 
-/// In the order of the documentation.
+/// All functions, in the order of the documentation.
 pub(super) fn all() -> impl Iterator<Item = &'static FunctionSpec> + Clone {
     BASIC.iter().chain(&level_four::GEOMETRY).chain(&level_four::TEXTS).chain(&level_four::LISTS)
 }
@@ -339,10 +339,10 @@ impl FunctionSpec {
         Self { null, ..self }
     }
 
-    /// `name(argument, ...) -> result`
+    /// Formats the signature as `name(argument, ...) -> result`.
     #[must_use]
     pub fn signature(&self) -> String {
-        let named = |parameters: &ParameterKind| match parameters {
+        let named = |kind: &ParameterKind| match kind {
             ParameterKind::Any => "any",
             ParameterKind::Same => "value",
             ParameterKind::Number => "number",
@@ -362,13 +362,15 @@ impl FunctionSpec {
             ParameterKind::Variable => "x",
             ParameterKind::Condition => "condition",
         };
+
         let required = self.parameters.len() - self.optional;
         let mut parameters: Vec<String> =
-            self.parameters[..required].iter().map(|parameters| named(parameters).to_owned()).collect();
-        parameters.extend(self.parameters[required..].iter().map(|parameters| format!("[{}]", named(parameters))));
+            self.parameters[..required].iter().map(|kind| named(kind).to_owned()).collect();
+        parameters.extend(self.parameters[required..].iter().map(|kind| format!("[{}]", named(kind))));
         if self.repeats {
             parameters.push("...".to_owned());
         }
+
         let returns = match self.returns {
             ReturnType::Fixed(ValueType::Bool) => "bool",
             ReturnType::Fixed(ValueType::Int) => "int",
@@ -386,6 +388,8 @@ impl FunctionSpec {
                 }
             }
         };
+
+        // A loop is written as a method of its list.
         let target =
             if self.parameters.contains(&ParameterKind::Variable) { parameters.remove(0) + "." } else { String::new() };
         format!("{target}{}({}) -> {returns}", self.name, parameters.join(", "))

@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use super::{Expression, ExpressionFunction, ExpressionKind, ValueType};
 use crate::limits::LIST_ITEMS_DEFAULT;
 
-/// A loop takes a further step for each item and this many parts of its body.
+/// For each item, a loop costs one extra step per this many nodes of its body.
 const PARTS_PER_STEP: u64 = 8;
 
-/// Unless stated otherwise, the first argument is a list, and the result is null or bad if that is. The second argument
-/// of a loop is its body.
+/// An operation on lists. Unless stated otherwise, the first argument is a list, and a null or bad list yields a null
+/// or bad result. The second argument of a loop is its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ListFunction {
     /// The items of an input that is a list or a vector of at most this length.
     Items(u16),
     /// The list of the arguments.
     Written,
-    /// The parts of a text between the occurrences of another; its characters if that is empty.
+    /// Splits a text at each occurrence of a separator, or into characters if the separator is empty.
     Split,
     /// 0, 1, ... for each item.
     Indexes,
@@ -29,7 +29,7 @@ pub enum ListFunction {
     Map,
     /// The first occurrence of each item, without nulls.
     Distinct,
-    /// Without arguments: the item of the loop that is this many loops further out than the innermost.
+    /// The current item of an enclosing loop, where 0 is the innermost loop. Takes no arguments.
     Variable(u8),
     /// A loop: `||` over the bodies.
     Exists,
@@ -37,19 +37,21 @@ pub enum ListFunction {
     All,
     /// `||` over the comparisons of each item with the second argument.
     Contains,
-    /// Counts nulls too.
+    /// The number of items, including nulls.
     Length,
     /// The item at the second argument, from 0; null outside of the list.
     Index,
-    /// These four and `Distinct` skip nulls, and are bad if an item is. Floats are added in order.
+    /// `Sum`, `Mean`, `Min`, `Max` and `Distinct` skip nulls, and are bad if any item is bad. Floats are added in
+    /// order.
     Sum,
     Mean,
     Min,
     Max,
-    /// The count of the second argument in an input that is a histogram of at most this many values. It is null, and
-    /// the feature OVERFLOW, if the value may be among those that are not counted individually.
+    /// The count of the second argument in a histogram input of at most this many values. If the value may be among
+    /// those that are not counted individually, the result is null and the feature gets the status OVERFLOW.
     CountOf(u16),
-    /// These two take two lists of floats of one length, and add in order. They are null or bad if an item is.
+    /// `Dot` and `Cosine` take two float lists of equal length, and add in order. A null or bad item yields a null or
+    /// bad result.
     Dot,
     Cosine,
 }
@@ -73,7 +75,7 @@ impl Expression {
         if let ExpressionKind::Call(ExpressionFunction::List(function), _) = self.kind { Some(function) } else { None }
     }
 
-    /// The greatest length of its result; `None` if that is a single value.
+    /// The maximum length of the resulting list; `None` if the result is a single value.
     #[must_use]
     pub fn length_max(&self) -> Option<u16> {
         match self.list_function()? {
@@ -87,7 +89,7 @@ impl Expression {
         }
     }
 
-    /// The steps of a loop with this body for one item, without those of the lists in the body.
+    /// The steps per item of a loop that has this expression as its body, excluding list operations inside the body.
     #[must_use]
     pub fn steps_as_body(&self) -> u64 {
         let mut parts = 0;
@@ -95,22 +97,22 @@ impl Expression {
         1 + parts / PARTS_PER_STEP
     }
 
-    /// Its steps in the worst case. A step is one item that an operation visits.
+    /// The worst-case number of steps to evaluate the expression. A step is one item that an operation visits.
     #[must_use]
     pub fn steps_max(&self) -> u64 {
         use ListFunction::{All, CountOf, Exists, Filter, Index, Indexes, Items, Length, Map, Split};
         let length = |list: &Self| u64::from(list.length_max().unwrap_or(0));
-        let own = match (self.list_function(), self.arguments()) {
+        let direct_steps = match (self.list_function(), self.arguments()) {
             (Some(Filter | Map | Exists | All), [list, body]) => {
                 let each = body.steps_max().saturating_add(body.steps_as_body());
                 return list.steps_max().saturating_add(length(list).saturating_mul(each));
             }
             (Some(CountOf(max)), _) => max.into(),
-            // The parts of a text count where they are used.
+            // Indexing and length are free, except on `Split`, whose parts are charged to the operation that uses them.
             (Some(Index | Length), [list, ..]) if list.list_function() != Some(Split) => 0,
             (Some(Items(_) | Indexes), _) | (_, []) => 0,
             (_, [list, ..]) => length(list),
         };
-        self.arguments().iter().map(Self::steps_max).fold(own, u64::saturating_add)
+        self.arguments().iter().map(Self::steps_max).fold(direct_steps, u64::saturating_add)
     }
 }

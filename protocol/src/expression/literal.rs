@@ -15,16 +15,19 @@ pub(super) fn number(text: &str) -> Result<Expression, &'static str> {
     if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("is not a decimal number; write digits and at most one `.`, for example -12.50");
     }
+
     let exponent: i64 = exponent.parse().map_err(|_| "has an exponent out of range")?;
     let significant = all.trim_end_matches('0');
     if significant.is_empty() {
         return Ok(Expression::literal(ExpressionLiteral::Number(0), ValueType::Int));
     }
+
     // The value is `significant` x 10^-digits.
     let digits = fraction.len() as i64 - exponent.clamp(-1_000, 1_000) - (all.len() - significant.len()) as i64;
     if digits > i64::from(SCALE_MAX) {
         return Err("has more than 18 digits after the point; write fewer");
     }
+
     let power = u32::try_from(-digits).unwrap_or(0);
     let unscaled =
         significant.parse::<i128>().ok().and_then(|significant| significant.checked_mul(10i128.checked_pow(power)?));
@@ -33,7 +36,7 @@ pub(super) fn number(text: &str) -> Result<Expression, &'static str> {
     Ok(Expression::literal(ExpressionLiteral::Number(if is_negative { -unscaled } else { unscaled }), of))
 }
 
-/// The largest unscaled literal: with eighteen more digits it still fits 38.
+/// The largest unscaled literal. Rescaled by 18 more digits, it still fits into 38.
 const DIGITS_MAX: i128 = 10i128.pow(19);
 
 /// Rescales a literal to a type with an equal or larger scale.

@@ -15,10 +15,10 @@ use crate::limits;
 
 /// The prefix of request values.
 const REQUEST: &str = "request";
-/// All prefixes of names. The others belong to the conditions of sinks.
+/// All prefixes that a name may have. `event` and `previous` are used in the conditions of sinks.
 const SCOPES: [&str; 3] = [REQUEST, "event", "previous"];
 
-/// The functions whose first argument, after the list, names its item.
+/// The functions that loop over a list. The argument after the list names the loop variable.
 const LOOPS: [&str; 4] = ["exists", "all", "filter", "map"];
 
 /// Extracts `name` from `request.name`.
@@ -34,7 +34,7 @@ pub(crate) struct SyntaxTree {
 }
 
 impl SyntaxTree {
-    /// Every name in it, in order.
+    /// All names in the tree, from left to right.
     pub(crate) fn names(&self) -> Vec<LocatedText> {
         match &self.shape {
             SyntaxKind::Name(name) => vec![LocatedText { at: self.at, value: name.clone() }],
@@ -51,11 +51,11 @@ impl SyntaxTree {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SyntaxKind {
-    /// Also `request.name`, as one name.
+    /// A name. A prefixed name such as `request.amount` is a single name.
     Name(String),
     /// The item of a loop, where it is declared or used.
     Variable(String),
-    /// Of a record in a list.
+    /// A field of a record in a list.
     Field(Box<SyntaxTree>, String),
     Null,
     Bool(bool),
@@ -74,7 +74,7 @@ pub(crate) struct ExpressionText<'t> {
     pub(crate) marks: &'t [TextLocation],
     /// The context for messages: "`where`".
     pub(crate) owner: &'t str,
-    /// Whether any name may be a prefix, as that of a join is.
+    /// Whether any identifier may be a prefix, as in `JOIN.RESULT`.
     pub(crate) has_joins: bool,
 }
 
@@ -86,6 +86,7 @@ pub(crate) fn parse(text: ExpressionText<'_>, collector: &mut ErrorCollector) ->
         collector.add(text.mark(0), message);
         return None;
     }
+
     // This environment has no macros, so loops stay calls.
     let parser = cel::Env::default()
         .parser()
@@ -98,6 +99,7 @@ pub(crate) fn parse(text: ExpressionText<'_>, collector: &mut ErrorCollector) ->
             return None;
         }
     };
+
     let mut translation = Translation { text, info, parts: 0, variables: Vec::new() };
     match translation.tree(&root, 0) {
         Ok(tree) => Some(tree),
@@ -128,12 +130,13 @@ impl ExpressionText<'_> {
 
 type SyntaxError = (TextLocation, String);
 
-/// From the parser's tree to ours.
+/// Translates the tree of the `cel` parser to a `SyntaxTree`.
 struct Translation<'t> {
     text: ExpressionText<'t>,
     info: SourceInfo,
+    /// The number of nodes translated so far.
     parts: usize,
-    /// Of the loops around the current part.
+    /// The variables of the enclosing loops.
     variables: Vec<String>,
 }
 
@@ -147,6 +150,7 @@ impl Translation<'_> {
             let message = format!("an expression can have at most {parts} parts, nested at most {depth} deep");
             return Err((at, format!("{message}; split it into several fields or features")));
         }
+
         let shape = match &expression.expr {
             Expr::Ident(name) if self.variables.contains(name) => SyntaxKind::Variable(name.clone()),
             Expr::Ident(name) => SyntaxKind::Name(name.clone()),
@@ -187,6 +191,7 @@ impl Translation<'_> {
             arguments.push(self.tree(argument, depth + 1)?);
         }
         self.variables.truncate(outer);
+
         // CEL's `map` with a condition is a `filter` and a `map`.
         if name == "map" && arguments.len() == 4 {
             let variable = arguments[1].clone();
@@ -251,7 +256,7 @@ impl Translation<'_> {
         self.text.mark(name.chars().count())
     }
 
-    /// First byte.
+    /// The byte offset at which the expression starts.
     fn start(&self, expression: &IdedExpr) -> usize {
         self.info.offset_for(expression.id).map_or(0, |(start, _)| start as usize)
     }

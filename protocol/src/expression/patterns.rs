@@ -33,15 +33,17 @@ fn compile(text: &str) -> Result<Regex, String> {
     builder.build().map_err(|error| error.to_string().lines().last().unwrap_or_default().trim().to_owned())
 }
 
-/// Rewrites a valid pattern. It turns on the flag `u` only where no table is needed.
+/// Rewrites a valid pattern so that `.` and classes match whole characters. Enables the flag `u` only where no Unicode
+/// table is needed.
 fn over_characters(text: &str) -> String {
     let classes =
         ParserBuilder::new().build().parse(text).ok().and_then(|tree| ast::visit(&tree, FindClasses(Vec::new())).ok());
+
     let mut rewritten = text.to_owned();
     for span in classes.unwrap_or_default().into_iter().rev() {
         let whole = match &text[span.clone()] {
             "." => "(?u:.)".to_owned(),
-            // A class has all bytes above ASCII, or none.
+            // A class matches either all non-ASCII bytes or none, so testing one such byte is enough.
             class if pattern(class).is_ok_and(|class| class.is_match(&[0xC3])) => {
                 format!(r"(?:[{class}&&[:ascii:]]|(?u-i:[[:^ascii:]]))")
             }
@@ -52,7 +54,7 @@ fn over_characters(text: &str) -> String {
     rewritten
 }
 
-/// The places of all that matches one byte out of several, in order.
+/// Collects the byte ranges of every `.` and character class in a pattern, in order.
 struct FindClasses(Vec<Range<usize>>);
 
 impl Visitor for FindClasses {
@@ -71,13 +73,14 @@ impl Visitor for FindClasses {
     }
 }
 
-/// A group that a replacement names and the pattern lacks, and for which nothing would be inserted.
+/// Finds a group that `replacement` refers to but `pattern` lacks. Such a reference would silently insert nothing.
 pub(super) fn unknown_group<'r>(pattern: &Regex, replacement: &'r str) -> Option<&'r str> {
     let references = replacement.split("$$").flat_map(|part| part.split('$').skip(1));
     let names = references.filter_map(|rest| match rest.strip_prefix('{') {
         Some(braced) => Some(braced.split_once('}')?.0),
         None => rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().filter(|name| !name.is_empty()),
     });
+
     let is_known = |name: &str| {
         name.parse().is_ok_and(|number: usize| number < pattern.captures_len())
             || pattern.capture_names().any(|known| known == Some(name))

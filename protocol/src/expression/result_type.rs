@@ -14,17 +14,17 @@ pub enum ResultType {
     List(ListType),
     /// A count per value.
     Counts(ListType),
-    /// This many numbers of 32 bits.
+    /// A vector of this many 32-bit numbers.
     Vector(u16),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListType {
     pub item: ValueType,
-    /// Its greatest length.
+    /// The maximum length.
     pub max: u16,
-    /// False for the lists of operators that format level 3 has. They have no null items, and keep their forms in
-    /// Parquet (JSON text), Avro and Protobuf.
+    /// False for the results of the list operators that already existed at format level 3. Such lists have no null
+    /// items, and keep their original encodings in Parquet (JSON text), Avro and Protobuf.
     pub is_native: bool,
 }
 
@@ -61,7 +61,7 @@ impl ResultType {
         matches!(self, Self::List(list) if list.is_native)
     }
 
-    /// 0 unless it is a vector.
+    /// The size of a vector in bytes; 0 for other types.
     #[must_use]
     pub fn vector_bytes(self) -> usize {
         if let Self::Vector(dimension) = self { usize::from(dimension) * size_of::<f32>() } else { 0 }

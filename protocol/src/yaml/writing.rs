@@ -2,7 +2,7 @@
 
 use super::{YamlNode, YamlStyle, YamlValue};
 
-/// A list or a map that fits stands on one line.
+/// A list or a map that fits into this width is written on one line.
 const WIDTH: usize = 120;
 /// The keys of the first levels always have their own lines.
 const FIRST_INLINE_DEPTH: usize = 2;
@@ -29,6 +29,7 @@ fn write_children(parent: &YamlNode, depth: usize, out: &mut String) {
         let line = inline(node);
         let is_flat = node.members().all(|(_, value)| value.entries().is_empty());
         let fits = depth + usize::from(is_flat) >= FIRST_INLINE_DEPTH && head.len() + line.len() < WIDTH;
+
         if let Some(text) = node.text().filter(|text| is_literal(text)) {
             out.push_str(" |\n");
             out.extend(text.lines().flat_map(|line| [&indent, "  ", line, "\n"]));
@@ -43,8 +44,10 @@ fn write_children(parent: &YamlNode, depth: usize, out: &mut String) {
 
 fn inline(node: &YamlNode) -> String {
     match &node.value {
-        YamlValue::Scalar(it) if it.style == YamlStyle::Plain && ["", "~"].contains(&&*it.text) => "~".to_owned(),
-        YamlValue::Scalar(it) => scalar(&it.text, it.style),
+        YamlValue::Scalar(value) if value.style == YamlStyle::Plain && ["", "~"].contains(&&*value.text) => {
+            "~".to_owned()
+        }
+        YamlValue::Scalar(value) => scalar(&value.text, value.style),
         YamlValue::List(items) => format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", ")),
         YamlValue::Map(_) => {
             let entry = |(key, value)| format!("{}: {}", scalar(key, YamlStyle::Plain), inline(value));
@@ -53,7 +56,7 @@ fn inline(node: &YamlNode) -> String {
     }
 }
 
-/// Quotes stay, because `null` and `0` mean something else without them.
+/// Formats a scalar. A quoted scalar stays quoted, because `null` and `0` mean something else without quotes.
 fn scalar(text: &str, style: YamlStyle) -> String {
     if style == YamlStyle::Plain && needs_no_quotes(text) {
         return text.to_owned();
@@ -80,7 +83,7 @@ fn needs_escape(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
-/// Whether `|` keeps the text as it is.
+/// Whether the text can be written unchanged as a literal block (`|`).
 fn is_literal(text: &str) -> bool {
     let is_trimmed = |lines: &str| !lines.is_empty() && lines.trim() == lines;
     text.strip_suffix('\n').is_some_and(is_trimmed) && !text.contains(|c| c != '\n' && needs_escape(c))

@@ -1,4 +1,7 @@
 //! Compiles sinks. `slots` resolves their names, and `rules` refuses combinations that cannot work.
+//!
+//! A sink either declares the record that it sends, or is derived from another sink with `from`. A derived sink
+//! inherits the record and the conditions of its ancestors, and has its own destination.
 
 mod rules;
 mod slots;
@@ -18,6 +21,7 @@ use crate::plan::sink::{SinkInterval, SinkPlan};
 use crate::plan::{Plan, ServiceResult};
 use crate::time::Span;
 
+/// Compiles all sinks and sorts them by name. A sink that continues one of the `previous` plan keeps its start.
 pub(super) fn resolve_all(
     drafts: &[SinkDraft],
     plan: &Plan,
@@ -28,22 +32,26 @@ pub(super) fn resolve_all(
     if let Some(extra) = drafts.get(SINKS_MAX) {
         errors.add(extra.name.at, format!("a project can have at most {SINKS_MAX} sinks; remove some"));
     }
+
     let mut sinks = Vec::new();
     for draft in drafts.iter().take(SINKS_MAX) {
         let Some((chain, record)) = ancestors(draft, drafts, errors) else { continue };
         let Some(mut sink) = resolve(&chain, record, plan, fields, errors) else { continue };
         rules::check(&sink, draft, record, plan, &sinks, errors);
+
         if let Some(earlier) = previous.iter().flat_map(|plan| &plan.sinks).find(|earlier| sink.continues(earlier)) {
             sink.since = earlier.since;
             sink.start.clone_from(&earlier.start);
         }
         sinks.push(Arc::new(sink));
     }
+
     sinks.sort_by(|left, right| left.name.cmp(&right.name));
     sinks
 }
 
-/// The sink and those that it is derived from, and the record that the last of them declares.
+/// Follows the `from` references of `sink`. Returns the chain of sinks, starting with `sink` itself, and the record
+/// that the last one declares.
 fn ancestors<'d>(
     mut sink: &'d SinkDraft,
     all: &'d [SinkDraft],
@@ -69,6 +77,7 @@ fn ancestors<'d>(
     }
 }
 
+/// Compiles the first sink of `chain`, whose other elements are its ancestors.
 fn resolve(
     chain: &[&SinkDraft],
     record: &RecordDraft,
@@ -80,6 +89,8 @@ fn resolve(
     for entry in &record.features {
         features.extend(results(entry, plan, errors).into_iter().map(|result| (entry.at, result)));
     }
+
+    // The first listed view determines the source and the entity whose events trigger the sink.
     let (at, ServiceResult { view: first, .. }) = *features.first()?;
     let Some(first) = plan.views.get(first).filter(|view| view.table.is_none()) else {
         let name = quoted(plan.readable(first).name());
@@ -91,6 +102,7 @@ fn resolve(
         let why = "is of a source with `row_key`, whose changes trigger no sink; list a view of events first";
         return reject(errors, at, format!("{} {why}", quoted(&first.name)));
     }
+
     let wait_max = if enabled(Mutation::S18WaitWholeSlack) { source.slack } else { Span(source.slack.0 / 2) };
     let wait = record.wait.as_ref().map_or(source.allowed_lateness.min(wait_max), |wait| wait.value);
     let sink = SinkPlan {
@@ -113,7 +125,8 @@ fn resolve(
         inexact_input: None,
         pauses_ingest: chain[0].pauses_ingest,
     };
-    // A copy, so that the types that one sink infers do not bind another.
+
+    // The field resolver is cloned, so that the field types that one sink infers do not constrain another sink.
     let mut resolver = SlotResolver::new(sink, plan, fields[usize::from(first.source.0)].clone());
     resolver.add_columns(record, &features, errors)?;
     for draft in chain.iter().rev() {
@@ -132,10 +145,12 @@ fn results(entry: &LocatedText, plan: &Plan, errors: &mut ErrorCollector) -> Vec
     }
     let name = entry.value.split(':').next().unwrap_or_default();
     if plan.readable_index(name).is_none() {
-        let known = plan.services.iter().map(|it| it.name.as_str()).chain(plan.readable_views().map(|it| it.name()));
+        let services = plan.services.iter().map(|service| service.name.as_str());
+        let known = services.chain(plan.readable_views().map(|view| view.name()));
         let message = format!("there is no feature service or view {}", quoted(name));
         errors.add_unknown(entry.at, message, name, known);
     }
+
     let single = crate::definition::draft::ServiceDraft { entries: vec![entry.clone()], name: entry.clone() };
     super::service::resolve(&single, plan, errors).results
 }

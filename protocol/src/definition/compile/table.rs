@@ -1,4 +1,7 @@
 //! Resolves the keys and the results of a table, and plans its view.
+//!
+//! A table is stored like a feature view with one measure and one lifetime ladder. A source with `row_key` gets a
+//! hidden view of the same shape, its row view, which holds the newest record of each row key.
 
 use super::fields::FieldResolver;
 use super::{canonical, view};
@@ -17,7 +20,7 @@ use crate::plan::{
 use crate::shared::SharedVec;
 use crate::time::Span;
 
-/// What a new plan continues.
+/// The context in which a new plan is compiled: the previous plan, and the control entry that replaces it.
 #[derive(Clone, Copy)]
 pub(super) struct PlanOrigin<'a> {
     pub(super) previous: Option<&'a Plan>,
@@ -27,10 +30,10 @@ pub(super) struct PlanOrigin<'a> {
 }
 
 impl PlanOrigin<'_> {
-    /// That of a source which the new definitions declare.
+    /// The `SourcePast` that a source of the new definitions inherits from the previous plan.
     pub(super) fn past_of(self, source: SourceId) -> SourcePast {
         let before = self.previous.and_then(|plan| plan.source(source));
-        SourcePast { is_pending: false, ..before.map(|it| it.past.clone()).unwrap_or_default() }
+        SourcePast { is_pending: false, ..before.map(|before| before.past.clone()).unwrap_or_default() }
     }
 }
 
@@ -51,6 +54,7 @@ pub(super) fn resolve(
         let advice = "the rows of a table need a key, so use an entity that has one";
         return reject(errors, entity.at, format!("the entity {} has no join keys; {advice}", quoted(&entity.value)));
     }
+
     let delete_if = view::optional_filter(delete_if.as_ref(), fields, errors)?;
     let row = TableRow { fields: results(source, &keys, fields, errors)?, delete_if };
     let rows = canonical::table_id(name, &keys, &row, plan, &source.event_timestamp.as_ref()?.value, fields);
@@ -75,7 +79,8 @@ struct ResolvedTable {
     source: SourceId,
     keys: Vec<(String, JoinKey)>,
     row: TableRow,
-    /// Stands for all that its pages depend on.
+    /// A hash of all settings that the stored rows depend on. The table keeps its state only while this id is
+    /// unchanged.
     rows: ColumnId,
 }
 
@@ -89,7 +94,9 @@ fn plan_view(
     let is_rebuilt = backfill.is_some_and(|backfill| backfill.rebuild.contains(&name));
     let before =
         previous.and_then(|plan| plan.view(&name)).filter(|before| before.measures[0].id == rows && !is_rebuilt);
-    let new = ViewBackfill { since: index, ids: canonical::prepared_id(view_id, index), intervals: Vec::new() };
+    let new_backfill =
+        ViewBackfill { since: index, ids: canonical::prepared_id(view_id, index), intervals: Vec::new() };
+
     ViewPlan {
         id: view_id,
         name,
@@ -104,12 +111,12 @@ fn plan_view(
         features: SharedVec::default(),
         derived: SharedVec::default(),
         request: Vec::new(),
-        backfilled: before.map_or(backfill.map(|_| new), |before| before.backfilled.clone()),
+        backfilled: before.map_or(backfill.map(|_| new_backfill), |before| before.backfilled.clone()),
         table: Some(row),
     }
 }
 
-/// The fields with a type or an expression, without the join keys.
+/// Resolves the results of a table: the fields with a type or an expression, except for the join keys.
 fn results(
     source: &SourceDraft,
     keys: &[(String, JoinKey)],
@@ -130,9 +137,11 @@ fn results(
         };
         Some(TableField { name: field.name.value.clone(), value })
     };
+    // Collect first, so that all errors are reported.
     let results: Vec<_> = source.fields.as_ref()?.iter().filter(is_result).map(result).collect();
     let results: Vec<TableField> = results.into_iter().collect::<Option<_>>()?;
-    // A byte tells whether a value is null.
+
+    // Each value needs one more byte for its null flag.
     let bytes: usize = results.iter().map(|field| field.value.result_type().vector_bytes() + 1).sum();
     let problem = match results.len() {
         0 => "has no results; add a `type` to the fields that reads return".to_owned(),
@@ -149,7 +158,7 @@ fn measure(id: ColumnId) -> Measure {
     Measure { id, filter: None, value: None, rank: None, exact_up_to: None, marks: None }
 }
 
-/// A row counts however old it is, as in a lifetime window.
+/// The only ladder of a table. Rows never expire, as in a lifetime window.
 fn ladder(since: ControlIndex) -> LadderPlan {
     LadderPlan {
         levels: vec![LadderLevel { hop: EVALUATION_TIME_STEP, span: Span(0) }],

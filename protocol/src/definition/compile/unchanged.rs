@@ -31,7 +31,8 @@ pub(super) fn check(
     }
 }
 
-/// Its log has the offsets of the parent, also while it is removed.
+/// Checks that a source stays derived from the same parent, or stays underived. A derived log uses the offsets of its
+/// parent, and outlives the removal of the source.
 fn check_parent(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
     let was = match (&draft.derived, &before.derived) {
         (Some(now), Some(was)) if now.parent.as_ref().is_none_or(|parent| parent.value == was.parent_name) => return,
@@ -41,7 +42,8 @@ fn check_parent(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     refuse_other_kind(draft, &was, errors);
 }
 
-/// Its table log stays, also while the table is removed.
+/// Checks that a table or a source with `row_key` keeps its kind, and a table also its format and entity. The table log
+/// outlives the removal of the table.
 fn check_table(draft: &SourceDraft, before: &SourcePlan, previous: &Plan, errors: &mut ErrorCollector) {
     let entity = previous.view(&before.name).map(|view| &view.entity);
     let was = match (&draft.table, &before.table) {
@@ -57,9 +59,10 @@ fn check_table(draft: &SourceDraft, before: &SourcePlan, previous: &Plan, errors
             format!("a table in the format {}", before.format.name())
         }
         (now, _) => {
-            match now.as_ref().and_then(|it| it.entity.as_ref()).zip(entity).filter(|(now, was)| now.value != **was) {
-                Some((_, was)) => format!("a table of the entity {}", quoted(was)),
-                None => return,
+            let new_entity = now.as_ref().and_then(|table| table.entity.as_ref());
+            match (new_entity, entity) {
+                (Some(now), Some(was)) if now.value != *was => format!("a table of the entity {}", quoted(was)),
+                _ => return,
             }
         }
     };
@@ -72,7 +75,7 @@ fn refuse_other_kind(draft: &SourceDraft, was: &str, errors: &mut ErrorCollector
         .add(draft.name.at, format!("{name} is {was} in the running cluster, and that cannot change; use a new name"));
 }
 
-/// Skips invalid settings, which have already been reported.
+/// Checks the immutable settings of a topic source. Skips invalid settings, which have already been reported.
 fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
     // Schemas and columns may change, from the activation offsets on.
     if let Some(format) = &draft.format {
@@ -82,18 +85,22 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     if let Some(topic) = &draft.topic {
         require_unchanged(topic.at, "topic", &quoted(&before.topic), topic.value == before.topic, errors);
     }
+
     let is_same_reading = draft.reading.value == before.reading;
     require_unchanged(draft.reading.at, "reading", &before.reading.name(), is_same_reading, errors);
     if let Some(time) = draft.event_timestamp.as_ref().filter(|_| is_same_reading) {
         let was = before.event_timestamp.location() + &before.event_timestamp.rules.settings();
         require_unchanged(time.at, "event_timestamp", &was, time.value == before.event_timestamp, errors);
     }
+
     require_unchanged(draft.max_skew.at, "max_skew", &before.max_skew, draft.max_skew.value == before.max_skew, errors);
     check_lateness(draft, before, errors);
+
     let explode = draft.explode.as_ref();
     let was = before.explode.as_ref().map_or_else(|| "absent".to_owned(), |path| quoted(&PathStep::join(path)));
     let is_same = explode.map(|path| &path.value) == before.explode.as_ref();
     require_unchanged(explode.map_or(draft.name.at, |path| path.at), "explode", &was, is_same, errors);
+
     let clock = &draft.lateness_clock;
     let was = before.lateness_clock;
     require_unchanged(clock.at, "lateness_clock", &was.name(), clock.value == was, errors);
@@ -111,13 +118,17 @@ fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCo
     if lateness.value > was {
         errors.require_level(FormatLevel::THREE, lateness.at, "a higher `allowed_lateness`");
     }
-    if lateness.value > was && slack.value != before.slack && slack.at == draft.name.at {
+
+    // An omitted setting is located at the name of the source.
+    let is_slack_omitted = slack.at == draft.name.at;
+    if lateness.value > was && slack.value != before.slack && is_slack_omitted {
         let message =
             format!("`slack` would follow `allowed_lateness`, but cannot change; add `slack: {}`", before.slack);
         errors.add(lateness.at, message);
     } else {
         require_unchanged(slack.at, "slack", &before.slack, slack.value == before.slack, errors);
     }
+
     let window = dedup_window.map(|window| window.value);
     let source = SourcePlan { allowed_lateness: lateness.value, dedup_window: window, ..before.clone() };
     if source.id_retention() < before.id_retention() {

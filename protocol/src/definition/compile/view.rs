@@ -1,4 +1,7 @@
 //! Resolves the names of a view: keys, filters, and the measures that its features share.
+//!
+//! A measure is a filter and an input value that are aggregated. Features with the same filter and input use the same
+//! measure, whatever their operators and windows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +25,7 @@ use crate::time::{Span, Timestamp};
 /// Maximum scale of a computed number that is aggregated; leaves nine integer digits.
 const COMPUTED_SCALE_MAX: u8 = 9;
 
-/// Without its id, which depends on the view.
+/// The measure that counts all rows of a view. The id is a placeholder, because the real one depends on the view.
 const ALL_ROWS: Measure =
     Measure { id: ColumnId(0), filter: None, value: None, rank: None, exact_up_to: None, marks: None };
 
@@ -56,7 +59,7 @@ pub(super) struct ResolvedResult {
     pub(super) field: Option<SequenceField>,
 }
 
-/// Returns `None` after reporting an error.
+/// Resolves a feature view. Returns `None` after reporting an error.
 pub(super) fn resolve(
     draft: &DefinitionsDraft,
     view: &ViewDraft,
@@ -64,29 +67,35 @@ pub(super) fn resolve(
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<ResolvedView> {
+    // Check every part before returning early, so that all errors are reported.
     let owner = format!("feature view {}", quoted(&view.name.value));
     let keys = view.entity.as_ref().and_then(|entity| keys(draft, &owner, entity, fields, errors));
     let filter = optional_filter(view.filter.as_ref(), fields, errors);
     let features: Vec<_> = view.features.iter().map(|feature| (feature, measured(feature, fields, errors))).collect();
     check_names(view, errors);
-    let answers: Vec<Option<ResultType>> = features
+    let result_types: Vec<Option<ResultType>> = features
         .iter()
         .flat_map(|(feature, measured)| {
-            let fields = feature.results.iter().flat_map(|_| 0..feature.fields.len().max(1));
-            fields.map(|at| measured.as_ref().map(|it| it.measure.result_type(it.operator, it.fields.get(at))))
+            let field_indexes = feature.results.iter().flat_map(|_| 0..feature.fields.len().max(1));
+            field_indexes.map(|at| {
+                let resolved = measured.as_ref()?;
+                Some(resolved.measure.result_type(resolved.operator, resolved.fields.get(at)))
+            })
         })
         .collect();
-    let derived = derived::resolve(view, answers, errors);
+    let derived = derived::resolve(view, result_types, errors);
     let request = request(draft, view, errors);
 
     let project = draft.project.as_ref()?;
     let entity = view.entity.as_ref()?;
     let keys = keys?;
     let filter = filter?;
+
     let rows = canonical::rows(&view.source.as_ref()?.value, &keys, filter.as_ref(), fields);
     let mut measures = MeasureSet::default();
     let with_id = |measure: Measure| Measure { id: canonical::column_id(&rows, &measure, fields), ..measure };
     measures.index(with_id(ALL_ROWS));
+
     let mut results = Vec::new();
     for (feature, measured) in features {
         let ResolvedFeature { operator, measure, fields, default } = measured?;
@@ -98,6 +107,8 @@ pub(super) fn resolve(
             );
             return reject(errors, feature.name.at, message);
         }
+
+        // A feature has one result per window. A sequence has one per window and field.
         let each = feature.results.iter().flat_map(|named| (0..fields.len().max(1)).map(move |at| (named, at)));
         results.extend(each.zip(feature.result_names()).map(|((named, at), name)| ResolvedResult {
             operator,
@@ -107,20 +118,24 @@ pub(super) fn resolve(
             field: fields.get(at).map(|field| SequenceField { sequence: named.name.value.clone(), ..field.clone() }),
         }));
     }
+
+    // A measure that uses lookups gets a companion measure, which counts the rows with inexact lookups.
     let shared: Vec<FieldSlot> = keys.iter().flat_map(|(_, key)| key.slots()).chain(slots_of(&filter)).collect();
     for at in 0..measures.list.len() {
-        let marks = marked_rows(&measures.list[at], &shared, fields).map(|marks| measures.index(with_id(marks)));
-        measures.list[at].marks = marks;
+        let marked = marked_rows(&measures.list[at], &shared, fields);
+        measures.list[at].marks = marked.map(|marked| measures.index(with_id(marked)));
     }
     if measures.list.len() > limits::MEASURES_PER_VIEW_MAX {
         let limit = format!("more than {} pairs of field and `where`", limits::MEASURES_PER_VIEW_MAX);
         let advice = "each set of lookups that a feature uses counts as one; move features to another view";
         return reject(errors, view.name.at, format!("{owner} has {limit}; {advice}"));
     }
+
     let mut derived = derived?;
     let is_wide =
         |result: &ResolvedResult| matches!(measures.list[result.measure].items(), MeasureType::WideDecimals(_));
     wide::widen_derived(&mut derived, results.iter().map(is_wide).collect());
+
     Some(ResolvedView {
         id: canonical::view_id(&project.value, &view.name.value, &entity.value),
         name: view.name.clone(),
@@ -142,11 +157,15 @@ fn slots_of<'e>(expressions: impl IntoIterator<Item = &'e Expression>) -> impl I
     expressions.into_iter().flat_map(Expression::inputs).map(|(slot, _)| slot)
 }
 
-/// The measure of the rows in which a lookup of `measure`, or one among the `shared` fields of its view, has a mark.
+/// Builds the measure that counts the rows in which a lookup has a mark (is approximate or was found late). Covers the
+/// lookups that `measure` uses and those among `shared`, the fields of the view's keys and filter. Returns `None` if
+/// there are no such lookups.
 fn marked_rows(measure: &Measure, shared: &[FieldSlot], fields: &FieldResolver<'_>) -> Option<Measure> {
-    let own = measure.filter.iter().chain(&measure.rank).chain(measure.value.iter().map(|(value, _)| value));
-    let mut slots: BTreeSet<FieldSlot> = slots_of(own).chain(shared.iter().copied()).collect();
+    let expressions = measure.filter.iter().chain(&measure.rank).chain(measure.value.iter().map(|(value, _)| value));
+    let mut slots: BTreeSet<FieldSlot> = slots_of(expressions).chain(shared.iter().copied()).collect();
     slots.retain(|slot| fields.field(*slot).is_some_and(|field| field.from == RecordPart::Lookups));
+
+    // The mark of a looked-up value is in the slot after the value.
     let call = |function, arguments| Expression::call(function, arguments, ValueType::Bool);
     let unmarked =
         slots.iter().map(|slot| call(ExpressionFunction::IsNull, vec![Expression::input(slot + 1, ValueType::Text)]));
@@ -159,7 +178,8 @@ fn request(draft: &DefinitionsDraft, view: &ViewDraft, errors: &mut ErrorCollect
     let of_view = |name: &LocatedText| view.entity.as_ref().is_some_and(|entity| entity.value == name.value);
     let entity = draft.entities.iter().flatten().find(|known| of_view(&known.name));
     let join_keys: Vec<&str> =
-        entity.iter().flat_map(|of| &of.join_keys).flatten().map(|key| key.value.as_str()).collect();
+        entity.iter().flat_map(|found| &found.join_keys).flatten().map(|key| key.value.as_str()).collect();
+
     let values = view.request.as_ref()?.iter().map(|sent| {
         let name = sent.name.value.clone();
         if join_keys.contains(&name.as_str()) {
@@ -182,6 +202,7 @@ struct MeasureSet {
 }
 
 impl MeasureSet {
+    /// Returns the index of `measure`, and adds it if it is new.
     fn index(&mut self, measure: Measure) -> usize {
         let next = self.list.len();
         let index = *self.by_id.entry(measure.id).or_insert(next);
@@ -216,8 +237,10 @@ fn check_names(view: &ViewDraft, errors: &mut ErrorCollector) {
     let mut seen: BTreeMap<&str, TextLocation> = BTreeMap::new();
     let results = view.features.iter().flat_map(FeatureDraft::result_names);
     let results: Vec<_> = results.chain(view.derived.iter().map(|derived| derived.name.clone())).collect();
-    // Expressions know the name of a sequence too.
-    let sequences = view.features.iter().filter(|it| !it.fields.is_empty()).flat_map(|feature| &feature.results);
+
+    // Expressions can refer to a whole sequence, so its name must be unique too.
+    let sequences =
+        view.features.iter().filter(|feature| !feature.fields.is_empty()).flat_map(|feature| &feature.results);
     for (count, name) in results.iter().chain(sequences.map(|window| &window.name)).enumerate() {
         if count == limits::FEATURES_PER_VIEW_MAX && count < results.len() {
             errors.add(
@@ -236,22 +259,23 @@ fn check_names(view: &ViewDraft, errors: &mut ErrorCollector) {
 
 struct ResolvedFeature {
     operator: Operator,
-    /// Without its id.
+    /// The feature's measure, still with a placeholder id.
     measure: Measure,
-    /// Empty unless it is a sequence.
+    /// The fields of a sequence; empty for other features.
     fields: Vec<SequenceField>,
     default: Option<ConstantValue>,
 }
 
+/// Resolves the operator, the measure and the default of a feature.
 fn measured(
     feature: &FeatureDraft,
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<ResolvedFeature> {
     let filter = optional_filter(feature.filter.as_ref(), fields, errors);
-    let (operator, number) = feature.operator.as_ref()?;
+    let (operator, argument) = feature.operator.as_ref()?;
     let record = sequence::resolve(feature, *operator, fields, errors)?;
-    let value = match number {
+    let value = match argument {
         None if record.fields.is_empty() => None,
         None => {
             Some((Expression::call(ExpressionFunction::Record, record.packed, ValueType::Text), MeasureType::Records))
@@ -263,6 +287,7 @@ fn measured(
         None => None,
         Some(tree) => Some(self::value(*operator, OperatorArgument::Number, tree, fields, errors)?.0),
     };
+
     let measure = Measure { value, rank, exact_up_to: feature.exact_up_to, ..ALL_ROWS };
     let default = match &feature.default {
         None => None,
@@ -280,14 +305,18 @@ fn measured(
 }
 
 /// Parses a default, which must have the feature's result type.
-pub(super) fn default(word: &LocatedText, answers: ResultType, errors: &mut ErrorCollector) -> Option<ConstantValue> {
-    if let ResultType::Vector(_) = answers {
+pub(super) fn default(
+    word: &LocatedText,
+    result_type: ResultType,
+    errors: &mut ErrorCollector,
+) -> Option<ConstantValue> {
+    if let ResultType::Vector(_) = result_type {
         return reject(errors, word.at, "`default`: a vector has none; remove `default`");
     }
-    if answers.is_native_list() {
+    if result_type.is_native_list() {
         return reject(errors, word.at, "`default`: a list has none; remove `default`");
     }
-    let ResultType::Scalar(of) = answers else {
+    let ResultType::Scalar(of) = result_type else {
         return reject(errors, word.at, "`default`: this feature is never null; remove `default`");
     };
     match (of, word.value.as_str()) {
@@ -337,7 +366,7 @@ fn number(word: &LocatedText, domain: Option<NumericDomain>, errors: &mut ErrorC
     reject(errors, word.at, message)
 }
 
-/// `Some(None)` if there is no filter, `None` if it is invalid.
+/// Type-checks a filter. Returns `Some(None)` if there is no filter, and `None` if the filter is invalid.
 pub(super) fn optional_filter(
     filter: Option<&SyntaxTree>,
     fields: &mut FieldResolver<'_>,
@@ -363,8 +392,10 @@ pub(super) fn value(
         OperatorArgument::Bool => Some(TypeClass::Bool),
     };
     let value = expression::check(tree, wanted, fields, errors)?;
-    if let Some(scale) =
-        value.of.scale().filter(|_| wide::is_wide(&value, &|slot| fields.field(slot).is_some_and(FieldPlan::is_wide)))
+
+    let is_wide_field = |slot| fields.field(slot).is_some_and(FieldPlan::is_wide);
+    if let Some(scale) = value.of.scale()
+        && wide::is_wide(&value, &is_wide_field)
     {
         if operator.takes_wide_decimals() {
             return Some((value, MeasureType::WideDecimals(scale)));
@@ -377,6 +408,7 @@ pub(super) fn value(
             return reject(errors, tree.at, message);
         }
     }
+
     let items = match value.of {
         ValueType::Bool => MeasureType::Bools,
         // A distinct count needs only the hashes of texts.

@@ -1,4 +1,4 @@
-//! Finds the measures and derived features that are `decimal(38, s)`.
+//! Finds the measures and derived features that are wide, which means of type `decimal(38, s)`.
 //!
 //! Expressions compute every exact number with 38 digits, so width is no part of their types. It only matters where a
 //! number is stored: in a measure, and in a column of a training set.
@@ -18,7 +18,7 @@ pub(super) fn is_wide(expression: &Expression, is_wide_input: &dyn Fn(usize) -> 
     }
 }
 
-/// Whether the whole expression is `int(...)` or `decimal(..., s)`, by which definitions accept a narrow number.
+/// Whether the whole expression is `int(...)` or `decimal(..., s)`, which explicitly converts to a narrow number.
 pub(super) fn is_conversion(expression: &Expression) -> bool {
     matches!(expression.kind, ExpressionKind::Call(ExpressionFunction::Convert | ExpressionFunction::Quotient, _))
 }

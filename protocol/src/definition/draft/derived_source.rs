@@ -1,4 +1,6 @@
 //! Parses a derived source: its parent, its lookups and its fields.
+//!
+//! A derived source has the events of another source, its parent, enriched with values from tables or views.
 
 use std::ops::RangeInclusive;
 
@@ -41,11 +43,12 @@ pub(super) const FIELD: SectionKeys = SectionKeys {
     ],
 };
 
+/// The default of `every`, the interval at which a segment is appended to the derived log.
 const EVERY: Span = Span::seconds(1);
-/// Each segment is a billed write, and reads with a token wait for the next one.
+/// The bounds of `every`. Each segment is a billed write, but reads with a token must wait for the next segment.
 const EVERY_RANGE: RangeInclusive<Span> = Span::millis(100)..=Span::seconds(60);
 
-/// A part with an error is `None`.
+/// The settings of a derived source. An invalid setting is `None`.
 #[derive(Debug)]
 pub(in crate::definition) struct DerivedSourceDraft {
     pub(in crate::definition) parent: Option<LocatedText>,
@@ -57,7 +60,7 @@ pub(in crate::definition) struct DerivedSourceDraft {
 #[derive(Debug)]
 pub(in crate::definition) struct LookupDraft {
     pub(in crate::definition) join: JoinDraft,
-    /// `None` for the default of its view.
+    /// How long a lookup that finds nothing is retried; `None` for the default, which depends on the view.
     pub(in crate::definition) wait: Option<Span>,
 }
 
@@ -76,15 +79,18 @@ pub(super) fn read(
     let at = name.at;
     errors.require_level(FormatLevel::FOUR, at, "a derived source");
     let section = YamlSection::with_keys(node, at, format!("source {}", quoted(&name.value)), &DERIVED_SOURCE, errors)?;
+
     let every = section.get("every").and_then(|node| span_within(node, &section.label("every"), EVERY_RANGE, errors));
     let derived = DerivedSourceDraft {
         parent: section
             .require("from", "from: payments", errors)
-            .and_then(|it| it.word(&section.label("from"), errors)),
+            .and_then(|from| from.word(&section.label("from"), errors)),
         every: every.unwrap_or(EVERY),
         lookups: lookups(&section, text, errors),
         fields: fields(&section, text, errors),
     };
+
+    // All other settings are inherited from the parent, so these are placeholders.
     let unset = LocatedValue { at, value: Span(0) };
     Some(SourceDraft {
         name,
@@ -118,11 +124,13 @@ fn lookups(source: &YamlSection<'_>, text: &SourceText<'_>, errors: &mut ErrorCo
         let advice = "move some to another derived source";
         return reject(errors, extra.at, format!("{what}: the limit is {LOOKUPS_MAX} lookups; {advice}"));
     }
+
     let lookups = entries.iter().map(|(name, node)| {
         let what = format!("lookup {}, `wait`", quoted(&name.value));
         let wait = node.member("wait").and_then(|node| span_within(node, &what, Span(0)..=LOOKUP_WAIT_MAX, errors));
         Some(LookupDraft { join: joined::join("lookup", &LOOKUP, name, node, text, errors)?, wait })
     });
+    // Collect first, so that all errors are reported.
     Vec::from_iter(lookups).into_iter().collect()
 }
 
@@ -136,19 +144,20 @@ fn fields(
     if let Some((extra, _)) = entries.get(FIELDS_MAX) {
         return reject(errors, extra.at, format!("a source can have at most {FIELDS_MAX} fields"));
     }
+
     let fields = entries.iter().map(|(name, node)| {
         check_name(name, "a field", errors);
         let owner = format!("field {}", quoted(&name.value));
         let node = match node.value {
-            YamlValue::Map(_) => YamlSection::with_keys(node, name.at, &owner, &FIELD, errors)?.require(
-                "expr",
-                "expr: merchant.category",
-                errors,
-            )?,
+            YamlValue::Map(_) => {
+                let section = YamlSection::with_keys(node, name.at, &owner, &FIELD, errors)?;
+                section.require("expr", "expr: merchant.category", errors)?
+            }
             _ => node,
         };
         Some(ComputedFieldDraft { name: name.clone(), formula: joined_expression(node, &owner, text, errors)? })
     });
+    // Collect first, so that all errors are reported.
     Vec::from_iter(fields).into_iter().collect()
 }
 

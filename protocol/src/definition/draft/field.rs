@@ -24,12 +24,13 @@ pub(super) const EVENT_TIMESTAMP: SectionKeys =
     SectionKeys { known: &["path", "type", "from", "zone", "pattern", "encoding"], unsupported: &[] };
 pub(super) const EVENT_ID: SectionKeys =
     SectionKeys { known: &["path", "type", "from", "encoding", "on_error"], unsupported: &[] };
+/// The keys that format level 1 supports. All other keys need level 2.
 const LEVEL_ONE_KEYS: [&str; 2] = ["path", "type"];
 const RECORD_MEMBERS: [&str; 3] = ["timestamp", "partition", "offset"];
-/// A pattern must be able to read this time after writing it.
+/// A sample time for validating a `pattern`, which must be able to parse its own formatting of this time.
 const PATTERN_PROBE: Timestamp = Timestamp(1_768_487_415_123_456);
 
-/// Returns a field even if it is invalid, so that its uses cause no follow-up errors.
+/// Parses an entry of `fields`. Returns a field even if it is invalid, so that its uses cause no follow-up errors.
 pub(super) fn declared(
     name: LocatedText,
     node: &YamlNode,
@@ -41,6 +42,7 @@ pub(super) fn declared(
     let owner = format!("field {}", quoted(&name.value));
     let mut field = FieldPlan { name: name.value.clone(), rules: rules.clone(), ..FieldPlan::default() };
     let mut declared = DeclaredType::Undeclared;
+
     if !matches!(node.value, YamlValue::Map(_)) {
         field.path = path_of(node, &owner, errors).map(|path| path.value).unwrap_or_default();
     } else if let Some(section) = YamlSection::with_keys(node, name.at, owner.clone(), &FIELD, errors) {
@@ -52,9 +54,10 @@ pub(super) fn declared(
             let tree = expression(node, &section.label("expr"), text, errors);
             return FieldDraft { name, origin: FieldOrigin::Computed(tree), declared };
         }
+
         declared = read_settings(&section, &mut field, is_table, errors);
-        if let Some(own) = nulls(&section, errors) {
-            field.rules.nulls = own;
+        if let Some(listed) = nulls(&section, errors) {
+            field.rules.nulls = listed;
         }
     }
     FieldDraft { name, origin: FieldOrigin::Path(field), declared }
@@ -72,6 +75,7 @@ pub(super) fn of_event(
     let is_time = key != "event_id";
     let kind = is_time.then_some(FieldKind::Timestamp);
     let mut field = FieldPlan { name: key.to_owned(), kind, rules: FieldRules::of(reading), ..FieldPlan::default() };
+
     if matches!(node.value, YamlValue::Map(_)) {
         errors.require_level(FormatLevel::TWO, node.at, format!("`{key}` with settings"));
         let keys = if is_time { &EVENT_TIMESTAMP } else { &EVENT_ID };
@@ -79,6 +83,7 @@ pub(super) fn of_event(
     } else {
         field.path = path_of(node, &what, errors)?.value;
     }
+
     if is_time && field.kind != kind {
         return reject(errors, node.at, format!("{what}: the type must be a time; write, for example, timestamp(ms)"));
     }
@@ -89,8 +94,10 @@ pub(super) fn of_event(
 pub(super) fn nulls(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Vec<String>> {
     let node = section.get("nulls")?;
     errors.require_level(FormatLevel::THREE, node.at, "`nulls`");
-    // In this list, `null` and `NULL` are the texts that they look like.
-    let text = |item: &YamlNode| if let YamlValue::Scalar(it) = &item.value { Some(it.text.clone()) } else { None };
+
+    // In this list, `null` and `NULL` are ordinary texts, not YAML nulls.
+    let text =
+        |item: &YamlNode| if let YamlValue::Scalar(scalar) = &item.value { Some(scalar.text.clone()) } else { None };
     let texts: Option<BTreeSet<String>> = match &node.value {
         YamlValue::List(items) if items.len() <= limits::NULLS_MAX => items.iter().map(text).collect(),
         _ => None,
@@ -107,13 +114,16 @@ pub(super) fn path_of(node: &YamlNode, what: &str, errors: &mut ErrorCollector) 
         let names = path(&node.word(what, errors)?, what, errors)?;
         return Some(LocatedValue { at: node.at, value: names.into_iter().map(PathStep::Name).collect() });
     }
+
     errors.require_level(FormatLevel::TWO, node.at, "a path that is a list");
     let steps = node.list(what, "[labels, host.name]", errors)?;
     if steps.len() > limits::PATH_STEPS_MAX {
         return reject(errors, node.at, format!("{what}: a path can have at most {} names", limits::PATH_STEPS_MAX));
     }
+
     let steps = steps.iter().map(|step| {
         let word = step.word(what, errors)?.value;
+        // An unquoted number is a list index. A quoted number is the name of a member.
         let is_plain = matches!(&step.value, YamlValue::Scalar(scalar) if matches!(scalar.style, YamlStyle::Plain));
         Some(word.parse().ok().filter(|_| is_plain).map_or(PathStep::Name(word), PathStep::Index))
     });
@@ -137,6 +147,7 @@ pub(super) fn one_of<T: Copy>(
     Some(LocatedValue { at: word.at, value: found? })
 }
 
+/// Reads the settings of a field that is written as a map into `field`, and returns its declared type.
 fn read_settings(
     section: &YamlSection<'_>,
     field: &mut FieldPlan,
@@ -148,6 +159,7 @@ fn read_settings(
             errors.require_level(FormatLevel::TWO, key.at, quoted(&key.value));
         }
     }
+
     read_place(section, field, errors);
     if let Some(policy) = one_of(section, "on_error", &ErrorPolicy::ALL, ErrorPolicy::name, errors) {
         field.rules.on_error = policy.value;
@@ -160,9 +172,11 @@ fn read_settings(
         // The unit of the log's timestamp is known.
         field.rules.unit = None;
     }
+
     if let (RecordPart::Schema, Some(from)) = (field.from, section.get("from")) {
         errors.require_level(FormatLevel::THREE, from.at, "`from: schema`");
-        if *field.kind.get_or_insert(FieldKind::Text) != FieldKind::Text || section.get("encoding").is_some() {
+        let kind = *field.kind.get_or_insert(FieldKind::Text);
+        if kind != FieldKind::Text || section.get("encoding").is_some() {
             let what = section.label("from");
             errors.add(
                 from.at,
@@ -171,6 +185,7 @@ fn read_settings(
             return DeclaredType::Invalid;
         }
     }
+
     read_time_rules(section, field, errors);
     if let Some(encoding) = one_of(section, "encoding", &FieldEncoding::ALL, FieldEncoding::name, errors) {
         field.rules.encoding = Some(encoding.value);
@@ -190,6 +205,7 @@ fn read_settings(
             return DeclaredType::Invalid;
         }
     }
+
     field.kind.map_or(DeclaredType::Undeclared, DeclaredType::Kind)
 }
 
@@ -202,6 +218,7 @@ fn read_place(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut Err
         RecordPart::Headers => section.require("path", "path: tenant", errors),
         RecordPart::Record => section.require("path", "path: timestamp", errors),
     };
+
     let what = section.label("path");
     let Some(path) = node.and_then(|node| path_of(node, &what, errors)) else { return };
     let written = PathStep::join(&path.value);
@@ -231,6 +248,7 @@ fn read_type(
             ),
         };
     }
+
     let word = section.text("type", errors)?;
     if is_table && word.value == "float" {
         return Some(FieldKind::Float);
@@ -238,6 +256,7 @@ fn read_type(
     if is_table && word.value.starts_with("vector") {
         return list::vector_kind(&word, &what, errors);
     }
+
     let Some(unit) = word.value.strip_prefix("timestamp(").and_then(|rest| rest.strip_suffix(')')) else {
         return kind(&word, &what, errors);
     };
@@ -257,12 +276,13 @@ fn read_type(
 /// Reads `zone` and `pattern`, which imply the type `timestamp`.
 fn read_time_rules(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut ErrorCollector) {
     for key in ["zone", "pattern"] {
-        if let Some(node) = section.get(key)
-            && *field.kind.get_or_insert(FieldKind::Timestamp) != FieldKind::Timestamp
-        {
+        let Some(node) = section.get(key) else { continue };
+        let kind = *field.kind.get_or_insert(FieldKind::Timestamp);
+        if kind != FieldKind::Timestamp {
             return errors.add(node.at, format!("{} applies to times; write `type: timestamp`", section.label(key)));
         }
     }
+
     if let Some(word) = section.text("zone", errors) {
         field.rules.zone = zone::find(&word.value).and_then(|zone| ZoneName::new(zone.iana_name()?));
         if field.rules.zone.is_none() {
@@ -271,6 +291,7 @@ fn read_time_rules(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mu
             errors.add(word.at, format!("{what}: {} is not a time zone; {advice}", quoted(&word.value)));
         }
     }
+
     let Some(word) = section.text("pattern", errors) else { return };
     let probe = civil::format(PATTERN_PROBE, &word.value, "UTC").unwrap_or_default();
     let problem = if civil::parse_pattern(&probe, &word.value, Some("UTC")).is_none() {

@@ -28,6 +28,7 @@ pub(super) fn read(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> 
         },
         _ => (node.word(what, errors)?, None),
     };
+
     let owner = format!("format {}", quoted(&name.value));
     let mut open = |options, keys: &SectionKeys| YamlSection::with_keys(options, name.at, owner.as_str(), keys, errors);
     let by_id = |kind| {
@@ -52,13 +53,14 @@ pub(super) fn read(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> 
             return None;
         }
     };
+
     if !format.is_json() {
         errors.require_level(FormatLevel::TWO, name.at, &owner);
     }
     Some(LocatedValue { at: name.at, value: format })
 }
 
-/// Reports places that no record of the format can have.
+/// Reports fields whose location cannot exist in a record of the source's format.
 pub(super) fn check_paths(source: &SourceDraft, errors: &mut ErrorCollector) {
     let declared = source.fields.iter().flatten().filter_map(|field| match &field.origin {
         FieldOrigin::Path(plan) => Some((field.name.at, plan)),
@@ -66,6 +68,7 @@ pub(super) fn check_paths(source: &SourceDraft, errors: &mut ErrorCollector) {
     });
     let of_event = source.event_timestamp.iter().chain(&source.event_id).map(|field| (field.at, &field.value));
     let fields = declared.chain(of_event);
+
     let format = source.format.as_ref().map(|format| &format.value);
     if format.is_some_and(|format| !format.is_binary()) {
         for (at, field) in fields.clone().filter(|(_, field)| field.from == RecordPart::Schema) {
@@ -73,6 +76,8 @@ pub(super) fn check_paths(source: &SourceDraft, errors: &mut ErrorCollector) {
             errors.add(at, format!("{}: {why}", quoted(&field.name)));
         }
     }
+
+    // CSV and text records have a fixed set of columns, so their paths can be checked.
     let (columns, advice) = match format {
         Some(RecordFormat::Csv(CsvFormat { columns, .. })) => {
             (columns.clone(), format!("write one of {}", columns.join(", ")))
@@ -112,6 +117,7 @@ fn csv(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<RecordF
         }
         columns.push(name.value);
     }
+
     let quote =
         one_of(section, "quote", &[true, false], |has_quotes| if has_quotes { "double" } else { "none" }, errors);
     if let Some(quote) = &quote {
@@ -152,6 +158,7 @@ fn binary(kind: SchemaKind, section: &YamlSection<'_>, errors: &mut ErrorCollect
             _ => {}
         }
     }
+
     let what = section.label("schemas");
     let overrides = match section.get("schemas") {
         None => Vec::new(),
@@ -164,11 +171,13 @@ fn binary(kind: SchemaKind, section: &YamlSection<'_>, errors: &mut ErrorCollect
             entries.iter().filter_map(|(id, node)| schema_of_id(kind, id, node, &what, errors)).collect()
         }
     };
+
     let message = message.map(|word| word.value);
-    let prefix_id = one_of(section, "prefix_id", &SchemaIdKind::ALL, SchemaIdKind::name, errors).map(|kind| {
-        errors.require_level(FormatLevel::THREE, kind.at, "`prefix_id`");
-        kind.value
-    });
+    let prefix_id = one_of(section, "prefix_id", &SchemaIdKind::ALL, SchemaIdKind::name, errors);
+    if let Some(prefix_id) = &prefix_id {
+        errors.require_level(FormatLevel::THREE, prefix_id.at, "`prefix_id`");
+    }
+    let prefix_id = prefix_id.map(|kind| kind.value);
     Some(RecordFormat::Binary(BinaryFormat { kind, schema, message, overrides, prefix_id }))
 }
 

@@ -24,7 +24,7 @@ pub(in crate::definition) struct JoinedViewDraft {
 pub(in crate::definition) struct JoinDraft {
     pub(in crate::definition) name: LocatedText,
     pub(in crate::definition) view: LocatedText,
-    /// A formula for each join key that is written.
+    /// The entries of `key`: the name of each join key, and the formula that computes it.
     pub(in crate::definition) key: Option<Vec<(LocatedText, SyntaxTree)>>,
 }
 
@@ -52,12 +52,14 @@ fn joins_of(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut Err
     if let Some((extra, _)) = section.entries.get(JOINS_MAX) {
         return reject(errors, extra.at, format!("{what}: the limit is {JOINS_MAX} joins; split the joined view"));
     }
+
+    // Collect first, so that all errors are reported.
     let joins: Vec<_> =
         section.entries.iter().map(|(name, node)| join("join", &JOIN, name, node, text, errors)).collect();
     joins.into_iter().collect()
 }
 
-/// Parses a join or a lookup, which is the `noun`.
+/// Parses a join or a lookup, which have the same syntax. `noun` names it in messages.
 pub(super) fn join(
     noun: &str,
     keys: &SectionKeys,
@@ -70,13 +72,16 @@ pub(super) fn join(
     if name.value == "request" {
         return reject(errors, name.at, format!("`request` is the prefix of request values; rename the {noun}"));
     }
+
     let owner = format!("{noun} {}", quoted(&name.value));
     if !matches!(node.value, YamlValue::Map(_)) {
         return Some(JoinDraft { name: name.clone(), view: node.word(&owner, errors)?, key: None });
     }
+
     let section = YamlSection::with_keys(node, name.at, owner, keys, errors)?;
     let view = section.require("view", "view: user_spend", errors)?.word(&section.label("view"), errors)?;
     let Some(key) = section.get("key") else { return Some(JoinDraft { name: name.clone(), view, key: None }) };
+
     let label = section.label("key");
     let parts = YamlSection::open(key, key.at, &label, errors)?.entries.iter();
     let key: Vec<_> =

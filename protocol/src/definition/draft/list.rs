@@ -15,7 +15,7 @@ use crate::yaml::{YamlNode, YamlValue};
 
 pub(super) const LIST_TYPE: SectionKeys = SectionKeys { known: &["list", "max"], unsupported: &[] };
 
-/// `{ list: ITEM, max: N }`
+/// A list type, written as `{ list: ITEM, max: N }`.
 struct DeclaredList<'n> {
     item: &'n YamlNode,
     max: u16,
@@ -31,10 +31,11 @@ impl<'n> DeclaredList<'n> {
 
     fn kind(&self, what: &str, errors: &mut ErrorCollector) -> Option<FieldKind> {
         const ITEMS: &str = "the items of a list are text, bool, int, decimal(s), float or timestamp";
-        let is_large = |kind: &str| kind.starts_with("vector") || kind.contains(',');
-        if !matches!(&self.item.value, YamlValue::Scalar(it) if !is_large(&it.text)) {
+        let is_vector_or_wide = |kind: &str| kind.starts_with("vector") || kind.contains(',');
+        if !matches!(&self.item.value, YamlValue::Scalar(scalar) if !is_vector_or_wide(&scalar.text)) {
             return reject(errors, self.item.at, format!("{what}: {ITEMS}; declare one such list for each field"));
         }
+
         let word = self.item.word(what, errors)?;
         let item = if word.value == "float" { ValueType::Float } else { kind(&word, what, errors)?.into() };
         Some(FieldKind::List(ListType::native(item, self.max)))
@@ -65,7 +66,8 @@ pub(super) fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) 
         check_name(name, "a request value", errors);
         let invalid = || vec![RequestValueDraft { name: name.clone(), kind: None, records: None }];
         for value in request_values(name, node, errors).unwrap_or_else(invalid) {
-            let mut others = section.entries.iter().map(|(name, _)| name).chain(values.iter().map(|it| &it.name));
+            // The generated name of a record's field must not collide with another request value.
+            let mut others = section.entries.iter().map(|(name, _)| name).chain(values.iter().map(|known| &known.name));
             if let Some(other) = others.find(|other| value.records.is_some() && other.value == value.name.value) {
                 let message =
                     format!("the request value {} exists in {} too", quoted(&other.value), errors.line_name(other.at));
@@ -73,6 +75,7 @@ pub(super) fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) 
             }
             values.push(value);
         }
+
         if values.len() > REQUEST_VALUES_PER_VIEW_MAX {
             let limit = format!("a view can have at most {REQUEST_VALUES_PER_VIEW_MAX} request values");
             return reject(errors, name.at, format!("{what}: {limit}; remove some"));
@@ -87,11 +90,13 @@ fn request_values(name: &LocatedText, node: &YamlNode, errors: &mut ErrorCollect
     if !matches!(node.value, YamlValue::Map(_)) {
         return single(request_kind(&node.word(owner, errors)?, owner, errors));
     }
+
     let list = DeclaredList::read(node, owner, errors)?;
     let YamlValue::Map(fields) = &list.item.value else { return single(list.kind(owner, errors)) };
     if !(1..=SEQUENCE_FIELDS_MAX).contains(&fields.len()) {
         return reject(errors, list.item.at, format!("{owner}: write 1 to {SEQUENCE_FIELDS_MAX} fields for a record"));
     }
+
     let lists = fields.iter().map(|(field, item)| {
         check_name(field, "a field", errors);
         RequestValueDraft {

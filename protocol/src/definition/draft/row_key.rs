@@ -1,4 +1,5 @@
-//! Parses `row_key` and `delete_if`, which make a source a table whose rows are aggregated.
+//! Parses `row_key` and `delete_if`. With these, each record replaces or deletes a row, and the source is loaded like a
+//! table whose current rows are aggregated.
 
 use super::table::{self, TableDraft};
 use super::{SourceDraft, expression, words};
@@ -11,7 +12,7 @@ use crate::plan::{ReadingVersion, RowShare, TablePlan};
 
 const NEVER_LATE: &str = "no row is late, however old it is";
 const REPLACES_ITSELF: &str = "a repeated record only replaces its row";
-/// Each with the reason.
+/// The source settings that cannot be combined with `row_key`, each with the reason.
 const REFUSED_KEYS: [(&str, &str); 7] = [
     ("event_id", REPLACES_ITSELF),
     ("dedup_window", REPLACES_ITSELF),
@@ -32,6 +33,7 @@ pub(super) fn read(
         let why = "needs `row_key`; add the fields that identify a row, or select events with `where`";
         return table::refuse_keys(section, &["delete_if"], why, errors);
     };
+
     errors.require_level(FormatLevel::FOUR, node.at, "`row_key`");
     for (key, why) in REFUSED_KEYS {
         table::refuse_keys(section, &[key], &format!("does not work with `row_key`, because {why}; remove it"), errors);
@@ -39,11 +41,14 @@ pub(super) fn read(
     if source.reading.value == ReadingVersion::One {
         table::refuse_keys(section, &["reading"], "must be 2 with `row_key`; write `reading: 2`", errors);
     }
+
     table::place_fields(source, false, true, errors);
     source.table = Some(TableDraft {
         entity: None,
         row_key: Some(words(node, &section.label("row_key"), "[order_id]", JOIN_KEYS_MAX, errors).unwrap_or_default()),
-        delete_if: section.get("delete_if").and_then(|it| expression(it, &section.label("delete_if"), text, errors)),
+        delete_if: section
+            .get("delete_if")
+            .and_then(|node| expression(node, &section.label("delete_if"), text, errors)),
         plan: TablePlan {
             files: None,
             dated: None,

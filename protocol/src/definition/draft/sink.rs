@@ -29,7 +29,7 @@ pub(super) const SINK: SectionKeys = SectionKeys {
     // Tools that follow YAML 1.1 rewrite `on` as `true`.
     unsupported: &[("on", "is called `trigger`"), ("true", "is not a key; write `trigger`")],
 };
-/// What a sink with `from` takes from the other sink.
+/// The keys that a sink with `from` inherits, and so must not set.
 const INHERITED: [&str; 6] = ["trigger", "every", "wait", "fields", "features", "model"];
 const EVERY_MAX: Span = Span::seconds(86_400);
 
@@ -50,7 +50,7 @@ pub(in crate::definition) enum SinkOrigin {
     Own(Box<RecordDraft>),
 }
 
-/// When a record is made, and of what.
+/// When a sink produces a record, and what the record contains.
 #[derive(Debug)]
 pub(in crate::definition) struct RecordDraft {
     pub(in crate::definition) trigger: SinkTrigger,
@@ -73,6 +73,7 @@ pub(super) fn read(
     let pauses_ingest = section.choice("behind", &[("skip", false), ("pause", true)], errors);
     let destination = destination::read(&section, &name, errors);
     let body = request::body(&section, text, errors);
+
     let origin = match section.text("from", errors) {
         Some(from) => {
             for (key, _) in section.entries.iter().filter(|(key, _)| INHERITED.contains(&key.value.as_str())) {
@@ -94,6 +95,7 @@ fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorColle
         section.require("trigger", "trigger: event` or `every: 1m", errors);
         section.choice("trigger", &triggers, errors)
     };
+
     let every = section.span("every", EVALUATION_TIME_STEP..=EVERY_MAX, errors).and_then(|every| {
         let why = match trigger {
             SinkTrigger::Read => "reads have no intervals; remove it",
@@ -106,6 +108,7 @@ fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorColle
     if wait.is_some() {
         section.require("every", "every: 1m", errors);
     }
+
     section.require("features", "features: [user_spend]", errors);
     let mut list = |key, example, most| words(section.get(key)?, &section.label(key), example, most, errors);
     let fields = list("fields", "[amount]", limits::SINK_FIELDS_MAX).unwrap_or_default();

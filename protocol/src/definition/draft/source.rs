@@ -47,7 +47,8 @@ const UNSUPPORTED_TYPES: [&str; 4] = ["float", "bytes", "list", "map"];
 const ALLOWED_LATENESS: Span = Span::seconds(60);
 /// Default for how far an event time may be ahead of its record's timestamp.
 const MAX_SKEW: Span = Span::seconds(300);
-/// From this lateness on, the default of `slack` is `max_skew`: no view could have so many of its smallest tiles.
+/// From this allowed lateness on, `slack` defaults to `max_skew` instead of the lateness, because a view would need too
+/// many of its smallest tiles.
 const VERY_LATE: Span = Span::seconds(6 * 3600);
 
 pub(super) fn read(
@@ -60,16 +61,19 @@ pub(super) fn read(
     let section = YamlSection::with_keys(node, name.at, owner, &SOURCE, errors)?;
     let topic = topic(&section, errors);
     let format = format_of(&section, errors);
+
     let reading = one_of(&section, "reading", &ReadingVersion::ALL, ReadingVersion::name, errors);
     if let Some(reading) = &reading {
         errors.require_level(FormatLevel::TWO, reading.at, "`reading`");
     }
-    let usual = if section.get("row_key").is_some() { ReadingVersion::Two } else { ReadingVersion::One };
-    let reading = reading.unwrap_or(LocatedValue { at: name.at, value: usual });
+    let default_reading = if section.get("row_key").is_some() { ReadingVersion::Two } else { ReadingVersion::One };
+    let reading = reading.unwrap_or(LocatedValue { at: name.at, value: default_reading });
+
     let fields = section.require("fields", "fields: { user_id: payload.user_id }", errors);
     let nulls = field::nulls(&section, errors).unwrap_or_default();
     let rules = FieldRules { nulls, ..FieldRules::of(reading.value) };
     let fields = fields.and_then(|node| fields_of(node, &section.label("fields"), &rules, false, text, errors));
+
     section.require("event_timestamp", "event_timestamp: metadata.timestamp", errors);
     let event_timestamp = field::of_event(&section, "event_timestamp", reading.value, errors);
     let mut event_id = field::of_event(&section, "event_id", reading.value, errors);
@@ -77,6 +81,7 @@ pub(super) fn read(
         id.value.rules.nulls = rules.nulls;
     }
     let explode = explode(&section, reading.value, errors);
+
     let mut span = |key: &str| {
         let word = section.text(key, errors)?;
         Some(LocatedValue { at: word.at, value: duration(&word, &section.label(key), errors)? })
@@ -84,9 +89,10 @@ pub(super) fn read(
     let default = |value| LocatedValue { at: name.at, value };
     let allowed_lateness = span("allowed_lateness").unwrap_or(default(ALLOWED_LATENESS));
     let max_skew = span("max_skew").unwrap_or(default(MAX_SKEW));
-    let readable = if allowed_lateness.value < VERY_LATE { allowed_lateness.value } else { Span(0) };
-    let slack = span("slack").unwrap_or(default(readable.max(max_skew.value)));
+    let covered_lateness = if allowed_lateness.value < VERY_LATE { allowed_lateness.value } else { Span(0) };
+    let slack = span("slack").unwrap_or(default(covered_lateness.max(max_skew.value)));
     let dedup_window = span("dedup_window");
+
     if slack.value < max_skew.value {
         let label = section.label("slack");
         errors.add(
@@ -102,6 +108,7 @@ pub(super) fn read(
             errors.add(window.at, format!("{}: the source has no `event_id`; add one", section.label("dedup_window")));
         }
     }
+
     let lateness_clock = one_of(&section, "lateness_clock", &LatenessClock::ALL, LatenessClock::name, errors);
     let lateness_clock = lateness_clock.unwrap_or(LocatedValue { at: name.at, value: LatenessClock::default() });
     let late_policy = one_of(&section, "late_policy", &LatePolicy::ALL, LatePolicy::name, errors);
@@ -111,6 +118,7 @@ pub(super) fn read(
         errors.require_level(FormatLevel::TWO, undated.at, "`undated`");
     }
     let undated = undated.map_or(UndatedPolicy::default_of(reading.value), |policy| policy.value);
+
     let mut source = SourceDraft {
         name,
         topic,
@@ -175,6 +183,7 @@ fn explode(
     if !matches!(&node.value, YamlValue::List(steps) if steps.is_empty()) {
         return field::path_of(node, &what, errors);
     }
+
     if reading == ReadingVersion::One {
         errors.add(node.at, format!("{what}: a payload that is itself a list needs `reading: 2`"));
     }
@@ -188,6 +197,7 @@ pub(super) fn kind(word: &LocatedText, what: &str, errors: &mut ErrorCollector) 
         Some((name, rest)) => (name.trim(), rest.strip_suffix(')').map(str::trim)),
         None => (text, None),
     };
+
     match (name, argument) {
         ("text", None) => Some(FieldKind::Text),
         ("bool", None) => Some(FieldKind::Bool),
@@ -214,10 +224,10 @@ pub(super) fn kind(word: &LocatedText, what: &str, errors: &mut ErrorCollector) 
             word.at,
             format!("{what}: write {{ list: text }} in a table or a request; for events, use `explode`"),
         ),
-        (later, _) if UNSUPPORTED_TYPES.contains(&later) => reject(
+        (unsupported, _) if UNSUPPORTED_TYPES.contains(&unsupported) => reject(
             errors,
             word.at,
-            format!("{what}: {later} is not supported yet; use text, bool, int, decimal(s) or timestamp"),
+            format!("{what}: {unsupported} is not supported yet; use text, bool, int, decimal(s) or timestamp"),
         ),
         _ => {
             errors.add_unknown(word.at, format!("{what}: {} is not valid", quoted(text)), text, TYPES);

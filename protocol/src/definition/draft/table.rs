@@ -43,8 +43,10 @@ pub(super) const FILES: SectionKeys = SectionKeys { known: &["connection", "path
 
 const LEVEL_FOUR_KEYS: [&str; 5] = ["created_timestamp", "decimal_mark", "date_order", "max_missing", "max_rejected"];
 
+/// The default interval between two listings of a table's files.
 const CHECK: Span = Span::seconds(60);
-/// Above the `slack` of every source, so that a sink finds the rows for all events that it can evaluate.
+/// The default of `keep`. Exceeds the `slack` of every source, so that a sink finds the rows for all events that it can
+/// evaluate.
 const KEEP: Span = Span::seconds(6 * 3600);
 /// How far the timestamp of a row may be after its load time, below format level 4.
 const MAX_SKEW: Span = Span::seconds(86_400);
@@ -53,7 +55,7 @@ const MAX_SKEW: Span = Span::seconds(86_400);
 #[derive(Debug)]
 pub(in crate::definition) struct TableDraft {
     pub(in crate::definition) entity: Option<LocatedText>,
-    /// Takes the place of the entity in a source.
+    /// The fields that identify a row. A source with `row_key` has these instead of an entity.
     pub(in crate::definition) row_key: Option<Vec<LocatedText>>,
     pub(in crate::definition) delete_if: Option<SyntaxTree>,
     pub(in crate::definition) plan: TablePlan,
@@ -71,6 +73,7 @@ pub(super) fn read(
     for (key, _) in section.entries.iter().filter(|(key, _)| LEVEL_FOUR_KEYS.contains(&key.value.as_str())) {
         errors.require_level(FormatLevel::FOUR, key.at, quoted(&key.value));
     }
+
     let (topic, format, files) = match (section.get("kafka"), section.get("files")) {
         (Some(_), None) => {
             refuse_keys(&section, &["decimal_mark", "date_order"], "needs `files`; remove it", errors);
@@ -82,24 +85,28 @@ pub(super) fn read(
             let format = LocatedValue { at: name.at, value: RecordFormat::Json };
             (Some(topic), Some(format), files(&section, node, errors))
         }
-        (both, _) => {
-            let advice = match both {
+        (kafka, _) => {
+            let advice = match kafka {
                 Some(_) => "has both `kafka` and `files`; remove one",
                 None => "needs `kafka` or `files`; add, for example, `kafka: { topic: profiles }`",
             };
-            errors.add(both.map_or(name.at, |node| node.at), format!("table {} {advice}", quoted(&name.value)));
+            errors.add(kafka.map_or(name.at, |node| node.at), format!("table {} {advice}", quoted(&name.value)));
             (None, None, None)
         }
     };
+
     let fields = section.require("fields", "fields: { user_id: { from: key }, age: { path: age, type: int } }", errors);
     let nulls = field::nulls(&section, errors).unwrap_or_default();
     let rules = FieldRules { nulls, on_error: ErrorPolicy::Reject, ..FieldRules::of(ReadingVersion::Two) };
     let fields = fields.and_then(|node| source::fields_of(node, &section.label("fields"), &rules, true, text, errors));
-    let delete_if = section.get("delete_if").and_then(|it| expression(it, &section.label("delete_if"), text, errors));
+    let delete_if =
+        section.get("delete_if").and_then(|node| expression(node, &section.label("delete_if"), text, errors));
     let keep = span(&section, "keep", errors).unwrap_or(KEEP);
     let dated = dated(&section, errors);
     let max_missing = share(&section, "max_missing", errors);
     let max_rejected = share(&section, "max_rejected", errors);
+
+    // Rows without a `timestamp` use their load time, which is the timestamp of their record in the table log.
     let load_time = FieldPlan {
         from: RecordPart::Record,
         rules: FieldRules::of(ReadingVersion::Two),
@@ -164,12 +171,14 @@ fn files(table: &YamlSection<'_>, node: &YamlNode, errors: &mut ErrorCollector) 
     let check = section.text("check", errors);
     let check = check.and_then(|word| nonzero_duration(&word, "the interval", "1m", &section.label("check"), errors));
     let connection = section.text("connection", errors);
+
     let LocatedText { at, value: path } = section.text("path", errors)?;
     let path = path.trim_end_matches('/');
     if path.contains("://") || path.split(['/', '\\']).any(|part| matches!(part, "" | "." | "..")) {
         let advice = "write a path below the URL of the connection, without `..` and without a leading `/`";
         return reject(errors, at, format!("{}: {} is not valid; {advice}", section.label("path"), quoted(path)));
     }
+
     let mut created = field::of_event(table, "created_timestamp", ReadingVersion::Two, errors);
     if let Some(LocatedValue { at, value }) = &mut created {
         place_field(*at, value, true, errors);
@@ -200,28 +209,32 @@ fn dated(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Dated
         let advice = "the rows of a topic count from the moment they are loaded; remove it, or use `files`";
         return reject(errors, timestamp.at, format!("{}: {advice}", section.label("timestamp")));
     }
+
     let ttl = section.text("ttl", errors);
     let ttl = ttl.and_then(|word| nonzero_duration(&word, "it", "7d", &section.label("ttl"), errors));
     Some(DatedRows { delay: span(section, "delay", errors).unwrap_or(Span(0)), ttl })
 }
 
+/// Applies `place_field` to all fields that are read from a row, including the timestamp if `is_dated`.
 pub(super) fn place_fields(table: &mut SourceDraft, has_files: bool, is_dated: bool, errors: &mut ErrorCollector) {
     let declared = table.fields.iter_mut().flatten().filter_map(|field| match &mut field.origin {
         FieldOrigin::Path(plan) => Some((field.name.at, plan)),
         FieldOrigin::Computed(_) => None,
     });
     let timestamp = table.event_timestamp.iter_mut().filter(|_| is_dated).map(|field| (field.at, &mut field.value));
-    declared.chain(timestamp).for_each(|(at, field)| place_field(at, field, has_files, errors));
+    for (at, field) in declared.chain(timestamp) {
+        place_field(at, field, has_files, errors);
+    }
 }
 
-/// Refuses the parts of a record that a table does not have, and spells columns as the loader does.
+/// Rejects a `from` that the rows of a table do not have, and normalizes column names as the loader does.
 fn place_field(at: TextLocation, field: &mut FieldPlan, has_files: bool, errors: &mut ErrorCollector) {
     if field.from == RecordPart::Record || has_files && field.from != RecordPart::Payload {
         let rows = if has_files { "the rows of files" } else { "the rows of a table or of a source with `row_key`" };
         let name = quoted(&field.name);
         errors.add(at, format!("{name}: {rows} have no `from: {}`; write a `path`", field.from.name()));
     }
-    if let (true, Some(PathStep::Name(column))) = (has_files, field.path.first_mut()) {
+    if has_files && let Some(PathStep::Name(column)) = field.path.first_mut() {
         *column = folded_name(column).collect();
     }
 }

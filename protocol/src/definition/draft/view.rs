@@ -113,35 +113,36 @@ pub(super) fn read(
         }
         _ => word("source", "source: transactions"),
     };
+
     let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
     let max_age = max_age(&section, errors);
     let ttl = ttl(&section, errors);
-    let missing = one_of(&section, "missing", &MissingPolicy::ALL, MissingPolicy::name, errors).map(|missing| {
+    let missing = one_of(&section, "missing", &MissingPolicy::ALL, MissingPolicy::name, errors);
+    if let Some(missing) = &missing {
         errors.require_level(FormatLevel::THREE, missing.at, "`missing`");
-        missing.value
-    });
-    let missing = missing.unwrap_or_default();
+    }
+    let missing = missing.map(|missing| missing.value).unwrap_or_default();
+
     let errors_before = errors.len();
     let features = section.require("features", "features: { purchases: { count: true, windows: [1h] } }", errors);
-    let features = features.and_then(|node| YamlSection::open(node, node.at, section.label("features"), errors));
-    let features = features.filter(|features| match features.entries.get(limits::FEATURES_PER_VIEW_MAX) {
-        None => true,
-        Some((extra, _)) => {
-            let most = limits::FEATURES_PER_VIEW_MAX;
-            errors.add(extra.at, format!("a view can have at most {most} features; move some to another view"));
-            false
-        }
-    });
+    let mut features = features.and_then(|node| YamlSection::open(node, node.at, section.label("features"), errors));
+    let most = limits::FEATURES_PER_VIEW_MAX;
+    if let Some((extra, _)) = features.as_ref().and_then(|features| features.entries.get(most)) {
+        errors.add(extra.at, format!("a view can have at most {most} features; move some to another view"));
+        features = None;
+    }
     let features = features.iter().flat_map(|features| features.entries);
     let features =
         features.filter_map(|(name, node)| feature(name, node, ttl.map(|ttl| ttl.value), text, errors)).collect();
     let are_results_known = errors.len() == errors_before;
+
     let derived = section.get("derived").map(|node| derived(node, &section.label("derived"), expression, text, errors));
     let derived = derived.unwrap_or_default();
     let request = match section.get("request") {
         None => Some(Vec::new()),
         Some(node) => list::request(node, &section.label("request"), errors),
     };
+
     Some(ViewDraft {
         name,
         entity,
@@ -178,7 +179,7 @@ pub(super) fn derived(
     read.collect()
 }
 
-/// `{ expr: ..., default: ... }`
+/// Parses the long form of a derived feature, `{ expr: ..., default: ... }`. Returns the formula and the default.
 fn with_default(
     node: &YamlNode,
     name: &LocatedText,
@@ -221,24 +222,29 @@ fn feature(
     check_name(name, "a feature", errors);
     let owner = format!("feature {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner.clone(), &FEATURE, errors)?;
+
     let operator = operator_of(&section, ttl, name, &owner, text, errors);
     let fields = operator.as_ref().and_then(|(operator, _)| sequence_fields(*operator, &section, errors));
     let operator = operator.filter(|_| fields.is_some());
     let exact_up_to = operator.as_ref().and_then(|(operator, _)| exact_up_to(*operator, &section, errors));
     let rank = rank_of(&section, operator.as_ref().map(|(operator, _)| *operator), text, errors);
     let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
+
     let hop = window::hop(&section, errors).unwrap_or(HopSetting::Default);
-    let edges = WindowOptions { hop, ttl, shift: window::shift(&section, errors) };
+    let options = WindowOptions { hop, ttl, shift: window::shift(&section, errors) };
     let is_decayed = operator.as_ref().is_some_and(|(operator, _)| operator.is_decayed());
-    if let (false, Some((operator, _)), Some(stray)) = (is_decayed, &operator, section.get("half_life")) {
+    if !is_decayed
+        && let Some((operator, _)) = &operator
+        && let Some(stray) = section.get("half_life")
+    {
         let what = section.label("half_life");
         let name = operator.name();
         errors.add(stray.at, format!("{what}: `{name}` has a window and no half-life; remove `half_life`"));
     }
     let results = match (section.get("windows"), section.get("window")) {
-        _ if is_decayed => window::decayed(name, &section, edges.shift, errors),
-        (Some(windows), None) => window::several(name, windows, edges, &section.label("windows"), errors),
-        (None, Some(window)) => window::single(name, window, edges, &section.label("window"), errors),
+        _ if is_decayed => window::decayed(name, &section, options.shift, errors),
+        (Some(windows), None) => window::several(name, windows, options, &section.label("windows"), errors),
+        (None, Some(window)) => window::single(name, window, options, &section.label("window"), errors),
         (Some(_), Some(second)) => {
             errors.add(second.at, format!("{owner}: `windows` and `window` cannot be combined; remove one"));
             Vec::new()
@@ -248,8 +254,9 @@ fn feature(
             Vec::new()
         }
     };
-    if let (Some((Operator::Rate, _)), Some(endless)) =
-        (&operator, results.iter().find(|of| of.window.span().is_none()))
+
+    if let Some((Operator::Rate, _)) = &operator
+        && let Some(endless) = results.iter().find(|result| result.window.span().is_none())
     {
         errors.add(
             endless.name.at,
@@ -258,11 +265,11 @@ fn feature(
             ),
         );
     }
-    if let (Some((ranked, _)), Some(last)) = (
-        operator.as_ref().filter(|(operator, _)| operator.is_ranked()),
-        results.iter().find(|of| of.window.last_n().is_some()),
-    ) {
-        let name = ranked.name();
+    if let Some((operator, _)) = &operator
+        && operator.is_ranked()
+        && let Some(last) = results.iter().find(|result| result.window.last_n().is_some())
+    {
+        let name = operator.name();
         errors.add(
             last.name.at,
             format!("{owner}: `{name}` does not support windows of the last events; use a duration, for example 5m"),
@@ -271,8 +278,9 @@ fn feature(
     window::check_offset(&results, &section, errors);
     let baseline = operator.as_ref().and_then(|(operator, _)| operator.baseline());
     if let Some(baseline) = baseline {
-        window::check_baseline(baseline.window, &results, edges.shift, &section, errors);
+        window::check_baseline(baseline.window, &results, options.shift, &section, errors);
     }
+
     let default = section.text("default", errors);
     Some(FeatureDraft {
         name: name.clone(),
@@ -286,7 +294,7 @@ fn feature(
     })
 }
 
-/// The fields of an argument that is a list; empty for any other.
+/// Parses the operator's argument as the field list of a sequence. Returns no fields if the argument is not a list.
 fn sequence_fields(
     operator: Operator,
     section: &YamlSection<'_>,
@@ -300,10 +308,15 @@ fn sequence_fields(
         .filter(|fields| !fields.is_empty())
 }
 
-/// `None` for the default, so that stating it keeps the state. Also checks `k`.
+/// Parses `exact_up_to`, and checks that `k` does not exceed it. Returns `None` for the default value, so that writing
+/// the default explicitly does not discard the feature's state.
 fn exact_up_to(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<u32> {
     const KEY: &str = "exact_up_to";
-    let node = section.get(KEY).inspect(|node| errors.require_level(FormatLevel::FOUR, node.at, quoted(KEY)));
+    let node = section.get(KEY);
+    if let Some(node) = node {
+        errors.require_level(FormatLevel::FOUR, node.at, quoted(KEY));
+    }
+
     let [default, most] = match operator.accumulators(MeasureType::Texts) {
         AccumulatorSet::DISTINCT => [limits::DISTINCT_EXACT_MAX, limits::DISTINCT_DECLARED_MAX as usize],
         AccumulatorSet::CATEGORIES => [limits::CATEGORIES_MAX, limits::CATEGORIES_DECLARED_MAX.into()],
@@ -315,6 +328,7 @@ fn exact_up_to(operator: Operator, section: &YamlSection<'_>, errors: &mut Error
             );
         }
     };
+
     let limit = if node.is_some() { section.count(KEY, 1..=most, errors)? } else { default };
     if let Some(k) = operator.list_length().filter(|k| usize::from(*k) > limit) {
         let advice = format!("write `{KEY}` with the number of different values that an entity can have, at least {k}");
@@ -340,6 +354,7 @@ fn operator_of(
         }
         return None;
     };
+
     let key = operator.name();
     if let Some((second, node)) = found.next() {
         let second = second.name();
@@ -349,6 +364,7 @@ fn operator_of(
             format!("{owner}: a feature has one operator, not `{key}` and `{second}`; define two features"),
         );
     }
+
     let operator = with_baseline(parameter(operator, section, errors)?, section, ttl, errors)?;
     if operator.takes_records() && matches!(node.value, YamlValue::List(_)) {
         return Some((operator, None));
@@ -356,6 +372,7 @@ fn operator_of(
     if operator.argument() != OperatorArgument::Rows {
         return Some((operator, Some(expression(node, &section.label(key), text, errors)?)));
     }
+
     let word = node.word(&section.label(key), errors)?;
     if truth(&word, errors) != Some(true) {
         let advice = format!("write `{key}: true`, and a condition as `where`");
@@ -411,8 +428,9 @@ fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCo
         (Operator::MaxBy, Some(_)) => Operator::MaxByN(1),
         _ => operator,
     };
-    let own = operator.parameter();
-    for key in PARAMETERS.into_iter().filter(|key| own.as_ref().is_none_or(|(own, _)| own != key)) {
+
+    let expected = operator.parameter();
+    for key in PARAMETERS.into_iter().filter(|key| expected.as_ref().is_none_or(|(allowed, _)| allowed != key)) {
         if let Some(node) = section.get(key) {
             return reject(
                 errors,
@@ -421,7 +439,8 @@ fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCo
             );
         }
     }
-    let Some((key, example)) = own else { return Some(operator) };
+
+    let Some((key, example)) = expected else { return Some(operator) };
     let word = section.require(key, &format!("{key}: {example}"), errors)?.word(&section.label(key), errors)?;
     match operator.with_parameter(&word.value) {
         Some(operator) => {

@@ -68,13 +68,18 @@ pub(super) struct WindowOptions {
 pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> WindowShift {
     let current = section.text("exclude_current", errors);
     let offset = section.text("offset", errors);
-    let excludes_current = current.as_ref().is_some_and(|word| {
-        truth(word, errors).unwrap_or_else(|| {
-            let message = format!("{}: {} is not true or false", section.label("exclude_current"), quoted(&word.value));
-            errors.add(word.at, message);
-            false
-        })
-    });
+    let mut excludes_current = false;
+    if let Some(word) = &current {
+        match truth(word, errors) {
+            Some(value) => excludes_current = value,
+            None => {
+                let message =
+                    format!("{}: {} is not true or false", section.label("exclude_current"), quoted(&word.value));
+                errors.add(word.at, message);
+            }
+        }
+    }
+
     let Some(word) = offset else { return if excludes_current { WindowShift::Current } else { WindowShift::Nothing } };
     let what = section.label("offset");
     if excludes_current {
@@ -128,17 +133,18 @@ pub(super) fn several(
     for node in node.list(what, "[5m, 1h]", errors).unwrap_or_default() {
         let Some(written) = entry::read(node, options, what, errors) else { continue };
         let typed = written.word.clone();
-        let own = named(&format!("{}_{}", feature.value, typed.value), written, options.shift);
-        if results.len() + own.len() > limits::FEATURES_PER_VIEW_MAX {
+        let added = named(&format!("{}_{}", feature.value, typed.value), written, options.shift);
+        if results.len() + added.len() > limits::FEATURES_PER_VIEW_MAX {
             errors.add(node.at, format!("{what}: the limit is {} windows; remove some", limits::FEATURES_PER_VIEW_MAX));
             break;
         }
+
         let alike =
-            |other: &&NamedWindow| own.iter().any(|own| is_same(own, other) || own.name.value == other.name.value);
+            |other: &&NamedWindow| added.iter().any(|new| is_same(new, other) || new.name.value == other.name.value);
         if let Some(other) = results.iter().find(alike) {
             let typed_text = quoted(&typed.value);
             let other_text = quoted(&other.name.value);
-            let message = if own.iter().any(|own| is_same(own, other)) {
+            let message = if added.iter().any(|new| is_same(new, other)) {
                 let advice = "remove one; for another hop define another feature";
                 format!("{what}: {typed_text} is the same window as {other_text}; {advice}")
             } else {
@@ -148,7 +154,7 @@ pub(super) fn several(
             errors.add(typed.at, message);
             continue;
         }
-        results.extend(own);
+        results.extend(added);
     }
     check_hop_is_used(&results, options.hop, what, errors);
     results
@@ -184,6 +190,7 @@ pub(super) fn decayed(
             );
         }
     }
+
     let word = section.require("half_life", "half_life: 1h", errors);
     let what = section.label("half_life");
     let Some(word) = word.and_then(|node| node.word(&what, errors)) else { return Vec::new() };
@@ -209,6 +216,7 @@ pub(super) fn baseline(section: &YamlSection<'_>, ttl: Option<Span>, errors: &mu
         let half_life = nonzero_duration(&word, HALF_LIFE, "decay 1h", &what, errors)?;
         return Some(Window::Decay(ExponentialDecay { half_life }));
     }
+
     let options = WindowOptions { hop: HopSetting::Default, ttl, shift: WindowShift::Nothing };
     let written = entry::read(node, options, &what, errors)?;
     match written.windows {
@@ -228,18 +236,22 @@ pub(super) fn check_baseline(
     section: &YamlSection<'_>,
     errors: &mut ErrorCollector,
 ) {
+    let Some(node) = section.get("baseline") else { return };
+
+    // Exact windows use separate tiles, and so do calendar quarters and years.
     let is_exact = window.is_exact() || results.iter().any(|result| result.window.is_exact());
-    if let (true, Some(node)) = (is_exact, section.get("baseline")) {
+    if is_exact {
         let what = section.label("baseline");
         errors.add(node.at, format!("{what}: features with a baseline cannot have exact windows; remove `hop: exact`"));
     }
     let has_other_tiles = results.iter().any(|result| result.window.quarters() != window.quarters());
-    if let (true, Some(node)) = (has_other_tiles, section.get("baseline")) {
+    if has_other_tiles {
         let why = "a calendar quarter or year goes only with another one of its zone; write, for example, 90d or 365d";
         errors.add(node.at, format!("{}: {why}", section.label("baseline")));
     }
+
     let is_back = matches!(shift, WindowShift::Back(_));
-    if let (true, Some(advice), Some(node)) = (is_back, offset_error(window), section.get("baseline")) {
+    if is_back && let Some(advice) = offset_error(window) {
         errors.add(
             node.at,
             format!("{}: the feature has an offset, and its baseline {advice}", section.label("baseline")),

@@ -39,6 +39,7 @@ impl TypeChecker<'_> {
                 _ => Expression::call(ExpressionFunction::IsNull, vec![length], ValueType::Bool),
             });
         }
+
         self.errors.require_level(entry.level, at, quoted(entry.name));
         if entry.lowering == CallLowering::EventTime && !self.names.has_event() {
             return self.reject(at, "there is no event here, because derived features are computed at read time");
@@ -46,6 +47,7 @@ impl TypeChecker<'_> {
         if entry.lowering == CallLowering::AsOf && !self.names.has_as_of() {
             return self.reject(at, "`as_of()` is available only in joined views; move the expression to one");
         }
+
         let arguments = self.arguments(entry, trees, wanted)?;
         self.build(at, entry, arguments, trees)
     }
@@ -76,10 +78,10 @@ impl TypeChecker<'_> {
         trees: &[SyntaxTree],
         wanted: Option<TypeClass>,
     ) -> Option<Vec<Expression>> {
-        let takes =
+        let parameter_at =
             |at: usize| entry.parameters.get(at).or(entry.parameters.last()).copied().unwrap_or(ParameterKind::Any);
         let all: Vec<&SyntaxTree> = trees.iter().collect();
-        match (takes(0), entry.repeats) {
+        match (parameter_at(0), entry.repeats) {
             (ParameterKind::Same, repeats) => return self.unify(&all, wanted.filter(|_| repeats)),
             (ParameterKind::Number, true) => {
                 let values = self.all(trees, Some(TypeClass::Number))?;
@@ -87,8 +89,9 @@ impl TypeChecker<'_> {
             }
             _ => {}
         }
+
         let checked = trees.iter().enumerate().filter_map(|(at, tree)| {
-            Some(match takes(at) {
+            Some(match parameter_at(at) {
                 // A value of unknown type is hashed as text.
                 ParameterKind::Any if entry.lowering == CallLowering::Hash => {
                     self.check(tree, self.class(tree).or(Some(TypeClass::Text)))
@@ -109,6 +112,7 @@ impl TypeChecker<'_> {
         checked.into_iter().collect()
     }
 
+    /// Lowers a call to operations. `arguments` are the checked values, and `trees` also has the literal arguments.
     fn build(
         &mut self,
         at: TextLocation,
@@ -118,11 +122,12 @@ impl TypeChecker<'_> {
     ) -> Option<Expression> {
         let last = trees.last();
         let first_of = arguments.first().map(|first| first.of);
-        let fixed = match entry.returns {
+        let result_type = match entry.returns {
             ReturnType::Fixed(of) => of,
             ReturnType::Digits => ValueType::Decimal(self.integer_literal(last?, 0, i128::from(SCALE_MAX))? as u8),
             ReturnType::Same | ReturnType::List | ReturnType::Item => first_of?,
         };
+
         let function = match entry.lowering {
             CallLowering::Plain(function) => function.clone(),
             CallLowering::OfFloats(function) => return floats(function.clone(), arguments),
@@ -130,12 +135,12 @@ impl TypeChecker<'_> {
             CallLowering::EventTime | CallLowering::AsOf => {
                 return Some(Expression { kind: ExpressionKind::EventTime, of: ValueType::Timestamp });
             }
-            CallLowering::Convert => return Some(convert(arguments.pop()?, fixed)),
+            CallLowering::Convert => return Some(convert(arguments.pop()?, result_type)),
             CallLowering::OneHot => {
-                let is = Expression::call(ExpressionFunction::Compare(CompareOp::Eq), arguments, ValueType::Bool);
+                let is_equal = Expression::call(ExpressionFunction::Compare(CompareOp::Eq), arguments, ValueType::Bool);
                 let [one, zero] =
                     [1, 0].map(|number| Expression::literal(ExpressionLiteral::Number(number), ValueType::Int));
-                return Some(Expression::call(ExpressionFunction::If, vec![is, one, zero], ValueType::Int));
+                return Some(Expression::call(ExpressionFunction::If, vec![is_equal, one, zero], ValueType::Int));
             }
             CallLowering::IsWeekend => {
                 let day = ExpressionFunction::Calendar(DatePart::Weekday, self.zone(trees)?);
@@ -172,7 +177,7 @@ impl TypeChecker<'_> {
             }
         };
         debug_assert!(!arguments.is_empty(), "{at:?}: every other function has an argument");
-        Some(Expression::call(function, arguments, fixed))
+        Some(Expression::call(function, arguments, result_type))
     }
 
     /// Expects an integer literal within bounds.
@@ -220,8 +225,10 @@ impl TypeChecker<'_> {
         let (SyntaxKind::Text(matched), SyntaxKind::Text(text)) = (&matched.shape, &tree.shape) else {
             return self.reject(tree.at, "write the replacement as a text, for example \"\" or \"${1}\"");
         };
-        let compiled = character_pattern(matched)
-            .map_or_else(|wrong| self.reject(tree.at, format!("the pattern is too large: {wrong}")), Some)?;
+        let compiled = match character_pattern(matched) {
+            Ok(compiled) => compiled,
+            Err(wrong) => return self.reject(tree.at, format!("the pattern is too large: {wrong}")),
+        };
         if let Some(group) = unknown_group(&compiled, text) {
             let advice = "write ${1} for the first group, and $$ for a dollar sign";
             return self.reject(tree.at, format!("the pattern has no group {}; {advice}", quoted(group)));

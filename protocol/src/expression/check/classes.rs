@@ -1,4 +1,5 @@
-//! Infers the class of a tree before it is checked, so that the untyped fields and nulls beside it can take it.
+//! Infers the type class (boolean, number, text or timestamp) of a syntax tree before it is checked. An untyped field
+//! or a null takes the class of the other operand: in `amount > 3`, `amount` becomes a number.
 
 use super::lists::{ItemType, LoopVariable};
 use super::{NameResolver, TypeChecker, TypeClass, null};
@@ -60,6 +61,7 @@ impl Inference<'_> {
         }
     }
 
+    /// The class of the first tree for which one can be inferred.
     fn any(self, trees: &[SyntaxTree]) -> Option<TypeClass> {
         trees.iter().find_map(|tree| self.class(tree))
     }
@@ -68,11 +70,14 @@ impl Inference<'_> {
         if let ItemType::Value(of) = self.item(tree)? { Some(of.class()) } else { None }
     }
 
-    /// The items of a list, or an item that is taken from one. Any type of a class stands for all of them.
+    /// The item type of a list, or the type of an item taken from a list. Only the class of the result is meaningful.
     fn item(self, tree: &SyntaxTree) -> Option<ItemType> {
         let of_class = |class: Option<TypeClass>| Some(ItemType::Value(null(class?).of));
         match &tree.shape {
-            SyntaxKind::Variable(name) => self.variables.iter().rfind(|it| it.name == *name).map(|it| it.item.clone()),
+            SyntaxKind::Variable(name) => {
+                let innermost = self.variables.iter().rfind(|variable| variable.name == *name)?;
+                Some(innermost.item.clone())
+            }
             SyntaxKind::Name(name) => Some(match self.names.collection_type(name) {
                 Some(ResultType::Counts(_)) => ItemType::Value(ValueType::Int),
                 Some(of) => ItemType::Value(of.item()),
@@ -82,8 +87,8 @@ impl Inference<'_> {
             SyntaxKind::Call(name, arguments) => match (name.as_str(), &arguments[..]) {
                 ("split", _) => of_class(Some(TypeClass::Text)),
                 ("map", [list, SyntaxTree { shape: SyntaxKind::Variable(name), .. }, body]) => {
-                    let own = LoopVariable { name: name.clone(), item: self.item(list)? };
-                    of_class(Inference { variables: &[self.variables, &[own]].concat(), ..self }.class(body))
+                    let variable = LoopVariable { name: name.clone(), item: self.item(list)? };
+                    of_class(Inference { variables: &[self.variables, &[variable]].concat(), ..self }.class(body))
                 }
                 _ => self.item(arguments.first()?),
             },

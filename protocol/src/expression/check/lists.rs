@@ -1,4 +1,7 @@
-//! Checks lists, their loops and aggregates, records, histograms and vectors.
+//! Type-checks lists, their loops and aggregates, records, histograms and vectors.
+//!
+//! A list of records is stored as one list per field. An expression therefore represents a record by its index, and
+//! `record.field` becomes an index operation on the list of that field.
 
 use super::unify::{converted, widened};
 use super::{TypeChecker, TypeClass};
@@ -71,7 +74,7 @@ impl TypeChecker<'_> {
         Some(ListFunction::Items(max).call(vec![self.input(at, name)?], of.item()))
     }
 
-    /// A list of values or of records.
+    /// Checks a tree that must be a list of values or of records.
     pub(super) fn list(&mut self, tree: &SyntaxTree) -> Option<CheckedItems> {
         self.first_list.get_or_insert(tree.at);
         match &tree.shape {
@@ -101,7 +104,7 @@ impl TypeChecker<'_> {
         }
     }
 
-    /// A list that has no records.
+    /// Checks a tree that must be a list of plain values.
     pub(super) fn values(&mut self, tree: &SyntaxTree) -> Option<Expression> {
         let CheckedItems { expression, records } = self.list(tree)?;
         let Some(records) = records else { return Some(expression) };
@@ -110,11 +113,12 @@ impl TypeChecker<'_> {
         self.reject(tree.at, format!("this is a list of records; {advice}"))
     }
 
-    /// A variable, or `list[index]`.
+    /// Checks a list item: a loop variable, or `list[index]`.
     fn item(&mut self, tree: &SyntaxTree) -> Option<CheckedItems> {
         match &tree.shape {
             SyntaxKind::Variable(name) => {
-                let (depth, variable) = self.variables.iter().rev().enumerate().find(|(_, it)| it.name == *name)?;
+                let (depth, variable) =
+                    self.variables.iter().rev().enumerate().find(|(_, known)| known.name == *name)?;
                 let read = |of| ListFunction::Variable(depth as u8).call(Vec::new(), of);
                 Some(match &variable.item {
                     ItemType::Value(of) => read(*of).into(),
@@ -138,7 +142,7 @@ impl TypeChecker<'_> {
         }
     }
 
-    /// An item that is no record.
+    /// Checks a list item that must be a plain value.
     pub(super) fn item_value(&mut self, tree: &SyntaxTree) -> Option<Expression> {
         let CheckedItems { expression, records } = self.item(tree)?;
         let Some(records) = records else { return Some(expression) };
@@ -157,11 +161,13 @@ impl TypeChecker<'_> {
             self.errors.add_unknown(at, message, field, fields.iter().map(String::as_str));
             return None;
         }
+
         let list = self.named_list(at, &field_name(&records, field))?;
         let of = list.of;
         Some(ListFunction::Index.call(vec![list, index], of))
     }
 
+    /// Checks `histogram[value]`.
     fn count_of(&mut self, histogram: &SyntaxTree, value: &SyntaxTree) -> Option<Expression> {
         let (SyntaxKind::Name(name), Some(ResultType::Counts(counts))) =
             (&histogram.shape, self.collection_type(histogram))
@@ -173,31 +179,35 @@ impl TypeChecker<'_> {
             let message = format!("this is {}, but each value of the histogram is {}", checked.of, counts.item);
             return self.reject(value.at, format!("{message}; round it with int(...) or decimal(...)"));
         }
+
         let arguments = vec![self.input(histogram.at, name)?, converted(checked, counts.item)?];
         Some(ListFunction::CountOf(counts.max).call(arguments, ValueType::Int))
     }
 
-    /// `value in list`
+    /// Checks `value in list`.
     pub(super) fn contains(&mut self, list: &SyntaxTree, value: &SyntaxTree) -> Option<Expression> {
         if let Some(ResultType::Counts(_)) = self.collection_type(list) {
             let sides =
                 vec![self.count_of(list, value)?, Expression::literal(ExpressionLiteral::Number(0), ValueType::Int)];
             return Some(Expression::call(ExpressionFunction::Compare(CompareOp::Gt), sides, ValueType::Bool));
         }
+
         let mut list = self.values(list)?;
         if let Some(other) = self.class(value).filter(|class| *class != list.of.class()) {
             let message = format!("this is {}, but each item of the list is {}", other.name(), list.of);
             return self.reject(value.at, format!("{message}; convert it, or change a declared type"));
         }
+
         let mut value = self.check(value, Some(list.of.class()))?;
         if list.of.is_number() {
+            // Convert the value and the items to a common numeric type. The variable is a placeholder for an item.
             value = widened(vec![ListFunction::Variable(0).call(Vec::new(), list.of), value])?.pop()?;
             list = with_items_of(list, value.of)?;
         }
         Some(ListFunction::Contains.call(vec![list, value], ValueType::Bool))
     }
 
-    /// A function of lists, with the right number of arguments.
+    /// Checks a call of a list function. The caller has already checked the number of arguments.
     pub(super) fn list_call(&mut self, function: ListFunction, trees: &[SyntaxTree]) -> Option<CheckedItems> {
         match (function, trees) {
             (_, [list, variable, body]) => self.list_loop(function, list, variable, body),
@@ -230,15 +240,18 @@ impl TypeChecker<'_> {
         };
         let CheckedItems { expression: list, records } = self.list(list)?;
         let item = records.clone().map_or(ItemType::Value(list.of), ItemType::Record);
+
         self.variables.push(LoopVariable { name: name.clone(), item });
         let body = self.check(body, (function != ListFunction::Map).then_some(TypeClass::Bool));
         self.variables.pop();
+
         let body = body?;
         let keeps_items = function == ListFunction::Filter;
         let of = if keeps_items { list.of } else { body.of };
         Some(CheckedItems { expression: function.call(vec![list, body], of), records: records.filter(|_| keeps_items) })
     }
 
+    /// Checks `dot` or `cosine`, which take two vectors of the same length.
     fn product(&mut self, function: ListFunction, left: &SyntaxTree, right: &SyntaxTree) -> Option<Expression> {
         let [one, other] = [left, right].map(|tree| self.vector(tree));
         let vectors = vec![one?, other?];
@@ -251,7 +264,7 @@ impl TypeChecker<'_> {
         Some(function.call(vectors, ValueType::Float))
     }
 
-    /// A list of floats with a fixed length.
+    /// Checks a tree that must be a vector: a list of floats with a fixed length.
     fn vector(&mut self, tree: &SyntaxTree) -> Option<Expression> {
         if matches!(tree.shape, SyntaxKind::List(_))
             || matches!(self.collection_type(tree), Some(ResultType::Vector(_)))

@@ -5,13 +5,16 @@ use crate::expression::parse::{SyntaxKind, SyntaxTree};
 use crate::expression::{Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, literal};
 
 impl TypeChecker<'_> {
-    /// The trees as values of one type: that of a literal among them, else the first that is known, else `wanted`.
+    /// Checks the trees and converts them to one type. The class comes from a literal among them, or else from the
+    /// first tree whose class is known, or else from `wanted`.
     pub(super) fn unify(&mut self, trees: &[&SyntaxTree], wanted: Option<TypeClass>) -> Option<Vec<Expression>> {
         let written = trees.iter().filter(|tree| is_literal(tree)).find_map(|tree| self.class(tree));
         let class = written.or_else(|| trees.iter().find_map(|tree| self.class(tree))).or(wanted);
+
         // If no class is known, name resolution reports the unknown type.
         let checked: Vec<Option<Expression>> = trees.iter().map(|tree| self.check(tree, class)).collect();
         let values: Vec<Expression> = checked.into_iter().collect::<Option<_>>()?;
+
         if class == Some(TypeClass::Number) {
             return widened(values);
         }

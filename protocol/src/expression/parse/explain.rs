@@ -26,6 +26,7 @@ pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize,
     let Some(found) = text.get(at) else {
         return (text.len(), end(text));
     };
+
     // For `not a` the parser stops after the word, for `a and b` at it.
     let before = text[..at].iter().rposition(|c| !c.is_whitespace());
     for (start, word) in before.into_iter().chain([at]).map(|at| run(text, at, is_name_char)) {
@@ -37,6 +38,7 @@ pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize,
         };
         return (start, format!("{} is not supported; {advice}", quoted(&word)));
     }
+
     match found {
         '"' | '\'' => (at, format!("this text is not closed; end it with {found}")),
         ')' | ']' | '}' => (at, format!("unexpected `{found}`; remove it")),
@@ -62,7 +64,7 @@ pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize,
     }
 }
 
-/// The text ended too early.
+/// The message for an expression that ends too early.
 fn end(text: &[char]) -> String {
     let count = |sign: char| text.iter().filter(|c| **c == sign).count();
     match text.iter().rev().find(|c| !c.is_whitespace()) {
@@ -101,7 +103,7 @@ fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
-/// Whether it can be part of a name, a number or a path.
+/// Whether `c` can be part of a name, a number or a path.
 fn is_token_char(c: char) -> bool {
     is_name_char(c) || c == '.'
 }

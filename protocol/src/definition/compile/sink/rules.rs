@@ -1,4 +1,4 @@
-//! Combinations of a sink's keys that cannot work.
+//! Rejects combinations of sink settings that cannot work. Each rule returns the reason if the sink violates it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::plan::sink::{KafkaDestination, ModelProtocol, SinkDestination, SinkPl
 use crate::plan::{Plan, ResultType, Window};
 use crate::time::Span;
 
-/// `others` are the sinks that were checked before.
+/// Reports every rule that `sink` violates. `others` are the sinks that were checked before it.
 pub(super) fn check(
     sink: &SinkPlan,
     draft: &SinkDraft,
@@ -74,7 +74,8 @@ fn beyond_slack(key: &str, delay: Span, sink: &SinkPlan) -> Option<String> {
     (delay > most).then(|| format!("`{key}` can be at most half of the source's `slack`; write {most} or less"))
 }
 
-/// Directly, or through the sinks of other sources. What feeds a parent also feeds its derived sources.
+/// Whether the sink's records reach its own source, directly or through the sinks of other sources. Records that reach
+/// a parent source also reach its derived sources.
 fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool {
     let fed_source = |sink: &SinkPlan| match &sink.destination {
         SinkDestination::Kafka(KafkaDestination { topic, connection: None, .. }) if sink.follows_log() => plan
@@ -84,31 +85,31 @@ fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool 
             .map(|at| SourceId(at as u16)),
         _ => None,
     };
+
     let mut reached = BTreeSet::new();
     let mut next = Vec::from_iter(fed_source(sink));
     while let Some(source) = next.pop() {
         if reached.insert(source) {
-            next.extend(
-                others
-                    .iter()
-                    .filter(|other| plan.root_source(other.source) == source)
-                    .filter_map(|other| fed_source(other)),
-            );
+            let triggered = others.iter().filter(|other| plan.root_source(other.source) == source);
+            next.extend(triggered.filter_map(|other| fed_source(other)));
         }
     }
     reached.contains(&plan.root_source(sink.source))
 }
 
+/// Rejects a tumbling window that restarts whenever the sink's interval closes, because it would always be empty.
 fn always_empty(sink: &SinkPlan, plan: &Plan) -> Option<String> {
     let every = sink.interval.filter(|_| !sink.is_cache())?.every;
     let mut features = sink.views.iter().flat_map(|view| {
         view.current.results.iter().filter_map(|result| plan.views.get(view.view)?.features.get(*result))
     });
-    let empty = features.find(|it| matches!(it.window, Window::Tumbling { span } if every.0 % span.0 == 0))?;
+    let empty =
+        features.find(|feature| matches!(feature.window, Window::Tumbling { span } if every.0 % span.0 == 0))?;
     let advice = "list a rolling window, or a tumbling one that is complete";
     Some(format!("the window of {} has just begun whenever an interval closes; {advice}", quoted(&empty.name)))
 }
 
+/// Rejects a model input that the model's tensors cannot represent.
 fn model_input(sink: &SinkPlan) -> Option<String> {
     let model = sink.model.as_ref().filter(|model| model.protocol != ModelProtocol::Instances)?;
     let unfit = model.inputs.iter().map(|slot| &sink.slots[*slot]).find(|slot| match slot.of {

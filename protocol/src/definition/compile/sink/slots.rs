@@ -1,4 +1,8 @@
 //! Assigns a slot to each key, field and feature of a sink, and resolves the names in its conditions and body.
+//!
+//! A slot is a position in the list of values that a sink computes for one record. The first slots are the columns that
+//! the sink sends. Later slots hold auxiliary values, such as the inputs of conditions and the previous values of
+//! features.
 
 use crate::definition::compile::fields::FieldResolver;
 use crate::definition::draft::sink::{BodyDraft, ModelDraft, RecordDraft, SinkDraft};
@@ -21,7 +25,8 @@ pub(super) struct SlotResolver<'p> {
     pub(super) sink: SinkPlan,
     plan: &'p Plan,
     fields: FieldResolver<'p>,
-    /// Set while the earlier half of `becomes` is resolved.
+    /// Whether feature names refer to their values before the event. Set while the second check of `becomes` is
+    /// resolved.
     reads_previous: bool,
 }
 
@@ -30,7 +35,8 @@ impl<'p> SlotResolver<'p> {
         Self { sink, plan, fields, reads_previous: false }
     }
 
-    /// Keys, fields, features, prediction, flag and event time, in this order.
+    /// Adds the columns of the record in this order: join keys, fields, features, the prediction, the inexact-input
+    /// flag and the event time. Then adds the auxiliary slots that the features need.
     pub(super) fn add_columns(
         &mut self,
         record: &RecordDraft,
@@ -41,6 +47,7 @@ impl<'p> SlotResolver<'p> {
         for (at, feature) in features {
             views.push(self.view(*at, feature.view, errors)?);
         }
+
         for field in &record.fields {
             // A join key is a column already.
             if self.find(&field.value).is_none() {
@@ -49,6 +56,7 @@ impl<'p> SlotResolver<'p> {
                 self.field(field, &field.value, Some(wanted), errors)?;
             }
         }
+
         let first_feature = self.sink.slots.len();
         for ((at, feature), view) in features.iter().zip(&views) {
             if !self.sink.views[*view].current.results.contains(&feature.result) {
@@ -56,19 +64,22 @@ impl<'p> SlotResolver<'p> {
                 self.feature(*view, feature.result, false);
             }
         }
+
         if let Some(model) = &record.model {
             self.add_model(model, first_feature, errors);
         }
         self.add_inexact_input(features, errors);
         self.sink.columns = self.push(SinkPlan::EVENT_TIMESTAMP, ResultType::Scalar(ValueType::Timestamp)) + 1;
+
         for ((at, feature), view) in features.iter().zip(views) {
             self.add_request_values(*at, view, errors);
             if self.sink.trigger == SinkTrigger::Change && !self.sink.is_cache() {
                 self.feature(view, feature.result, true);
             }
         }
+
         let has_no_events =
-            |view: &SinkView| self.plan.views.get(view.view).is_none_or(|it| self.plan.is_table(it.source));
+            |view: &SinkView| self.plan.views.get(view.view).is_none_or(|stored| self.plan.is_table(stored.source));
         if self.has_events() && self.sink.views.iter().any(has_no_events) {
             self.sink.tokens = Some(self.push(SinkPlan::TOKENS, ResultType::Scalar(ValueType::Text)));
         }
@@ -77,6 +88,7 @@ impl<'p> SlotResolver<'p> {
     }
 
     pub(super) fn add_conditions(&mut self, draft: &SinkDraft, errors: &mut ErrorCollector) {
+        // `becomes` is added twice: it must hold for the current values, and must not hold for the previous ones.
         for (tree, reads_previous) in [(&draft.filter, false), (&draft.becomes, false), (&draft.becomes, true)] {
             let Some(tree) = tree else { continue };
             self.reads_previous = reads_previous;
@@ -104,11 +116,14 @@ impl<'p> SlotResolver<'p> {
         }
     }
 
-    /// A conjunction is split, so that no feature is read and no model asked for a record that an earlier part drops.
+    /// Adds a condition. A conjunction is split into its parts, so that a record that an early part drops causes no
+    /// feature read and no model call.
     fn add_condition(&mut self, expression: Expression) {
         match expression.kind {
             ExpressionKind::Call(ExpressionFunction::And, parts) if !self.reads_previous => {
-                parts.into_iter().for_each(|part| self.add_condition(part));
+                for part in parts {
+                    self.add_condition(part);
+                }
             }
             _ => {
                 let stages = expression.inputs().into_iter().map(|(slot, _)| self.stage(slot));
@@ -118,12 +133,12 @@ impl<'p> SlotResolver<'p> {
         }
     }
 
+    /// The stage of evaluation at which the value of `slot` becomes available.
     fn stage(&self, slot: SlotIndex) -> ConditionStage {
+        let fills_slot = |view: &SinkView| view.current.slots.contains(&slot) || view.previous.slots.contains(&slot);
         if self.sink.model.as_ref().is_some_and(|model| model.prediction == slot) {
             ConditionStage::Prediction
-        } else if self.sink.inexact_input == Some(slot)
-            || self.sink.views.iter().any(|it| it.current.slots.contains(&slot) || it.previous.slots.contains(&slot))
-        {
+        } else if self.sink.inexact_input == Some(slot) || self.sink.views.iter().any(fills_slot) {
             ConditionStage::Features
         } else {
             ConditionStage::Event
@@ -154,14 +169,18 @@ impl<'p> SlotResolver<'p> {
         reject(errors, at, format!("{} {why}, and records are flat; rename it, or do not list it", quoted(name)))
     }
 
-    /// The index of a view in the sink. A new one is added with its join keys.
+    /// Maps the read index `view` to an index into the sink's views. On first use, adds the view and its join keys.
     fn view(&mut self, at: TextLocation, view: usize, errors: &mut ErrorCollector) -> Option<usize> {
         if let Some(known) = self.sink.views.iter().position(|known| known.view == view) {
             return Some(known);
         }
+
         let plan = self.plan.readable(view);
-        let is_joined =
-            self.plan.views.get(view).is_none_or(|it| it.source != self.sink.source || it.entity != self.sink.entity);
+        let is_joined = self
+            .plan
+            .views
+            .get(view)
+            .is_none_or(|stored| stored.source != self.sink.source || stored.entity != self.sink.entity);
         let may_join =
             matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Read) && self.sink.interval.is_none();
         if is_joined && (!may_join || self.sink.is_cache()) {
@@ -169,6 +188,7 @@ impl<'p> SlotResolver<'p> {
                 "has another entity or source than the first view, which `change`, `every` and `redis` do not allow";
             return reject(errors, at, format!("{} {why}; add a sink for it", quoted(plan.name())));
         }
+
         let mut keys = Vec::new();
         for name in plan.join_keys() {
             if self.find(name).is_none() {
@@ -181,10 +201,13 @@ impl<'p> SlotResolver<'p> {
             }
             keys.extend(self.find(name));
         }
+
         self.sink.views.push(SinkView { view, name: plan.name().to_owned(), is_joined, keys, ..SinkView::default() });
         Some(self.sink.views.len() - 1)
     }
 
+    /// Returns a slot for a field of the triggering event. `name` is the field's own name for a column, which always
+    /// gets a new slot, or `event.FIELD` for a reference, which may reuse one.
     fn field(
         &mut self,
         field: &LocatedText,
@@ -199,6 +222,7 @@ impl<'p> SlotResolver<'p> {
                 format!("{} needs an event; write `trigger: event`, or remove it", quoted(name)),
             );
         }
+
         let value = self.fields.resolve(field, wanted, errors)?;
         let of = ResultType::Scalar(value.of);
         let input = EventInput::Value(value);
@@ -210,6 +234,7 @@ impl<'p> SlotResolver<'p> {
         Some(slot)
     }
 
+    /// Returns the slot for the current or previous value of a result, and adds the slot on first use.
     fn feature(&mut self, view: usize, result: usize, is_previous: bool) -> SlotIndex {
         let plan = self.plan.readable(self.sink.views[view].view);
         let name = [if is_previous { PREVIOUS } else { "" }, plan.results().nth(result).unwrap_or_default()].concat();
@@ -218,12 +243,14 @@ impl<'p> SlotResolver<'p> {
         if let Some(known) = read.results.iter().position(|known| *known == result) {
             return read.slots[known];
         }
+
         read.results.push(result);
         read.slots.push(self.sink.slots.len());
         self.push(&name, plan.result_type(result))
     }
 
-    /// The view in the sink and the result of this name. Listed features take precedence over others of their views.
+    /// Finds a result by name, and returns the index of its view in the sink and its index in that view. Features that
+    /// the sink lists take precedence over other results of their views.
     fn find_feature(&self, name: &str) -> Option<(usize, usize)> {
         let views = self.sink.views.iter().enumerate();
         let found = views.filter_map(|(at, view)| {
@@ -232,19 +259,23 @@ impl<'p> SlotResolver<'p> {
         found.min_by_key(|(view, result)| !self.sink.views[*view].current.results.contains(result))
     }
 
+    /// Binds each request value of a view to the event field of the same name, if there is one.
     fn add_request_values(&mut self, at: TextLocation, view: usize, errors: &mut ErrorCollector) {
-        for value in &self.plan.readable(self.sink.views[view].view).request()[self.sink.views[view].request.len()..] {
+        let already_bound = self.sink.views[view].request.len();
+        for value in &self.plan.readable(self.sink.views[view].view).request()[already_bound..] {
             let field = LocatedText { at, value: value.name.clone() };
             let wanted = self.fields.class(&value.name).unwrap_or(TypeClass::Text);
             let exists = self.has_events() && self.fields.contains(&value.name);
-            let slot = exists.then(|| self.field(&field, &[EVENT, &value.name].concat(), Some(wanted), errors));
-            self.sink.views[view].request.push(slot.flatten());
+            let slot =
+                if exists { self.field(&field, &[EVENT, &value.name].concat(), Some(wanted), errors) } else { None };
+            self.sink.views[view].request.push(slot);
         }
     }
 
     fn add_inexact_input(&mut self, features: &[(TextLocation, ServiceResult)], errors: &mut ErrorCollector) {
         let has_lookups = |view| self.plan.stored_views(view).any(|stored| stored.uses_lookups());
         let Some((at, _)) = features.iter().find(|(_, feature)| has_lookups(feature.view)) else { return };
+
         let name = SinkPlan::INEXACT_INPUT;
         if self.find(name).is_some() {
             errors.add(
@@ -260,7 +291,8 @@ impl<'p> SlotResolver<'p> {
             let slot = self.find(&input.value);
             if slot.is_none() {
                 let message = format!("the sink lists no field or feature {}", quoted(&input.value));
-                errors.add_unknown(input.at, message, &input.value, self.sink.slots.iter().map(|it| it.name.as_str()));
+                let known = self.sink.slots.iter().map(|slot| slot.name.as_str());
+                errors.add_unknown(input.at, message, &input.value, known);
             }
             slot
         };
@@ -268,10 +300,12 @@ impl<'p> SlotResolver<'p> {
             Some(inputs) => inputs.iter().filter_map(column).collect(),
             None => (first_feature..self.sink.slots.len()).collect(),
         };
+
         let prediction = self.push(SinkPlan::PREDICTION, ResultType::Scalar(ValueType::Float));
         self.sink.model = Some(ModelPlan { inputs, prediction, ..model.plan.clone() });
     }
 
+    /// Resolves a name in a condition or a body: `event.FIELD`, `previous.FEATURE`, a feature or another column.
     fn slot_of(
         &mut self,
         word: &LocatedText,
@@ -281,6 +315,7 @@ impl<'p> SlotResolver<'p> {
         if let Some(field) = word.value.strip_prefix(EVENT) {
             return self.field(&LocatedText { at: word.at, value: field.to_owned() }, &word.value, wanted, errors);
         }
+
         let name = word.value.strip_prefix(PREVIOUS).unwrap_or(&word.value);
         let is_previous = self.reads_previous || name != word.value;
         let has_previous = self.has_events() && self.sink.interval.is_none() && !self.sink.is_cache();
@@ -343,7 +378,8 @@ impl NameResolver for SlotResolver<'_> {
     fn record_fields(&self, name: &str) -> Vec<String> {
         let name = name.strip_prefix(PREVIOUS).unwrap_or(name);
         let views = self.sink.views.iter().filter_map(|view| self.plan.views.get(view.view));
-        let mut fields = views.map(|view| view.sequence_fields(name)).find(|it| !it.is_empty()).unwrap_or_default();
+        let mut fields =
+            views.map(|view| view.sequence_fields(name)).find(|names| !names.is_empty()).unwrap_or_default();
         // A result of another view may hide the sequence, or one of its lists.
         fields.retain(|field| {
             self.find_feature(name).is_none() && self.collection_type(&field_name(name, field)).is_some()

@@ -39,6 +39,7 @@ pub(super) fn read(
             format!("sink {} has {} destinations; {advice}", quoted(&name.value), present.len()),
         );
     };
+
     let section = YamlSection::with_keys(node, node.at, sink.label(key), keys, errors)?;
     Some(LocatedValue { at: node.at, value: parse(&section, errors)? })
 }
@@ -48,6 +49,7 @@ fn kafka(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<SinkD
     let format = section.choice("format", &formats, errors);
     let is_exactly_once = section.choice("delivery", &[("at_least_once", false), ("exactly_once", true)], errors);
     let connection = section.get("connection").and_then(|_| section.connection(errors));
+
     section.require("topic", "topic: predictions", errors)?;
     let LocatedText { at, value: topic } = section.text("topic", errors)?;
     if topic.len() > 249 || !topic.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
@@ -68,15 +70,18 @@ fn http(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<SinkDe
         timeout: section.timeout(Span::seconds(5), errors),
         spacing,
         headers: super::request::headers(section, errors).unwrap_or_default(),
-        // Its names are resolved with those of the conditions.
+        // The body is added later, when its names are resolved together with those of the conditions.
         body: None,
         connection: section.connection(errors)?,
     }))
 }
 
+/// Converts a rate such as `10/s` to the time between two requests.
 fn spacing(rate: &str) -> Option<Span> {
     let (count, unit) = rate.split_once('/').filter(|(_, unit)| matches!(*unit, "s" | "m" | "h"))?;
-    Span::parse(&format!("1{unit}")).ok()?.0.checked_div(count.parse::<u32>().ok()?.into()).map(Span)
+    let period = Span::parse(&format!("1{unit}")).ok()?;
+    let count: u32 = count.parse().ok()?;
+    period.0.checked_div(count.into()).map(Span)
 }
 
 fn redis(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<SinkDestination> {
@@ -86,6 +91,7 @@ fn redis(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<SinkD
     let entity_types = listed.map(|listed| {
         listed.entries.iter().map(|(key, _)| (key.value.clone(), listed.choice(&key.value, &types, errors))).collect()
     });
+
     Some(SinkDestination::Redis(RedisDestination {
         layout: section.choice("layout", &[("feast", RedisLayout::Feast), ("plain", RedisLayout::Plain)], errors),
         ttl: section.span("ttl", Span::seconds(1)..=DURATION_MAX, errors).map(|ttl| ttl.value),

@@ -33,9 +33,9 @@ pub(in crate::definition) const MODEL: SectionKeys = SectionKeys {
 #[derive(Debug)]
 pub(in crate::definition) struct ModelDraft {
     pub(in crate::definition) at: TextLocation,
-    /// Its slots are not assigned yet.
+    /// The model's settings. The slots `inputs` and `prediction` are assigned later.
     pub(in crate::definition) plan: ModelPlan,
-    /// `None` is all features.
+    /// The columns to send to the model; `None` selects all features.
     pub(in crate::definition) inputs: Option<Vec<LocatedText>>,
 }
 
@@ -53,6 +53,8 @@ pub(super) fn read(
     ];
     let protocol = section.choice("protocol", &protocols, errors);
     let [name, matrix, output] = ["name", "matrix", "output"].map(|key| Some(section.text(key, errors)?.value));
+
+    // gRPC selects the model by `name`, and the HTTP protocols by `path`.
     let (target, used, unused) = if protocol == ModelProtocol::InferenceGrpc {
         section.require("name", "name: fraud", errors);
         (name.unwrap_or_default(), "name", "path")
@@ -63,6 +65,7 @@ pub(super) fn read(
         errors
             .add(node.at, format!("{}: this protocol selects the model by `{used}`; remove it", section.label(unused)));
     }
+
     let policies = [("dead_letter", ModelErrorPolicy::DeadLetter), ("emit", ModelErrorPolicy::Emit)];
     let retry_for = section.span("retry_for", Span::millis(100)..=Span::seconds(3600), errors);
     let plan = ModelPlan {
@@ -78,10 +81,11 @@ pub(super) fn read(
         batch: section.count("batch", 1..=1000, errors).unwrap_or(64),
         in_flight: section.count("in_flight", 1..=256, errors).unwrap_or(8),
         timeout: section.timeout(Span::seconds(1), errors),
-        retry_for: retry_for.map_or(Span::seconds(10), |it| it.value),
+        retry_for: retry_for.map_or(Span::seconds(10), |span| span.value),
         on_error: section.choice("on_error", &policies, errors),
         connection: section.connection(errors)?,
     };
+
     let inputs = section.get("inputs");
     let inputs = inputs.and_then(|node| words(node, &section.label("inputs"), "[amount]", SERVICE_ENTRIES_MAX, errors));
     Some(ModelDraft { at: node.at, plan, inputs })

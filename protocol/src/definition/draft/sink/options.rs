@@ -1,4 +1,5 @@
-//! Typed keys of a sink. After an error, the default stands in, so that the other keys are still checked.
+//! Helpers that parse the typed settings of a sink. An invalid value is reported and replaced by the default, so that
+//! the other settings are still checked.
 
 use std::ops::RangeInclusive;
 
@@ -8,19 +9,17 @@ use crate::diagnostics::location::LocatedValue;
 use crate::time::Span;
 
 impl YamlSection<'_> {
-    /// The first choice is the default.
+    /// Parses a key whose value is one of the names in `choices`. The first choice is the default.
     pub(super) fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)], errors: &mut ErrorCollector) -> T {
-        let chosen = self.text(key, errors).and_then(|word| {
-            choices.iter().find(|(name, _)| *name == word.value).or_else(|| {
-                let names = choices.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-                reject(
-                    errors,
-                    word.at,
-                    format!("{}: {} is unknown; write one of {names}", self.label(key), quoted(&word.value)),
-                )
-            })
-        });
-        chosen.unwrap_or(&choices[0]).1
+        let default = choices[0].1;
+        let Some(word) = self.text(key, errors) else { return default };
+        if let Some((_, chosen)) = choices.iter().find(|(name, _)| *name == word.value) {
+            return *chosen;
+        }
+
+        let names = choices.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+        errors.add(word.at, format!("{}: {} is unknown; write one of {names}", self.label(key), quoted(&word.value)));
+        default
     }
 
     pub(super) fn span(
@@ -39,10 +38,10 @@ impl YamlSection<'_> {
     }
 
     pub(super) fn timeout(&self, default: Span, errors: &mut ErrorCollector) -> Span {
-        self.span("timeout", Span::millis(1)..=Span::seconds(60), errors).map_or(default, |it| it.value)
+        self.span("timeout", Span::millis(1)..=Span::seconds(60), errors).map_or(default, |span| span.value)
     }
 
-    /// Lower case, because the name is part of environment variables.
+    /// Parses the required `connection`. The name must be lower case, because it is part of environment variables.
     pub(super) fn connection(&self, errors: &mut ErrorCollector) -> Option<String> {
         self.require("connection", "connection: scorer", errors)?;
         let word = self.text("connection", errors)?;
@@ -53,7 +52,7 @@ impl YamlSection<'_> {
         reject(errors, word.at, format!("{}: this is not the name of a connection; {advice}", self.label("connection")))
     }
 
-    /// Without the leading slash, a path could change the host that it is appended to.
+    /// Parses `path`. The leading slash is required: without it, a path could change the host that it is appended to.
     pub(super) fn url_path(&self, errors: &mut ErrorCollector) -> String {
         let Some(word) = self.text("path", errors) else { return String::new() };
         if !word.value.starts_with('/') || !word.value.bytes().all(|byte| byte.is_ascii_graphic()) {

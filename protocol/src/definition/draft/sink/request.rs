@@ -10,7 +10,7 @@ use crate::limits::{SINK_BODY_VALUES_MAX, SINK_HEADERS_MAX};
 use crate::plan::sink::{BodyTemplate, HttpDestination};
 use crate::yaml::{YamlNode, YamlValue};
 
-/// Each leaf as it is written, and parsed.
+/// A body template in which each leaf has its original text and its parsed expression.
 pub(in crate::definition) type BodyDraft = BodyTemplate<(LocatedText, SyntaxTree)>;
 
 pub(super) fn headers(http: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Vec<(String, String)>> {
@@ -20,6 +20,7 @@ pub(super) fn headers(http: &YamlSection<'_>, errors: &mut ErrorCollector) -> Op
     if let Some((extra, _)) = section.entries.get(SINK_HEADERS_MAX) {
         errors.add(extra.at, format!("{}: write at most {SINK_HEADERS_MAX} headers", http.label("headers")));
     }
+
     let header = |(name, _): &(LocatedText, YamlNode)| {
         let value = section.text(&name.value, errors)?.value;
         if let Err(why) = HttpDestination::check_header(&name.value, &value) {
@@ -38,6 +39,7 @@ pub(super) fn body(sink: &YamlSection<'_>, text: &SourceText<'_>, errors: &mut E
     if node.is_empty() {
         errors.add(key.at, format!("{owner} is empty"));
     }
+
     let mut leaves = 0;
     let body = template(node, &mut |leaf| {
         leaves += 1;

@@ -73,6 +73,7 @@ pub(super) fn read(
     if let YamlValue::Map(_) = node.value {
         return map(node, hop, ttl, what, errors);
     }
+
     let word = node.word(what, errors)?;
     let parts: Vec<LocatedText> =
         word.value.split_whitespace().map(|part| LocatedText { at: word.at, value: part.to_owned() }).collect();
@@ -109,6 +110,7 @@ pub(super) fn read(
     }
 }
 
+/// Parses the map form of a window, such as `{ hopping: 1h, every: 5m }`.
 fn map(
     node: &YamlNode,
     hop: HopSetting,
@@ -128,6 +130,7 @@ fn map(
             format!("{what}: one entry is one window, not `{shape}` and `{second}`; write one entry for each"),
         );
     }
+
     let section = YamlSection::with_keys(node, node.at, what, keys, errors)?;
     let mut need = |key: &str, example: &str| section.require(key, example, errors)?.word(&section.label(key), errors);
     match shape {
@@ -193,6 +196,7 @@ fn rolling_by(
         HopSetting::Exact { .. } => return exact(word, span, what, errors),
         HopSetting::Invalid => return None,
     };
+
     let at = hop_at.unwrap_or(word.at);
     if hop == Span(0) {
         return reject(errors, at, format!("{what}: a hop must be longer than 0; write, for example, 5s"));
@@ -271,6 +275,7 @@ fn calendar(
         let name = &place.value;
         errors.add(place.at, format!("{what}: {} is not a time zone; {}", quoted(name), suggest::zone(name)));
     }
+
     let is_complete = is_complete(which, what, errors)?;
     let unit = unit?;
     if !CalendarUnit::SHORT.contains(&unit) {
@@ -292,7 +297,11 @@ fn session(
     let reach = within.map(|within| duration(within, what, errors));
     let is_last = is_complete(which, what, errors)?;
     let gap = gap?;
-    let reach = reach.map_or(Some(None), |reach| reach.map(Some))?;
+    let reach = match reach {
+        Some(parsed) => Some(parsed?),
+        None => None,
+    };
+
     if gap < SessionWindow::GAP_MIN {
         let message = format!(
             "{what}: the gap of a session must be at least {}; write, for example, 30m",
@@ -313,11 +322,12 @@ fn session(
         };
         return reject(errors, at, message);
     };
+
     let name = if is_last { "last_session" } else { "session" };
     Some(WindowEntry::one(word.at, format!("{name}_{}", word.value), Window::Session { session, is_last }))
 }
 
-/// Without `within`, the window reaches as far back as a lifetime window.
+/// Parses a window of the last `n` events. Without `within`, it reaches as far back as a lifetime window.
 fn last(
     n: &LocatedText,
     within: Option<&LocatedText>,
@@ -334,7 +344,11 @@ fn last(
     if count > limits::SHORT_LIST_ITEMS_MAX {
         errors.require_level(FormatLevel::FOUR, n.at, format!("a window of {count} events"));
     }
-    let reach = span.map_or(Some(ttl), |span| span.map(Some))?;
+
+    let reach = match span {
+        Some(parsed) => Some(parsed?),
+        None => ttl,
+    };
     let reach = reach.map(|span| LadderLevel { hop: default_hop(span), span });
     if let Some(LadderLevel { hop, span }) = reach.filter(|level| level.span < level.hop) {
         return reject(errors, n.at, format!("{what}: {span} is too short for `within`; write at least {hop}"));
@@ -364,11 +378,13 @@ fn series(word: &LocatedText, count: &LocatedText, what: &str, errors: &mut Erro
         let text = quoted(&count.value);
         return reject(errors, count.at, format!("{what}: {text} is not a whole number from 1 to {most}"));
     };
+
     let span = span?;
     if span.0.saturating_mul(count) > limits::DURATION_MAX.0 {
         let message = format!("{what}: {count} windows of {span} are longer than {}, the limit", limits::DURATION_MAX);
         return reject(errors, word.at, message);
     }
+
     let window = |nth: i64| Window::Complete { span, every: span, ago: Span(span.0 * nth) };
     let windows = EntryWindows::Series((0..count).map(window).collect());
     Some(WindowEntry { word: word.clone(), windows, hop_at: None, is_lifetime: false })

@@ -1,9 +1,11 @@
-//! The plan: compiled definitions with fields by slot, measures by index and windows by ladder level. Its parts are
-//! `measure`, `operator`, `sequence`, `calendar` and `session` windows, `derived` features, `joined` views, a `table`,
-//! `coverage`, size bounds in `entity_size`, a running `backfill`, and what a source carries over from its `past`.
-//! `metadata` has descriptions and owners, `scope` selects objects for rights, and `lineage` finds inputs.
-//! A `derived_source` has lookups, whose past a `fill` computes. The rows of a source with a `row_key` change.
-//! `erasure` finds what belongs to a key.
+//! The plan: compiled definitions, in which all names are resolved to indexes.
+//!
+//! A source reads the fields of a record into numbered slots. A view aggregates measures, each a filter and an input
+//! value. The aggregates of one slice of time form a tile, and a ladder holds the tiles of an entity in levels, from
+//! fine and recent to coarse and old. A feature applies an operator to one column of a ladder over a window. In the
+//! comments below, T is the maximum event time so far, and `ts` is the event time of a row.
+//!
+//! The child modules define the other parts of a plan, such as tables, joined views, sinks and backfills.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
 //! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
@@ -89,23 +91,23 @@ pub type FieldSlot = usize;
 /// The executable definitions of a project at one control index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The control entry that introduced it; 0 is genesis.
+    /// The control entry that introduced this plan; 0 is genesis.
     pub index: ControlIndex,
-    /// Namespace.
+    /// The name of the project, which is the namespace of its views.
     pub project: String,
     /// Indexed by [`SourceId`]. Sources of the previous plan keep their index.
     pub sources: Vec<SourcePlan>,
-    /// In order of name.
+    /// The feature views and tables, sorted by name.
     pub views: SharedVec<ViewPlan>,
-    /// One for each declared source with `row_key`. No read can name them.
+    /// One hidden view for each declared source with `row_key`. Reads cannot refer to these views.
     #[serde(skip)]
     pub row_views: Vec<ViewPlan>,
-    /// In order of name. No state depends on them.
+    /// Sorted by name. No state depends on joined views.
     #[serde(skip)]
     pub joined_views: SharedVec<JoinedViewPlan>,
     /// Named ordered lists of features.
     pub services: SharedVec<ServicePlan>,
-    /// What the columns lack that began at an activation, where it is known: see [`Plan::activated_at`].
+    /// For columns that started at an activation, which earlier events they lack, if known: see [`Plan::activated_at`].
     #[serde(default)]
     pub coverage: Vec<CoverageStart>,
     /// In order of name. The trigger rows of sink n have the view index [`Plan::first_trigger`] + n. No state
@@ -143,7 +145,7 @@ impl Plan {
         &self.sources[usize::from(view.source.0)]
     }
 
-    /// The largest entity of a view.
+    /// An upper bound on the size of one entity of a view.
     ///
     /// # Panics
     /// If the view is not one of this plan's.
@@ -168,7 +170,7 @@ impl Plan {
 
     #[must_use]
     pub fn source_id(&self, name: &str) -> Option<SourceId> {
-        // The compiler bounds the sources.
+        // The cast is safe, because the compiler limits the number of sources.
         self.sources.iter().position(|source| source.name == name).map(|at| SourceId(at as u16))
     }
 
@@ -178,7 +180,8 @@ impl Plan {
         self.sources.iter().map(|source| source.name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    /// A feature of the source that keeps its last value for ever, as a profile would, and its view.
+    /// Finds a feature of the source that keeps its last value forever, like a profile attribute. Also returns its
+    /// view.
     #[must_use]
     pub fn lifetime_last(&self, source: SourceId) -> Option<(&ViewPlan, &FeaturePlan)> {
         let views = self.views.iter().filter(|view| view.source == source);
@@ -194,8 +197,9 @@ impl Plan {
     #[must_use]
     pub fn result_names(&self, views: &[usize], are_full: bool) -> Vec<Vec<String>> {
         let views = views.iter().map(|view| self.readable(*view));
-        let all =
-            views.clone().flat_map(|it| it.results().map(move |feature| QualifiedName { view: it.name(), feature }));
+        let all = views
+            .clone()
+            .flat_map(|view| view.results().map(move |feature| QualifiedName { view: view.name(), feature }));
         let mut names = QualifiedName::column_names(&all.collect::<Vec<_>>(), are_full).into_iter();
         views.map(|view| names.by_ref().take(view.results().count()).collect()).collect()
     }
@@ -209,9 +213,9 @@ impl Plan {
 /// Where records come from and how they are read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourcePlan {
-    /// Its name in the definitions.
+    /// The name in the definitions.
     pub name: String,
-    /// Kafka topic; empty for a table of files. A derived source has that of its parent, for the subjects of schemas.
+    /// The Kafka topic; empty for a table of files. A derived source has its parent's topic, to name schema subjects.
     pub topic: String,
     pub format: RecordFormat,
     /// The declared fields with a path. Computed fields are inlined into the expressions that use them.
@@ -275,9 +279,9 @@ pub enum LatePolicy {
     /// Stored as dead letters that need attention.
     #[default]
     DeadLetter,
-    /// Kept, as an expected part of the stream.
+    /// Stored, but as an expected part of the stream.
     SideOutput,
-    /// Not kept; the log still has them.
+    /// Not stored. The records remain in the event log.
     Drop,
 }
 
@@ -296,7 +300,7 @@ impl LatePolicy {
 }
 
 impl SourcePlan {
-    /// Names one of its partitions in a message.
+    /// Names a partition of this source in a message.
     #[must_use]
     pub fn partition_name(&self, partition: PartitionId) -> String {
         format!("partition {} of `{}`", partition.number(), self.name)
@@ -319,7 +323,7 @@ impl SourcePlan {
         self.explode.as_ref().is_some_and(|list| self.event_timestamp.path.starts_with(list))
     }
 
-    /// How far behind T rows stay raw: never further than a read may look.
+    /// How far behind T rows are stored individually rather than in tiles. Never exceeds the slack.
     #[must_use]
     pub fn slack_exact(&self) -> Span {
         limits::SLACK_EXACT.min(self.slack)
@@ -335,9 +339,9 @@ pub enum FieldKind {
     /// `decimal(38, s)`, with this scale.
     WideDecimal(u8),
     Timestamp,
-    /// Only tables have this type. Requests have the next two too.
+    /// Only tables have this type. Tables and request values can have vectors and lists.
     Float,
-    /// This many numbers of 32 bits.
+    /// A vector of this many 32-bit numbers.
     Vector(u16),
     List(ListType),
 }
@@ -355,7 +359,7 @@ pub struct ServicePlan {
 pub struct ServiceResult {
     /// The read index of a view: see [`Plan::readable`].
     pub view: usize,
-    /// Index among its results.
+    /// The index among the results of that view.
     pub result: usize,
 }
 
@@ -482,7 +486,7 @@ impl LadderPlan {
         }
     }
 
-    /// The most tiles an entity can have in it, level by level.
+    /// The maximum number of tiles that an entity can have in each level.
     pub fn tiles_max(&self, slack: Span) -> impl Iterator<Item = i64> {
         // The tiles within the level's span, plus a partial tile at each end.
         let slack = slack + limits::EVALUATION_TIME_STEP;
@@ -506,7 +510,7 @@ impl LadderPlan {
 /// One resolution of a ladder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LadderLevel {
-    /// Length of its tiles.
+    /// The length of the level's tiles.
     pub hop: Span,
     /// The longest window served at this hop; 0 for a level that only covers the slack and one partial tile.
     pub span: Span,
@@ -553,9 +557,9 @@ pub struct FeaturePlan {
     pub column: usize,
     pub window: Window,
     pub shift: WindowShift,
-    /// Replaces null. It has the result type; for a float result it keeps its written scale.
+    /// The value that replaces null, in the result type. The default of a float result keeps its written scale.
     pub default: Option<ConstantValue>,
-    /// Set if its measure has records.
+    /// For a result of a sequence, the field of the stored records that it returns.
     pub field: Option<SequenceField>,
 }
 
@@ -609,14 +613,14 @@ pub enum Window {
     /// The session in progress at `t`, or the last one closed by then.
     Session {
         session: SessionWindow,
-        /// Whether it is the last closed one.
+        /// Selects the last closed session.
         is_last: bool,
     },
     /// `ts < t`
     Lifetime,
     /// The measure's last `n` rows in the total order with `ts < t`, optionally limited by `within`.
     LastN {
-        /// How many; at most [`limits::LIST_ITEMS_MAX`].
+        /// The number of rows; at most [`limits::LIST_ITEMS_MAX`].
         n: u16,
         /// If set, only rows with `floor_hop(t - span) <= ts < t` count.
         within: Option<LadderLevel>,
@@ -695,9 +699,15 @@ impl Window {
 
 /// Exponential decay of row weights.
 ///
-/// Time is cut into half-lives that begin at multiples of one. In each of them weights rise from 2^24 to almost 2^25,
-/// in 2^20 steps: with `f = floor((ts mod half_life) x 2^20 / half_life)` the weight `w(ts)` is `floor(2^24 x 2^(f /
-/// 2^20))`. At `t` a row of `ts` counts `w(ts) / w(t)`, halved for each half-life that begins after `ts` and not after
+/// Time is divided into periods of one half-life, aligned to multiples of the half-life. Within each period, weights
+/// rise from 2^24 to almost 2^25 in 2^20 steps:
+///
+/// ```text
+/// f     = floor((ts mod half_life) x 2^20 / half_life)
+/// w(ts) = floor(2^24 x 2^(f / 2^20))
+/// ```
+///
+/// At `t`, a row of `ts` has the weight `w(ts) / w(t)`, halved for each period that begins after `ts` and not after
 /// `t`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ExponentialDecay {

@@ -1,8 +1,12 @@
 //! The part of a plan that concerns backfills (PROTOCOLS G): the prepared views, and the positions of their partitions.
 //!
-//! Each backfill has its own interval of offsets, after those of all earlier ones. Offset o of a partition is the one at
-//! distance o from its start in the [backfill partition](PartitionId::backfill). The last offset of the interval means
-//! that the range has no more to read. So these offsets never fall.
+//! A backfill computes new features from past events. One control entry begins it, and the past is then read into
+//! hidden prepared views. A second entry either switches to these views, so that they are served, or cancels it.
+//!
+//! A range records its progress as an offset in a virtual [backfill partition](PartitionId::backfill), one for each
+//! real partition. Each backfill reserves an interval of offsets there, after the intervals of all earlier backfills,
+//! so these offsets never decrease. Offset o of the real partition maps to the start of the interval plus o. The last
+//! offset of the interval means that the range has nothing more to read.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -18,10 +22,10 @@ use crate::mutations::{Mutation, enabled};
 use crate::position::{LogCursor, OffsetVector, PartitionPosition, PartitionPositions};
 use crate::shared::{SharedList, SharedVec};
 
-/// The offsets of each backfill at format level 3, which allow 4,095 of them.
+/// The size of each backfill's offset interval at format level 3. This size allows 4,095 backfills.
 const FIXED_OFFSETS: Offset = 1 << 51;
-/// From level 4 on, the offsets beyond the longest partition: more records than a partition gets during any backfill.
-/// They allow eight million backfills.
+/// From level 4 on, how much longer an interval is than the longest partition. No partition receives this many records
+/// during a backfill. This size allows eight million backfills.
 const SPARE_OFFSETS: Offset = 1 << 40;
 const OFFSETS_END: Offset = 1 << 63;
 
@@ -29,15 +33,15 @@ const OFFSETS_END: Offset = 1 << 63;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackfillLog {
     pub running: Option<Arc<BackfillPlan>>,
-    /// How many have begun.
+    /// The number of backfills that have begun.
     pub count: u64,
-    /// Where the offsets of the latest one end.
+    /// The offset after the interval of the latest backfill.
     next_offset: Offset,
-    /// The entries that began those that were switched to, in ascending order.
+    /// The first control entry of each backfill that ended with a switch, in ascending order.
     pub switched: SharedList<ControlIndex>,
-    /// A range that has not reached these offsets lacks rows of those backfills.
+    /// The last offsets of the switched backfills. A range that has not reached them lacks backfilled rows.
     pub required: OffsetVector,
-    /// The last offsets of all that have ended, also without a switch.
+    /// The last offsets of all backfills that have ended, with or without a switch.
     pub ended: OffsetVector,
 }
 
@@ -48,7 +52,7 @@ impl BackfillLog {
         self.switched.find_sorted(&began, |index| *index).is_some()
     }
 
-    /// Whether there are offsets for another one.
+    /// Whether offsets are left for another backfill.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.next_offset < OFFSETS_END
@@ -61,7 +65,8 @@ impl BackfillLog {
         OFFSETS_END.saturating_sub(self.next_offset.max(FIXED_OFFSETS)).div_ceil(offsets)
     }
 
-    /// Counts a backfill, and returns its offsets. No partition that it reads is longer than `longest` yet.
+    /// Registers a new backfill and returns its offset interval. `longest` is the current length of the longest
+    /// partition that the backfill reads.
     pub(crate) fn begin(&mut self, level: FormatLevel, longest: Offset) -> RangeInclusive<Offset> {
         let first = self.next_offset.max(FIXED_OFFSETS);
         let offsets = if level >= FormatLevel::FOUR { longest + SPARE_OFFSETS } else { FIXED_OFFSETS };
@@ -75,6 +80,7 @@ impl BackfillLog {
     pub fn after_end(&self, has_switched: bool) -> Self {
         let mut log = self.clone();
         let Some(backfill) = log.running.take() else { return log };
+
         let last = backfill.partitions.keys().map(|partition| (partition.backfill(), *backfill.offsets.end()));
         let last = OffsetVector(last.collect());
         log.ended.raise(&last);
@@ -89,19 +95,19 @@ impl BackfillLog {
 /// A running backfill.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackfillPlan {
-    /// The entry that began it.
+    /// The control entry that began the backfill.
     pub index: ControlIndex,
-    /// Its offsets in the backfill partitions.
+    /// The offset interval reserved in the backfill partitions.
     pub offsets: RangeInclusive<Offset>,
     /// The activation of that entry. From here on, live frames have rows of the prepared views.
     pub at: ActivationPoint,
     pub request: BackfillRequest,
-    /// The plan after the switch. Its new ladders have `since` = `index`.
+    /// The plan after the switch. The columns of its new ladders have `since` equal to `index`.
     pub target: Plan,
     /// The prepared views: those of `target` with only their new ladders, and with other ids. For an addition, they
     /// have all ladders, whose pages are added to the served ones at the switch.
     pub views: Vec<ViewPlan>,
-    /// The view index of the rows of the first one.
+    /// The view index that the rows of the first prepared view carry.
     pub first_view: usize,
     /// The partitions that have records before `at`, and the imports.
     pub partitions: BTreeMap<PartitionId, PartitionBackfill>,
@@ -110,26 +116,29 @@ pub struct BackfillPlan {
 }
 
 impl BackfillPlan {
-    /// Whether it only adds imported rows to the served views (PROTOCOLS G R7).
+    /// Whether the backfill only adds imported rows to the served views (PROTOCOLS G R7).
     #[must_use]
     pub fn is_addition(&self) -> bool {
         self.request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition)
     }
 
-    /// Whether the cluster has begun it by itself, for marked lookups. Any other change may replace it.
+    /// Whether the cluster began this backfill automatically, to correct approximate lookups. Any other change may
+    /// replace a repair.
     #[must_use]
     pub fn is_repair(&self) -> bool {
         !self.request.fill.repair.is_empty()
     }
 
-    /// The first offset whose rows count. An addition reads some rows that the served views have, for their event ids.
+    /// The first import offset whose rows are aggregated. An addition also reads earlier rows, which the served views
+    /// already contain, only to learn their event ids.
     #[must_use]
     pub fn first_counted(&self) -> Offset {
-        let import = self.request.import.as_ref().filter(|_| self.is_addition());
-        import.and_then(|it| Some(self.target.source(it.source)?.past.import.as_ref()?.rows() - it.rows)).unwrap_or(0)
+        let Some(added) = self.request.import.as_ref().filter(|_| self.is_addition()) else { return 0 };
+        let imported = self.target.source(added.source).and_then(|source| source.past.import.as_ref());
+        imported.map_or(0, |imported| imported.rows() - added.rows)
     }
 
-    /// The position in a backfill partition for a range that is at `cursor`, or has no more to read.
+    /// Maps a range's `cursor` to its position in the backfill partition. `None` means that nothing is left to read.
     #[must_use]
     pub fn position(&self, cursor: Option<LogCursor>) -> PartitionPosition {
         let shifted = cursor.map(|cursor| LogCursor { next: self.offsets.start() + cursor.next, ..cursor });
@@ -179,7 +188,7 @@ impl BackfillPlan {
         self.views.iter().any(|view| view.source == source)
     }
 
-    /// Whether it loads the table of this view anew. The served rows then no longer follow their source.
+    /// Whether the backfill reloads the table of `view`. During the reload, the served rows are not updated.
     #[must_use]
     pub fn stages(&self, view: &ViewPlan) -> bool {
         self.views.iter().any(|prepared| prepared.table.is_some() && prepared.source == view.source)
@@ -211,14 +220,15 @@ impl BackfillPlan {
     }
 }
 
-/// What a view has from backfills.
+/// What backfills have contributed to a view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewBackfill {
-    /// The entry that began the latest one.
+    /// The control entry that began the view's latest backfill.
     pub since: ControlIndex,
-    /// The id under which its event ids are listed. A view that kept no ladder has taken those of its prepared view.
+    /// The id under which the view's event ids are stored. A view whose ladders were all rebuilt takes over the event
+    /// ids of its prepared view.
     pub ids: ViewId,
-    /// The offsets that they have read.
+    /// The offsets that the backfills have read.
     pub intervals: Vec<(PartitionId, Range<Offset>)>,
 }
 
@@ -230,13 +240,13 @@ impl ViewBackfill {
 }
 
 impl ViewPlan {
-    /// The id under which its event ids are listed.
+    /// The id under which the view's event ids are stored for deduplication.
     #[must_use]
     pub fn ids(&self) -> ViewId {
         self.backfilled.as_ref().map_or(self.id, |backfilled| backfilled.ids)
     }
 
-    /// Whether it has ladders from the backfill of entry `index`.
+    /// Whether the view has ladders from the backfill that began at entry `index`.
     #[must_use]
     pub fn is_backfilled_at(&self, index: ControlIndex) -> bool {
         self.backfilled.as_ref().is_some_and(|backfilled| backfilled.since == index)
@@ -244,7 +254,8 @@ impl ViewPlan {
 }
 
 impl Plan {
-    /// Its sources, for records that were written under `in_force`.
+    /// This plan's sources with the formats, topics and format levels of `in_force`, for decoding records that were
+    /// written while that plan was active.
     #[must_use]
     pub fn sources_as_under(&self, in_force: &Self) -> Vec<SourcePlan> {
         let mut sources = self.sources.clone();
@@ -274,7 +285,7 @@ impl Plan {
         self.backfill().filter(|backfill| !backfill.is_repair())
     }
 
-    /// Whether this target of a backfill cannot follow `served` at once.
+    /// Whether this plan needs a backfill before it can replace `served`.
     #[must_use]
     pub fn needs_backfill(&self, served: &Self) -> bool {
         self.sources.len() > served.sources.len()

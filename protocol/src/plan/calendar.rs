@@ -8,7 +8,8 @@ use crate::time::{Span, zone};
 
 const HOUR: Span = Span::seconds(3600);
 const DAY: Span = Span::seconds(24 * 3600);
-/// The most that clocks are set back within one unit: three hours at Casey, two at Troll, one elsewhere.
+/// The most that clocks are set back within one unit: three hours in Antarctica/Casey, two in Antarctica/Troll, and one
+/// elsewhere.
 const SET_BACK: Span = Span::seconds(3 * 3600);
 
 /// A unit of the calendar in a time zone.
@@ -56,15 +57,15 @@ impl CalendarWindow {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CalendarUnit {
-    /// By the clock of the zone.
+    /// Starts at the full hour in local time.
     Hour,
-    /// From midnight.
+    /// Starts at midnight.
     Day,
-    /// From Monday.
+    /// Starts on Monday.
     Week,
-    /// From the first.
+    /// Starts on the first day of the month.
     Month,
-    /// From the first of January, April, July or October.
+    /// Starts on the first of January, April, July or October.
     Quarter,
     Year,
 }

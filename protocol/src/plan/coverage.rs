@@ -1,7 +1,8 @@
-//! Coverage: from when a feature that began at an activation has all events of its windows.
+//! Coverage: the time from which a feature that was added to a running cluster has all events of its windows.
 //!
-//! Its column lacks the events before the activation offsets. The decision of the entry stores the time of the newest
-//! of them, so the answer depends only on the control log, and is the same on every replica and in every replay.
+//! The column of a new feature lacks the events before the activation offsets. Reads are flagged as partial until the
+//! window has moved past the newest missing event; from then on the feature is "whole". The control log stores the time
+//! of that event with the activation, so the answer is the same on every replica and in every replay.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,12 +16,12 @@ use crate::limits::EVALUATION_TIME_STEP;
 use crate::position::OffsetVector;
 use crate::time::Timestamp;
 
-/// What the columns of one source lack that began at one activation.
+/// Describes the events of `source` that are missing from the columns added at control entry `since`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CoverageStart {
     pub since: ControlIndex,
     pub source: SourceId,
-    /// The time of the newest event that they lack; [`Timestamp::MIN`] if they lack none.
+    /// The time of the newest missing event; [`Timestamp::MIN`] if no event is missing.
     pub newest_missing: Timestamp,
 }
 
@@ -29,14 +30,18 @@ impl Plan {
     /// must return the same flags.
     #[must_use]
     pub fn activated_at(mut self, level: FormatLevel, at: &ActivationPoint) -> Self {
-        self.sources.iter_mut().for_each(|source| source.level = level);
+        for source in &mut self.sources {
+            source.level = level;
+        }
+
         if level >= FormatLevel::FOUR {
-            // The imports of level 3 are cut over at the upgrade.
+            // Imports made at level 3 have no cutover offsets, so they get the offsets of the upgrade.
             for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut self.sources) {
                 let cutover = || LogCutover::new(id, at, &OffsetVector::default());
                 past.import = past.import.as_ref().map(|import| import.cut_over(&cutover()));
             }
         }
+
         if level >= FormatLevel::TWO && self.index > ControlIndex(0) {
             let since = self.index;
             let start = |(source, plan): (SourceId, &SourcePlan)| {
@@ -47,9 +52,12 @@ impl Plan {
             };
             self.coverage.extend((0..).map(SourceId).zip(&self.sources).filter_map(start));
         }
+
         for sink in self.sinks.iter_mut().filter(|sink| sink.since == self.index) {
             std::sync::Arc::make_mut(sink).start.clone_from(at);
         }
+
+        // Drop the entries that no column refers to.
         self.coverage.retain(|start| {
             let ladders = self.views.iter().filter(|view| view.source == start.source).flat_map(|view| &view.ladders);
             ladders.flat_map(|ladder| &ladder.columns).any(|column| column.since == start.since)
@@ -66,8 +74,8 @@ impl Plan {
         feature.whole_after(missing).max(self.source_of(view).past.versions_from)
     }
 
-    /// The time of the newest event that the columns of a source lack that began at `since`: [`Timestamp::MIN`] if they
-    /// lack none, [`Timestamp::MAX`] if it is unknown.
+    /// The time of the newest event of `source` that is missing from the columns added at `since`: [`Timestamp::MIN`]
+    /// if no event is missing, [`Timestamp::MAX`] if the time is unknown.
     #[must_use]
     pub fn newest_missing(&self, source: SourceId, since: ControlIndex) -> Timestamp {
         match self.coverage.iter().find(|start| start.since == since && start.source == source) {
@@ -94,10 +102,10 @@ impl Plan {
     ) -> impl Iterator<Item = (&ViewPlan, &FeaturePlan)> {
         let views = self.views.iter().filter(move |view| self.root_source(view.source) == source);
         let features = views.flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
-        features.filter(move |(_, it)| it.whole_after(time) > now)
+        features.filter(move |(_, feature)| feature.whole_after(time) > now)
     }
 
-    /// Records what the columns of the first entry lack, by the past of their sources.
+    /// Sets the coverage of the first plan, whose columns lack only the events that their sources no longer had.
     pub fn cover_from_start(&mut self) {
         let start = |(source, plan): (SourceId, &SourcePlan)| CoverageStart {
             since: ControlIndex(0),
@@ -110,14 +118,14 @@ impl Plan {
 }
 
 impl FeaturePlan {
-    /// The first evaluation time at which it is whole without the events up to `missing`.
+    /// The first evaluation time at which the feature no longer depends on events up to the time `missing`.
     #[must_use]
     pub fn whole_after(&self, missing: Timestamp) -> Timestamp {
         first_whole_time(missing, self.operator, self.window, self.shift)
     }
 }
 
-/// The first evaluation time at which a feature is whole whose column lacks the event at `missing`.
+/// The first evaluation time at which neither the window nor the operator's baseline reaches back to `missing`.
 pub(crate) fn first_whole_time(
     missing: Timestamp,
     operator: Operator,

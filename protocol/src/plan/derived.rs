@@ -14,7 +14,7 @@ pub struct DerivedFeature {
     pub name: String,
     /// An expression over earlier results and request values. See [`ViewPlan::formula_input`].
     pub formula: Expression,
-    /// Replaces null. It has the formula's type; for a float it keeps its written scale.
+    /// The value that replaces null, in the formula's type. The default of a float keeps its written scale.
     pub default: Option<ConstantValue>,
 }
 
@@ -23,17 +23,17 @@ pub struct DerivedFeature {
 pub struct RequestValue {
     /// The name without the prefix `request.`.
     pub name: String,
-    /// Its declared type.
+    /// The declared type.
     pub kind: FieldKind,
-    /// The list of records of which it is a field.
+    /// If the value is a field of a list of records, the name of that list.
     pub records: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormulaInput {
-    /// By its index among [`ViewPlan::results`].
+    /// An index among [`ViewPlan::results`].
     Result(usize),
-    /// By its index in [`ViewPlan::request`].
+    /// An index into [`ViewPlan::request`].
     Request(usize),
 }
 

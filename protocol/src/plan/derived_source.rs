@@ -1,7 +1,10 @@
-//! Derived sources, whose events are those of a parent, each with what was looked up for it (PROTOCOLS L).
+//! Derived sources, which enrich each event of a parent source with values from tables or views (PROTOCOLS L).
 //!
-//! Such a source has the settings and the fields of its parent, and then two fields for each looked-up result: its
-//! value and its mark. Its partitions have the numbers and the offsets of the parent's.
+//! A loader performs the lookups and writes the enriched records to the derived log, with the partition numbers and
+//! offsets of the parent. For past events, a fill computes the lookups during a backfill.
+//!
+//! A derived source has the settings and the fields of its parent, followed by two fields for each looked-up result (an
+//! "input"): the value, and a mark that is set if the value is approximate or was found late.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,18 +18,18 @@ use crate::mutations::{Mutation, enabled};
 use crate::position::{ActivationPoint, LogCursor, OffsetVector};
 use crate::time::{Span, Timestamp};
 
-/// What makes a source a derived one.
+/// The settings that only a derived source has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DerivedPlan {
     pub parent: SourceId,
     pub parent_name: String,
-    /// The number of its fields that are those of the parent.
+    /// The number of leading fields that are inherited from the parent.
     pub inherited: usize,
     /// The pause between two segments of a partition.
     pub every: Span,
-    /// Each after those that it needs.
+    /// The lookups in dependency order: each follows the lookups whose results it needs.
     pub lookups: Vec<LookupPlan>,
-    /// Those of all lookups, in their order.
+    /// The results that are used from all lookups, in the order of `lookups`.
     pub inputs: Vec<LookupInput>,
 }
 
@@ -35,7 +38,7 @@ pub struct LookupPlan {
     pub name: String,
     /// The name of a feature view or a table. The plan may lack it while the source is pending.
     pub view: String,
-    /// In the order of the view's join keys.
+    /// The key to look up, with its parts in the order of the view's join keys.
     pub key: Vec<JoinKey>,
     /// The request values that its results need, by name.
     pub request: BTreeMap<String, Expression>,
@@ -49,18 +52,18 @@ pub struct LookupInput {
     /// Index into [`DerivedPlan::lookups`].
     pub lookup: usize,
     pub result: String,
-    /// That of its value. The next one has the name of its mark, if that is flagged.
+    /// The slot of the value. The next slot holds the name of the value's mark, if the mark causes a flag.
     pub slot: FieldSlot,
 }
 
 /// What a derived source carries over from earlier control entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DerivedPast {
-    /// By the number of a partition, where its log begins. Earlier records are only in the history of the parent.
+    /// Where the derived log begins, by partition number. Earlier records are only in the parent's history.
     pub start: BTreeMap<u32, LogCursor>,
-    /// The entry that began its last fill.
+    /// The control entry that began the source's latest fill.
     pub fill: Option<ControlIndex>,
-    /// For a training set: whether it takes the lookups of the cluster, instead of computing them.
+    /// Whether a training set uses the lookups that the cluster recorded, instead of computing them.
     pub is_recorded: bool,
     /// For a training set, the [`ViewPlan::doubt_counters`] that its records have raised.
     pub doubts: BTreeSet<ViewId>,
@@ -77,7 +80,7 @@ impl DerivedPast {
 }
 
 impl JoinKey {
-    /// The fields that it is made of.
+    /// The fields that the key is computed from.
     #[must_use]
     pub fn slots(&self) -> Vec<FieldSlot> {
         match self {
@@ -88,7 +91,7 @@ impl JoinKey {
 }
 
 impl LookupPlan {
-    /// The fields that its key and its request values are made of.
+    /// The fields that the lookup's key and request values are computed from.
     #[must_use]
     pub fn slots(&self) -> BTreeSet<FieldSlot> {
         let request = self.request.values().flat_map(Expression::inputs).map(|(slot, _)| slot);
@@ -129,19 +132,20 @@ impl DerivedPlan {
 }
 
 impl SourcePlan {
-    /// The name under which its imports are stored.
+    /// The source name under which imports are stored. A derived source shares the imports of its parent.
     #[must_use]
     pub fn import_name(&self) -> &str {
         self.derived.as_ref().map_or(&self.name, |derived| &derived.parent_name)
     }
 
-    /// The number of its fields that are read from a record itself.
+    /// The number of fields that are read from the record rather than looked up.
     #[must_use]
     pub fn record_fields(&self) -> usize {
         self.derived.as_ref().map_or(self.fields.len(), |derived| derived.inherited)
     }
 
-    /// Whether a training set passes it the records that it reads for the parent. They count only there.
+    /// Whether a training set feeds this source with the records of its parent. Such records are counted only for the
+    /// parent.
     #[must_use]
     pub fn repeats_parent(&self) -> bool {
         self.derived.is_some() && !self.past.derived.is_recorded
@@ -150,7 +154,7 @@ impl SourcePlan {
     /// Checks that a command may give events to this source.
     ///
     /// # Errors
-    /// It is derived. The message names the parent.
+    /// Fails if the source is derived. The message names the parent.
     pub fn require_own_events(&self) -> Result<(), String> {
         let Some(DerivedPlan { parent_name: parent, .. }) = &self.derived else { return Ok(()) };
         Err(format!("`{}` is derived from `{parent}`, and gets all its events from there; use `{parent}`", self.name))
@@ -163,18 +167,20 @@ impl ViewPlan {
         self.measures.iter().any(|measure| measure.marks.is_some())
     }
 
-    /// A result, and all that it is computed from.
+    /// Returns `result` itself, followed by all its direct and indirect inputs.
     #[must_use]
     pub fn formula_inputs(&self, result: usize) -> Vec<FormulaInput> {
         let mut found = vec![result];
         let mut next = 0;
         while let Some(input) = found.get(next) {
             let derived = input.checked_sub(self.features.len()).and_then(|at| self.derived.get(at));
-            let mut used: Vec<usize> = derived.iter().flat_map(|it| it.formula.inputs()).map(|(at, _)| at).collect();
+            let mut used: Vec<usize> =
+                derived.iter().flat_map(|feature| feature.formula.inputs()).map(|(at, _)| at).collect();
             used.retain(|input| !found.contains(input));
             found.extend(used);
             next += 1;
         }
+
         let resolve = |at| if self.table.is_some() { FormulaInput::Result(at) } else { self.formula_input(at) };
         found.into_iter().map(resolve).collect()
     }
@@ -195,13 +201,13 @@ impl Plan {
         self.source(source)?.derived.as_ref()
     }
 
-    /// The source whose records these are: its parent, or else itself.
+    /// The source that the records originate from: the parent of a derived source, or else `source` itself.
     #[must_use]
     pub fn root_source(&self, source: SourceId) -> SourceId {
         self.derived(source).map_or(source, |derived| derived.parent)
     }
 
-    /// Like [`Self::root_source`].
+    /// The partition with the same number in the [`Self::root_source`].
     #[must_use]
     pub fn root_partition(&self, partition: PartitionId) -> PartitionId {
         partition.in_source(self.root_source(partition.source()))
@@ -210,10 +216,13 @@ impl Plan {
     /// The derived sources that the definitions declare, each after those whose views it looks up.
     #[must_use]
     pub fn derived_sources(&self) -> Vec<SourceId> {
-        let mut left: Vec<SourceId> = self.source_ids().filter(|source| self.declares_derived(*source)).collect();
+        let mut remaining: Vec<SourceId> = self.source_ids().filter(|source| self.declares_derived(*source)).collect();
         let mut ordered = Vec::new();
-        while let Some(next) = left.iter().position(|it| self.looked_up(*it).all(|view| !left.contains(&view.source))) {
-            ordered.push(left.remove(next));
+        let is_ready = |source: SourceId, remaining: &[SourceId]| {
+            self.looked_up(source).all(|view| !remaining.contains(&view.source))
+        };
+        while let Some(next) = remaining.iter().position(|source| is_ready(*source, &remaining)) {
+            ordered.push(remaining.remove(next));
         }
         ordered
     }
@@ -228,16 +237,16 @@ impl Plan {
     }
 
     fn declares_derived(&self, source: SourceId) -> bool {
-        self.source(source).is_some_and(|it| it.derived.is_some() && !it.past.is_pending)
+        self.source(source).is_some_and(|plan| plan.derived.is_some() && !plan.past.is_pending)
     }
 
-    /// Of these definitions and those of a running backfill, the ones that declare a derived source.
+    /// The plans that declare the derived `source`, out of this plan and the target of its running backfill.
     pub fn declaring(&self, source: SourceId) -> impl Iterator<Item = &Self> {
         let both = [self].into_iter().chain(self.backfill().map(|backfill| &backfill.target));
         both.filter(move |plan| plan.declares_derived(source))
     }
 
-    /// Whether it is a derived source that has no loader any more.
+    /// Whether `source` is a derived source that was removed, and therefore has no loader.
     #[must_use]
     pub fn is_removed_derived(&self, source: SourceId) -> bool {
         self.derived(source).is_some() && self.declaring(source).next().is_none()
@@ -250,7 +259,10 @@ impl Plan {
 
     /// The view of each lookup of a source.
     pub fn looked_up(&self, source: SourceId) -> impl Iterator<Item = &ViewPlan> {
-        self.derived(source).into_iter().flat_map(|it| &it.lookups).filter_map(|lookup| self.view(&lookup.view))
+        self.derived(source)
+            .into_iter()
+            .flat_map(|derived| &derived.lookups)
+            .filter_map(|lookup| self.view(&lookup.view))
     }
 
     /// The view of an input, and the index of its result.
@@ -274,15 +286,19 @@ impl Plan {
     pub fn follow_parent(&self, source: SourceId, offsets: &mut OffsetVector) {
         let Some(derived) = self.derived(source).filter(|_| !enabled(Mutation::L11OwnOffsets)) else { return };
         let of_parent = offsets.0.iter().filter(|(partition, _)| partition.source() == derived.parent);
-        let own = OffsetVector(of_parent.map(|(partition, next)| (partition.in_source(source), *next)).collect());
-        offsets.raise(&own);
+        let of_derived =
+            OffsetVector(of_parent.map(|(partition, next)| (partition.in_source(source), *next)).collect());
+        offsets.raise(&of_derived);
     }
 
-    /// A token that lacks a derived source, such as that of a push, stands for the same offsets as in its parent.
+    /// Adds the offsets of a derived source to a token that lacks them, such as the token of a push. The parent's
+    /// offsets are used.
     #[must_use]
     pub fn token_of<'t>(&self, source: SourceId, token: &'t OffsetVector) -> Cow<'t, OffsetVector> {
         let mut token = Cow::Borrowed(token);
-        if self.derived(source).is_some() && token.0.keys().all(|it| it.source() != source || it.is_import()) {
+        if self.derived(source).is_some()
+            && token.0.keys().all(|partition| partition.source() != source || partition.is_import())
+        {
             self.follow_parent(source, token.to_mut());
         }
         token
@@ -291,7 +307,9 @@ impl Plan {
     /// The ends that the logs have when all loaders have caught up with `ends`.
     #[must_use]
     pub fn with_derived_ends(&self, mut ends: OffsetVector) -> OffsetVector {
-        self.loaded_derived().for_each(|source| self.follow_parent(source, &mut ends));
+        for source in self.loaded_derived() {
+            self.follow_parent(source, &mut ends);
+        }
         ends
     }
 
@@ -300,13 +318,17 @@ impl Plan {
     pub fn aligned(&self, at: &ActivationPoint) -> ActivationPoint {
         let mut at = at.clone();
         if !enabled(Mutation::L5OwnActivation) {
-            self.loaded_derived().for_each(|source| at.raise_source(self.root_source(source), source));
-            self.loaded_derived().for_each(|source| at.raise_source(source, self.root_source(source)));
+            for source in self.loaded_derived() {
+                at.raise_source(self.root_source(source), source);
+            }
+            for source in self.loaded_derived() {
+                at.raise_source(source, self.root_source(source));
+            }
         }
         at
     }
 
-    /// Gives each derived source the imports of its parent, and what that lacks.
+    /// Passes the imports of each parent, and the record of its missing events, to its derived sources.
     pub fn inherit_pasts(&mut self) {
         for source in self.derived_sources() {
             let parent = self.sources[usize::from(self.root_source(source).0)].past.clone();
@@ -318,20 +340,21 @@ impl Plan {
         }
     }
 
-    /// Lookups of an input are partial before this time, because a source has never had some of its events.
+    /// The time from which the lookups of `input` have full coverage. Earlier lookups are partial, because a looked-up
+    /// source never received some of its events.
     #[must_use]
     pub fn input_whole_from(&self, derived: &DerivedPlan, input: &LookupInput) -> Timestamp {
         let of_key =
             derived.needs(input.lookup).into_iter().map(|at| self.input_whole_from(derived, &derived.inputs[at]));
-        let own = self.result_of_input(derived, input).into_iter().flat_map(|(view, result)| {
+        let of_features = self.result_of_input(derived, input).into_iter().flat_map(|(view, result)| {
             let missing = self.source_of(view).newest_missing(Timestamp::MIN);
             view.features_behind(result)
-                .map(move |it| it.whole_after(missing.max(self.partial_lookups_until(view, it))))
+                .map(move |feature| feature.whole_after(missing.max(self.partial_lookups_until(view, feature))))
         });
-        own.chain(of_key).fold(Timestamp::MIN, Timestamp::max)
+        of_features.chain(of_key).fold(Timestamp::MIN, Timestamp::max)
     }
 
-    /// No event of a feature after this time has a lookup that is partial in that way.
+    /// The time after which no event of `feature` has a partial lookup, as defined by `input_whole_from`.
     pub(super) fn partial_lookups_until(&self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
         let Some(derived) = self.derived(view.source).filter(|_| self.declares_derived(view.source)) else {
             return Timestamp::MIN;

@@ -1,5 +1,22 @@
-//! The ids under which positions count the events that a ladder may have in the wrong entity, or in none, because a
-//! flagged lookup has decided that (PROTOCOLS L R8).
+//! Counter ids for events that may have been assigned to the wrong entity (PROTOCOLS L R8).
+//!
+//! A view of a derived source can use a looked-up value in its key or filter. If that value is approximate, the event
+//! may be added to the wrong entity, or to none. Such an event is a "doubt". The right entity is unknown, so reads of
+//! every entity must be flagged as inexact while their windows could contain the event.
+//!
+//! Doubts are therefore counted per partition, in the map of per-view counters that every range stores with its
+//! position. That map is keyed by `ViewId`, so this file builds synthetic view ids:
+//!
+//! ```text
+//! high 42 bits: hash of the view's name and of the control index at which the ladder began
+//! low 22 bits:  the event's day since 1970, or all ones for "until a repair"
+//!
+//! prefix | 20454     doubts of 2026-01-01; reads are flagged until their windows have passed that day
+//! prefix | 0x3fffff  doubts that need a repair; reads are flagged until the ladder is rebuilt
+//! ```
+//!
+//! A ladder holds the aggregates of a view, and a repair is an automatic backfill that recomputes approximate lookups.
+//! A repair builds a new ladder, whose ids have another prefix, and so effectively resets the counters.
 
 use std::ops::RangeInclusive;
 
@@ -10,36 +27,41 @@ use crate::ids::ViewId;
 use crate::time::{Span, Timestamp};
 
 const DAY: Span = Span::seconds(86_400);
-/// The low bits of an id are a day since 1970, or this.
-const UNTIL_REPAIR: u64 = (1 << 22) - 1;
+/// Selects the low bits of a counter id, which hold a day since 1970.
+const DAY_MASK: u64 = (1 << 22) - 1;
+/// The reserved day number for doubts that last until a repair.
+const UNTIL_REPAIR: u64 = DAY_MASK;
 
-/// Those of one ladder. The ladder that a repair builds has others.
+/// The counter ids of one ladder, represented by their common prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DoubtCounters(u64);
 
 impl DoubtCounters {
-    /// For the events whose lookups need a repair.
+    /// The id that counts the events whose lookups need a repair.
     #[must_use]
     pub fn until_repair(self) -> ViewId {
         ViewId(self.0 | UNTIL_REPAIR)
     }
 
-    /// For the events that no repair changes. Their doubt ends when the windows have passed their day.
+    /// The id that counts the events on the day of `time` whose lookups no repair would change. These doubts end when
+    /// the windows have passed that day.
     #[must_use]
     pub fn of_day(self, time: Timestamp) -> ViewId {
-        ViewId(self.0 | (time.0.max(0) / DAY.0).unsigned_abs().min(UNTIL_REPAIR))
+        let day = (time.0.max(0) / DAY.0).unsigned_abs();
+        ViewId(self.0 | day.min(UNTIL_REPAIR))
     }
 
-    /// In the order of [`Self::newest_event`].
+    /// All counter ids of the ladder. A greater id has a later [`Self::newest_event`].
     #[must_use]
     pub fn all(self) -> RangeInclusive<ViewId> {
         ViewId(self.0)..=self.until_repair()
     }
 
-    /// No event that is counted under this id is newer.
+    /// An upper bound on the times of the events counted under `id`: the end of its day, or the maximum timestamp for
+    /// doubts that last until a repair.
     #[must_use]
     pub fn newest_event(id: ViewId) -> Timestamp {
-        match id.0 & UNTIL_REPAIR {
+        match id.0 & DAY_MASK {
             UNTIL_REPAIR => Timestamp::MAX,
             day => Timestamp((day.cast_signed() + 1) * DAY.0) - Span::TICK,
         }
@@ -47,12 +69,14 @@ impl DoubtCounters {
 }
 
 impl ViewPlan {
-    /// `None` unless lookups decide the entity of an event.
+    /// The counter ids for a ladder of this view. Returns `None` unless the view's key or filter uses a lookup.
     #[must_use]
     pub fn doubt_counters(&self, ladder: &LadderPlan) -> Option<DoubtCounters> {
+        // Measure 0 counts all rows of the view, so it has marks only if the key or the filter uses a lookup.
         self.measures.first()?.marks?;
+
         let name = format!("doubts {} {}", self.name, ladder.columns.first()?.since.0);
-        Some(DoubtCounters(xxh3_64(name.as_bytes()) & !UNTIL_REPAIR))
+        Some(DoubtCounters(xxh3_64(name.as_bytes()) & !DAY_MASK))
     }
 }
 

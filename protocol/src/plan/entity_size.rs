@@ -1,7 +1,8 @@
 //! The worst-case memory size of an entity, computed from the plan.
 //!
-//! It assumes that every tile exists, every cell has its maximum width and the raw rows are full. The constants mirror
-//! the page layout in `actors`, where a test checks them.
+//! An entity has one page per ladder. A page holds recent raw rows, and tiles with the aggregates of older time slices.
+//! The estimate assumes that every tile exists, every cell has its maximum width and the raw rows are full. The
+//! constants mirror the page layout in `actors`, where a test checks them.
 
 use super::{AccumulatorSet, LadderLevel, LadderPlan, Measure};
 use crate::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX, ROW_VERSIONS_MAX};
@@ -12,7 +13,7 @@ const KEY_BYTES: u64 = 16;
 const WORD_BYTES: u64 = 8;
 /// Words of a page header.
 const HEAD_WORDS: usize = 4;
-/// Levels whose numbers of tiles share a word.
+/// The number of levels whose tile counts are packed into one word.
 const LEVELS_PER_WORD: usize = 4;
 /// Words per partition: id, last offset and newest event time.
 const POSITION_WORDS: u64 = 3;
@@ -51,7 +52,7 @@ pub struct LargestEntity {
 /// The largest page of a ladder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LargestPage {
-    /// Its levels, each with the most tiles it can have.
+    /// The ladder's levels, each with its maximum number of tiles.
     pub levels: Vec<(LadderLevel, u64)>,
     /// Size of one tile, including its collections and stored rows.
     pub tile_bytes: u64,
@@ -74,7 +75,8 @@ impl LargestEntity {
         Self { pages: ladders.iter().map(|ladder| LargestPage::new(ladder, measures, slack)).collect() }
     }
 
-    /// A row of a table with the most versions, each with its time, offset, length and checksum.
+    /// The size of a table row with the maximum number of versions. Each version has four words of overhead: time,
+    /// offset, length and checksum.
     #[must_use]
     pub fn of_table(row_bytes: usize) -> Self {
         let page = LargestPage {
@@ -95,7 +97,7 @@ impl LargestEntity {
         self.pages.iter().fold(0, |sum, page| sum.saturating_add(page.bytes()))
     }
 
-    /// The most tiles of all levels.
+    /// The maximum number of tiles, summed over all pages.
     #[must_use]
     pub fn tiles(&self) -> u64 {
         self.pages.iter().fold(0, |sum, page| sum.saturating_add(page.tiles()))
@@ -111,15 +113,16 @@ impl LargestPage {
         let mut collected = 0;
         for column in &ladder.columns {
             let value = has_value(column.measure);
-            let keeps = if value { column.accumulators } else { column.accumulators.of_rows() };
+            let accumulators = if value { column.accumulators } else { column.accumulators.of_rows() };
             // The row count and the count of bad values.
             cells += 1 + usize::from(value);
-            cells += WORDS.iter().filter(|(what, _)| keeps.has(*what)).map(|(_, words)| words).sum::<usize>();
+            cells += WORDS.iter().filter(|(what, _)| accumulators.has(*what)).map(|(_, words)| words).sum::<usize>();
             values += usize::from(value);
             let Some(measure) = measures.get(column.measure) else { continue };
             texts += if measure.has_text() { BOX_BYTES + measure.text_bytes_max() as u64 } else { 0 };
-            collected += keeps.collected_bytes_max(measure.text_bytes_max(), measure.exact_limits());
+            collected += accumulators.collected_bytes_max(measure.text_bytes_max(), measure.exact_limits());
         }
+
         // Texts and collections are stored in lists parallel to rows and tiles.
         let text_bytes = if texts > 0 { BOX_BYTES + texts } else { 0 };
         let collected = if collected > 0 { LIST_BYTES + collected } else { 0 };
@@ -129,6 +132,7 @@ impl LargestPage {
         let tile_rows = if ladder.exact { EXACT_ROWS_MAX as u64 } else { 0 };
         let rows = if ladder.exact { TILE_ROWS_BYTES + tile_rows * row_bytes } else { 0 };
         let tiles = ladder.tiles_max(slack).map(|tiles| u64::try_from(tiles).unwrap_or(0));
+
         Self {
             levels: ladder.nominal_levels().zip(tiles).collect(),
             // The tile's start time and its cells.
@@ -142,7 +146,7 @@ impl LargestPage {
         }
     }
 
-    /// The most tiles of all levels.
+    /// The maximum number of tiles, summed over all levels.
     #[must_use]
     pub fn tiles(&self) -> u64 {
         self.levels.iter().fold(0, |sum, (_, tiles)| sum.saturating_add(*tiles))

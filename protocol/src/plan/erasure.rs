@@ -1,4 +1,8 @@
-//! Which entities and records an erasure concerns (PROTOCOLS X R2 and R4).
+//! Determines which entities and records an erasure removes (PROTOCOLS X R2 and R4).
+//!
+//! An erasure names values of join keys, such as one `user_id`. A record is erased if it precedes the erasure and one
+//! of its keys has such a value. Definitions can change how a key is read from a record, so each source also remembers
+//! earlier definitions of its keys. Otherwise a changed path would make erased records reappear.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -12,47 +16,48 @@ use crate::key;
 use crate::position::OffsetVector;
 use crate::time::Timestamp;
 
-/// How the records of a source tell to whom they belong.
+/// The key definitions that identify whom the records of a source belong to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordKeys {
     /// The fields that are named like a join key, and the keys of lookups. A table has only its own join keys.
     pub declared: Vec<NamedKey>,
-    /// Those that were changed or removed, newest first.
+    /// Key definitions that have been changed or removed, newest first.
     pub fallbacks: Vec<FallbackKey>,
     /// The erased join keys that no entity has any more.
     pub without_entity: BTreeSet<String>,
-    /// Those at earlier erasures, so that a changed field brings no record back.
+    /// The key definitions that were in force at earlier erasures, so that changing a field restores no erased record.
     pub former: Vec<FormerKeys>,
-    /// The fields that these need and the source lacks. They follow its slots.
+    /// The fields that earlier key definitions need but the source no longer declares. These follow the source's slots.
     pub former_fields: Vec<FieldPlan>,
-    /// The source of the cluster whose offsets the records have; `None` for those of files.
+    /// The cluster's source whose offsets the records have; `None` for records from files.
     pub log: Option<SourceId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedKey {
     pub join_key: String,
-    /// The lookup that has it; `None` for the record's own key.
+    /// The name of the lookup that uses this key; `None` for the record's own key.
     pub lookup: Option<String>,
     pub value: JoinKey,
 }
 
-/// An earlier definition of a key. It counts only for an event that has no value under any newer one, because it may
-/// have been a mistake, and name another person (trace X11).
+/// An earlier definition of a key. A fallback applies only to an event that has no value under any newer definition,
+/// because the earlier one may have been a mistake that identifies another person (trace X11).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FallbackKey {
-    /// As it was then, without its past.
+    /// The source as it was defined at that time, without its `past`.
     pub source: Arc<SourcePlan>,
     pub key: NamedKey,
 }
 
+/// The key definitions of a source at the time of some erasures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormerKeys {
-    /// As it was then, without its past.
+    /// The source as it was defined at that time, without its `past`.
     pub source: Arc<SourcePlan>,
     pub keys: Vec<NamedKey>,
     pub fallbacks: Vec<FallbackKey>,
-    /// The erasures for which they hold.
+    /// The control indexes of the erasures that these definitions apply to.
     pub erasures: RangeInclusive<ControlIndex>,
 }
 
@@ -63,14 +68,14 @@ impl NamedKey {
         self.join_key == other.join_key && self.lookup == other.lookup
     }
 
-    /// Those that it is made of, in the source that it was compiled for.
+    /// The fields that the key is computed from. `source` must be the source that the key was compiled for.
     pub fn fields<'s>(&self, source: &'s SourcePlan) -> impl Iterator<Item = &'s FieldPlan> {
         self.value.slots().into_iter().map(|slot| &source.fields[slot])
     }
 }
 
 impl RecordKeys {
-    /// The time of a record for [`Self::precedes`].
+    /// The time of a record for [`Self::precedes`]: its log timestamp, or its event time if it is imported or has none.
     #[must_use]
     pub fn deciding_time(partition: PartitionId, log_timestamp: Timestamp, event_time: Option<Timestamp>) -> Timestamp {
         let logged = Some(log_timestamp).filter(|time| *time < Timestamp::MAX && !partition.is_import());
@@ -93,30 +98,37 @@ impl SourcePlan {
         self.slots().chain(&self.past.keys.former_fields)
     }
 
-    /// The place among [`Self::extracted_fields`] of one that differs from `field` at most in its name.
+    /// The index among [`Self::extracted_fields`] of a field that differs from `field` at most in its name.
     #[must_use]
     pub fn slot_like(&self, field: &FieldPlan) -> Option<FieldSlot> {
-        let is_alike = |own: &FieldPlan| FieldPlan { name: field.name.clone(), ..own.clone() } == *field;
-        self.extracted_fields().position(|own| own == field).or_else(|| self.extracted_fields().position(is_alike))
+        let is_alike = |known: &FieldPlan| FieldPlan { name: field.name.clone(), ..known.clone() } == *field;
+        self.extracted_fields().position(|known| known == field).or_else(|| self.extracted_fields().position(is_alike))
     }
 
-    /// Whether its records can belong to a value of one of these join keys.
+    /// Whether the source has a current or fallback definition for any of `join_keys`.
     #[must_use]
     pub fn has_any_key(&self, join_keys: &BTreeSet<String>) -> bool {
         let RecordKeys { declared, fallbacks, .. } = &self.past.keys;
-        declared.iter().chain(fallbacks.iter().map(|it| &it.key)).any(|key| join_keys.contains(&key.join_key))
+        let mut keys = declared.iter().chain(fallbacks.iter().map(|fallback| &fallback.key));
+        keys.any(|key| join_keys.contains(&key.join_key))
     }
 
     pub(crate) fn without_past(&self) -> Arc<Self> {
         Arc::new(Self { past: SourcePast::default(), ..self.clone() })
     }
 
+    /// Records that the current key definitions apply to the erasure at `index`.
     fn note_erasure(&mut self, index: ControlIndex) {
-        // A changing row that an earlier erasure has missed was not deleted, and may be retracted later (trace X8).
+        // The definitions also apply to all earlier erasures, except with `row_key`: a row that an earlier erasure
+        // missed was not deleted, and may be retracted later (trace X8).
         let first = if self.row_key().is_some() { index } else { ControlIndex(0) };
         let source = self.without_past();
         let RecordKeys { declared, fallbacks, former, .. } = &mut self.past.keys;
-        match former.last_mut().filter(|it| it.source == source && it.keys == *declared && it.fallbacks == *fallbacks) {
+
+        let unchanged = former
+            .last_mut()
+            .filter(|last| last.source == source && last.keys == *declared && last.fallbacks == *fallbacks);
+        match unchanged {
             Some(last) => last.erasures = *last.erasures.start()..=index,
             None => former.push(FormerKeys {
                 source,
@@ -127,10 +139,13 @@ impl SourcePlan {
         }
     }
 
+    /// Adds the fields that earlier definitions of the `erased` join keys read, unless they are already extracted.
     fn add_former_fields(&mut self, former: &[FormerKeys], erased: &BTreeSet<String>) {
-        let own = self.past.keys.fallbacks.clone();
-        let fallbacks = former.iter().flat_map(|it| &it.fallbacks).chain(&own).map(|it| (&it.source, &it.key));
-        let all = former.iter().flat_map(|it| it.keys.iter().map(|key| (&it.source, key))).chain(fallbacks);
+        let current_fallbacks = self.past.keys.fallbacks.clone();
+        let fallbacks = former.iter().flat_map(|earlier| &earlier.fallbacks).chain(&current_fallbacks);
+        let former_keys = former.iter().flat_map(|earlier| earlier.keys.iter().map(|key| (&earlier.source, key)));
+        let all = former_keys.chain(fallbacks.map(|fallback| (&fallback.source, &fallback.key)));
+
         for (source, key) in all.filter(|(_, key)| erased.contains(&key.join_key)) {
             for field in key.fields(source) {
                 if field.from != RecordPart::Lookups && self.slot_like(field).is_none() {
@@ -148,7 +163,8 @@ impl Plan {
         self.sources.iter().flat_map(|source| &source.past.keys.declared).map(|key| key.join_key.as_str()).collect()
     }
 
-    /// The erased join keys that no entity, or no source, has any more. Under another name, their values may return.
+    /// The erased join keys that no entity, or no source, declares any more. If such a key was renamed, its erased
+    /// values may reappear.
     #[must_use]
     pub fn lost_join_keys(&self) -> BTreeSet<&str> {
         let in_force = self.sources.iter().filter(|source| !source.past.is_pending).map(|source| &source.past.keys);
@@ -159,7 +175,7 @@ impl Plan {
         erased.filter(|name| !in_force.clone().any(|keys| has(keys, name))).collect()
     }
 
-    /// How the sources spell a value. If they differ, each spelling may be another person.
+    /// The canonical spellings of a key value in all sources. If they differ, each may identify a different person.
     #[must_use]
     pub fn spellings<'k>(&self, ErasureKey { join_key, value }: &'k ErasureKey) -> BTreeSet<Cow<'k, str>> {
         let all = self.sources.iter().flat_map(|source| source.past.keys.declared.iter().map(move |key| (source, key)));
@@ -168,7 +184,7 @@ impl Plan {
             .collect()
     }
 
-    /// Whether an erasure after entry `since` has a part of the canonical key of an entity.
+    /// Whether an erasure after entry `since` names any part of `key`, the canonical key of an entity.
     #[must_use]
     pub fn erases_entity(&self, view: &ViewPlan, key: &[u8], since: ControlIndex) -> bool {
         let later = (Bound::Excluded(since), Bound::Unbounded);
@@ -177,7 +193,7 @@ impl Plan {
             && parts.any(|((name, _), part)| self.erasures.find(name, part, &later).is_some())
     }
 
-    /// False if a record is from after the last erasure, whatever its content is.
+    /// Whether a record precedes the latest erasure. A later record is never erased, whatever it contains.
     #[must_use]
     pub fn may_erase(&self, partition: PartitionId, offset: Offset, log_timestamp: Timestamp) -> bool {
         let time = RecordKeys::deciding_time(partition, log_timestamp, None);
@@ -185,19 +201,21 @@ impl Plan {
         both.is_some_and(|(source, last)| source.past.keys.precedes(last, partition, offset, time))
     }
 
-    /// Those of a source, after those of its parent.
+    /// The former key definitions of a source. For a derived source, the parent's definitions come first.
     pub fn former_keys(&self, source: SourceId) -> impl Iterator<Item = &FormerKeys> {
         let both = self.derived(source).map(|derived| derived.parent).into_iter().chain([source]);
         both.filter_map(|source| self.source(source)).flat_map(|source| &source.past.keys.former)
     }
 
-    /// These definitions with one erasure, which covers every record of the request's keys. Its index follows theirs.
+    /// A copy of this plan with a single erasure, at the next control index, which covers every record of the request's
+    /// keys.
     #[must_use]
     pub fn erasing_all(&self, request: &ErasureRequest) -> Self {
         self.with_only_erasure(request, |_| false)
     }
 
-    /// Like [`Self::erasing_all`], for keys in clear text. It also covers what their earlier erasures have recognized.
+    /// Like [`Self::erasing_all`], for keys in clear text. Also uses the key definitions of these keys' earlier
+    /// erasures.
     #[must_use]
     pub fn searching(&self, keys: &[ErasureKey]) -> Self {
         self.with_only_erasure(&self.erasures.request(keys, ErasureSalt::default(), Timestamp::MAX), |former| {
@@ -210,29 +228,36 @@ impl Plan {
         let mut plan = Self { erasures: ErasureList::default(), ..self.clone() };
         for former in plan.sources.iter_mut().map(|source| &mut source.past.keys.former) {
             former.retain(&still_counts);
-            former.iter_mut().for_each(|it| it.erasures = index..=index);
+            for earlier in former {
+                earlier.erasures = index..=index;
+            }
         }
+
         let request = ErasureRequest { time: Timestamp::MAX, ..request.clone() };
         plan.add_erasure(Erasure { index, request, at: OffsetVector::default(), sources: 0 });
         plan
     }
 
-    /// For other definitions that read the past of a cluster. Sources correspond by name.
+    /// Applies the erasures of `cluster` to this plan, so that it can read the cluster's past. Sources are matched by
+    /// name.
     pub fn adopt_erasures(&mut self, cluster: &Self) {
         self.erasures = cluster.erasures.clone();
         for source in &mut self.sources {
             let mut served = cluster.source_id(&source.name).and_then(|id| cluster.source(id)).cloned();
             // The cluster also rewrites files by its present keys, which these definitions may lack.
-            if let Some(served) = served.as_mut().filter(|it| it.row_key().is_none() && !cluster.erasures.is_empty()) {
+            if let Some(served) = &mut served
+                && served.row_key().is_none()
+                && !cluster.erasures.is_empty()
+            {
                 served.note_erasure(cluster.erasures.last_index());
             }
-            source.past.keys.former = served.map(|it| it.past.keys.former).unwrap_or_default();
+            source.past.keys.former = served.map(|served| served.past.keys.former).unwrap_or_default();
             source.past.keys.log = cluster.source_id(source.import_name());
         }
         self.find_former_fields();
     }
 
-    /// An earlier plan of a cluster, for reading its past now.
+    /// This earlier plan of a cluster with the erasures of the `latest` plan, which also apply when the past is read.
     #[must_use]
     pub fn with_erasures_of(self: &Arc<Self>, latest: &Self) -> Arc<Self> {
         let mut plan = Arc::clone(self);
@@ -242,7 +267,8 @@ impl Plan {
         plan
     }
 
-    /// For a shard that replays the past. Its decoders skip what is erased, and the later rows of these keys count.
+    /// This plan without erasures, for a shard that replays the past. The decoders already skip erased records, and the
+    /// shard must apply the later rows of the same keys.
     #[must_use]
     pub fn without_erasures(self: &Arc<Self>) -> Arc<Self> {
         let mut plan = Arc::clone(self);
@@ -253,7 +279,9 @@ impl Plan {
     }
 
     pub(crate) fn add_erasure(&mut self, erasure: Erasure) {
-        self.sources.iter_mut().for_each(|source| source.note_erasure(erasure.index));
+        for source in &mut self.sources {
+            source.note_erasure(erasure.index);
+        }
         self.erasures.push(erasure);
         self.find_former_fields();
     }

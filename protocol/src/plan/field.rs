@@ -10,7 +10,7 @@ use crate::number;
 use crate::path::PathStep;
 use crate::time::epoch::TimeUnit;
 
-/// How pandas, R, spreadsheets and databases write null. None is null unless `nulls` lists it.
+/// How pandas, R, spreadsheets and databases write null. A spelling is read as null only if `nulls` lists it.
 pub const NULL_SPELLINGS: [&str; 14] =
     ["NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "NaT", "NULL", "null", "None", "\\N", "-", "?"];
 
@@ -20,7 +20,7 @@ pub struct FieldPlan {
     /// Name used in views and messages.
     pub name: String,
     pub from: RecordPart,
-    /// Outermost first; empty for the whole part.
+    /// The path within the record part, outermost step first; empty for the whole part.
     pub path: Vec<PathStep>,
     /// Declared type; undeclared fields get theirs from their first use.
     pub kind: Option<FieldKind>,
@@ -35,7 +35,7 @@ impl FieldPlan {
         Self { name: name.to_owned(), path, kind, ..Self::default() }
     }
 
-    /// The digits after the point, if it is declared as a number.
+    /// The number of digits after the point, if the field is declared as a number.
     #[must_use]
     pub fn scale(&self) -> Option<u8> {
         match self.kind? {
@@ -50,13 +50,13 @@ impl FieldPlan {
         }
     }
 
-    /// Whether it is declared as `decimal(38, s)`.
+    /// Whether the field is declared as `decimal(38, s)`.
     #[must_use]
     pub fn is_wide(&self) -> bool {
         matches!(self.kind, Some(FieldKind::WideDecimal(_)))
     }
 
-    /// Its `from` and `path` in the syntax of definitions.
+    /// The field's `from` and `path` settings, in the syntax of definitions.
     #[must_use]
     pub fn place_settings(&self) -> String {
         let from = format!("from: {}", self.from.name());
@@ -67,7 +67,7 @@ impl FieldPlan {
         }
     }
 
-    /// Its place in a record, for messages: `after.total`, or `tenant` of the headers.
+    /// Describes the field's location in a record, for messages: `after.total`, or `tenant` of the headers.
     #[must_use]
     pub fn location(&self) -> String {
         match (self.from, self.path.as_slice()) {
@@ -89,7 +89,8 @@ pub enum RecordPart {
     Headers,
     /// The only step is `timestamp`, `partition` or `offset`.
     Record,
-    /// The name of what the payload holds at the path: a record, a message, a branch of a union or a member of a `oneof`.
+    /// The name of what the payload holds at the path: a record, a message, a branch of a union or a member of a
+    /// `oneof`.
     Schema,
     /// What was looked up for the record. Definitions cannot name it; see [`super::LookupInput`].
     Lookups,
@@ -115,9 +116,9 @@ impl RecordPart {
 /// How a value is converted to its type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FieldRules {
-    /// That of the source.
+    /// The reading version of the source.
     pub reading: ReadingVersion,
-    /// What a number counts if it is read as a time.
+    /// The unit of a number that is read as a timestamp.
     pub unit: Option<TimeUnit>,
     /// The zone of times that are written without an offset.
     pub zone: Option<ZoneName>,
@@ -141,7 +142,7 @@ impl FieldRules {
         Self { reading, on_error, ..Self::default() }
     }
 
-    /// Whether `nulls` has the text, or another spelling of it if it is that of a number.
+    /// Whether `nulls` lists `text`. If `is_number`, other spellings of the same number match too.
     #[must_use]
     pub fn lists_as_null(&self, text: &str, is_number: bool) -> bool {
         let is_same_number =
@@ -159,6 +160,7 @@ impl FieldRules {
             ("pattern", self.pattern.clone()),
             ("nulls", (!self.nulls.is_empty()).then(|| Value::from(self.nulls.clone()).to_string())),
         ];
+
         let mut text = String::new();
         for (key, value) in settings {
             if let Some(value) = value {

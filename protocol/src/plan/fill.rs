@@ -1,4 +1,8 @@
-//! Which lookups of the past a backfill computes before it reads a derived source (PROTOCOLS L R11).
+//! Plans fills: which lookups of past events a backfill computes before it reads a derived source (PROTOCOLS L R11).
+//!
+//! A looked-up value must be computed if it is new in the definitions, or if it is outdated because the backfill
+//! changes the view that it was read from. Changes propagate to lookups whose keys use an outdated value, and to
+//! derived sources that look up the views of a changed source.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,27 +15,31 @@ use crate::time::Timestamp;
 
 const ALL_TIME: Range<Timestamp> = Timestamp::MIN..Timestamp::MAX;
 
-/// Beyond what is listed here, every fill computes the values that are absent or need a repair.
+/// The work of one fill. Every fill additionally computes the values that are absent or need a repair.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FillPlan {
     /// For each value, the times of the events for which it is computed again.
     pub recomputed: BTreeMap<LookupId, Range<Timestamp>>,
-    /// Those among them whose views the backfill changes, so that the served ones give other values.
+    /// The part of `recomputed` whose looked-up views the backfill changes, so that the served views return other
+    /// values.
     pub outdated: BTreeMap<LookupId, Range<Timestamp>>,
-    /// The times that the parent gets from an import.
+    /// The event times that an import changes in the parent source.
     pub imported: Option<Range<Timestamp>>,
 }
 
 impl FillPlan {
-    /// Those of the backfill that leads from `served` to `target`.
+    /// Plans the fills of the backfill that leads from `served` to `target`.
     #[must_use]
     pub fn all(served: &Plan, target: &Plan, request: &BackfillRequest) -> BTreeMap<SourceId, Self> {
         let mut change = PastChange { served, target, request, times: imported_times(served, request) };
         let mut fills = BTreeMap::new();
         for source in target.derived_sources() {
             let Some(fill) = target.derived(source).map(|derived| change.fill(source, derived)) else { continue };
-            change.times.extend(fill.times().map(|times| (source, times)));
-            let is_read = target.views.iter().any(|it| it.source == source && it.is_backfilled_at(target.index));
+            if let Some(times) = fill.times() {
+                change.times.insert(source, times);
+            }
+
+            let is_read = target.views.iter().any(|view| view.source == source && view.is_backfilled_at(target.index));
             let is_repaired = request.fill.repair.contains(&target.sources[usize::from(source.0)].name);
             if is_read || is_repaired || fill.times().is_some() {
                 fills.insert(source, fill);
@@ -40,26 +48,28 @@ impl FillPlan {
         fills
     }
 
-    /// An interval with all times that it lists.
+    /// The smallest interval that contains all recomputed and imported event times.
     #[must_use]
     pub fn times(&self) -> Option<Range<Timestamp>> {
         hull(self.recomputed.values().chain(&self.imported).cloned())
     }
 }
 
+/// Tracks how a backfill changes past events, while the derived sources are visited in dependency order.
 struct PastChange<'a> {
     served: &'a Plan,
     target: &'a Plan,
     request: &'a BackfillRequest,
-    /// For the sources so far, the times of the events that change.
+    /// The times of the events that change, for each source visited so far.
     times: BTreeMap<SourceId, Range<Timestamp>>,
 }
 
 impl PastChange<'_> {
     fn fill(&self, source: SourceId, derived: &DerivedPlan) -> FillPlan {
         let is_refilled = self.request.fill.refill.contains(&self.target.sources[usize::from(source.0)].name);
-        let before = self.served.source(source).filter(|it| !it.past.is_pending && !is_refilled);
+        let before = self.served.source(source).filter(|served| !served.past.is_pending && !is_refilled);
         let before = before.and_then(|source| source.derived.as_ref());
+
         let mut fill = FillPlan { imported: self.times.get(&derived.parent).cloned(), ..FillPlan::default() };
         for input in &derived.inputs {
             let of_key =
@@ -67,13 +77,18 @@ impl PastChange<'_> {
             let outdated = hull(of_key.cloned().chain(self.outdated(derived, input)));
             let is_known = before.is_some_and(|before| before.has_input(input.id));
             let recomputed = if is_known { outdated.clone() } else { Some(ALL_TIME) };
-            fill.recomputed.extend(recomputed.map(|times| (input.id, times)));
-            fill.outdated.extend(outdated.map(|times| (input.id, times)));
+
+            if let Some(times) = recomputed {
+                fill.recomputed.insert(input.id, times);
+            }
+            if let Some(times) = outdated {
+                fill.outdated.insert(input.id, times);
+            }
         }
         fill
     }
 
-    /// The times of the events whose lookup can see what the backfill changes in its view.
+    /// The times of the events whose lookup of `input` is affected by the backfill's changes to the looked-up view.
     fn outdated(&self, derived: &DerivedPlan, input: &LookupInput) -> Option<Range<Timestamp>> {
         let (view, result) = self.target.result_of_input(derived, input)?;
         let mut features = view.features_behind(result);
@@ -82,12 +97,15 @@ impl PastChange<'_> {
             let end = features.map(|feature| feature.whole_after(changed.end)).max()?;
             return Some(changed.start - derived.lookups[input.lookup].wait..end);
         }
-        let is_rebuilt = features.any(|it| view.ladders[it.ladder].columns[it.column].since == self.target.index);
-        // A repair changes only readings that had a flag, and lookups of these have a mark.
+
+        let is_rebuilt =
+            features.any(|feature| view.ladders[feature.ladder].columns[feature.column].since == self.target.index);
+        // A repair changes only values that were flagged. Lookups of such values are marked, and so recomputed anyway.
         (is_rebuilt && self.request.fill.repair.is_empty()).then_some(ALL_TIME)
     }
 }
 
+/// The event times that the requested import changes, including those of an earlier import that it replaces.
 fn imported_times(served: &Plan, request: &BackfillRequest) -> BTreeMap<SourceId, Range<Timestamp>> {
     let times = request.import.iter().map(|import| {
         let earlier = served.source(import.source).and_then(|source| source.past.import.as_ref());
@@ -97,6 +115,7 @@ fn imported_times(served: &Plan, request: &BackfillRequest) -> BTreeMap<SourceId
     times.collect()
 }
 
+/// The smallest interval that contains all the given intervals; `None` if there are none.
 fn hull(all: impl Iterator<Item = Range<Timestamp>>) -> Option<Range<Timestamp>> {
     all.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
 }

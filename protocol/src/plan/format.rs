@@ -20,7 +20,7 @@ pub enum RecordFormat {
 pub struct CsvFormat {
     pub columns: Vec<String>,
     pub delimiter: String,
-    /// Without it, a quote is an ordinary character.
+    /// Whether values can be quoted. If not, a quote is an ordinary character.
     pub has_quotes: bool,
 }
 
@@ -33,7 +33,7 @@ pub struct BinaryFormat {
     pub message: Option<String>,
     /// Schemas that take precedence over stored ones.
     pub overrides: Vec<(SchemaId, ParsedSchema)>,
-    /// What the number in a prefix is. Default: a content id if it has four bytes, and a global id if it has eight.
+    /// The kind of schema id in a payload's prefix. Default: a content id for four bytes, and a global id for eight.
     pub prefix_id: Option<SchemaIdKind>,
 }
 

@@ -11,13 +11,14 @@ pub struct JoinedViewPlan {
     pub joins: Vec<JoinPlan>,
     /// The join keys of the joins without `key`, in order of first use.
     pub keys: Vec<String>,
-    /// Its own request values, then those that only the views of its joins declare.
+    /// The request values that the joined view declares, followed by those that only the views of its joins declare.
     pub request: Vec<RequestValue>,
-    /// The results of joins that its formulas use.
+    /// The results of joins that the formulas use.
     pub inputs: Vec<JoinInput>,
-    /// Each after those it uses. A formula's inputs are numbered: first `inputs`, then these, then `request`.
+    /// The results, in dependency order. A formula's inputs are numbered: first `inputs`, then `derived`, then
+    /// `request`.
     pub derived: Vec<DerivedFeature>,
-    /// By index in `derived`. A vector or a histogram has a formula that is only an input.
+    /// The type of each result in `derived`. The formula of a vector or a histogram consists of a single input.
     pub types: Vec<ResultType>,
 }
 
@@ -28,7 +29,7 @@ pub struct JoinPlan {
     pub view: usize,
     /// A formula for each join key of the view; `None` if the keys are those of the request.
     pub key: Option<Vec<DerivedFeature>>,
-    /// Its read index.
+    /// The read index of the join.
     pub read: usize,
 }
 
@@ -41,7 +42,7 @@ pub struct JoinInput {
 }
 
 impl JoinedViewPlan {
-    /// Resolves the input number of a formula. A result is one of `inputs`, or after them one of `derived`.
+    /// Resolves the input number of a formula. Results are numbered through `inputs` and then `derived`.
     #[must_use]
     pub fn formula_input(&self, input: usize) -> FormulaInput {
         input
@@ -62,7 +63,7 @@ impl JoinedViewPlan {
     }
 }
 
-/// What a request can name.
+/// A view that a read request can name: a feature view or table with stored state, or a joined view.
 #[derive(Clone, Copy, Debug)]
 pub enum ReadableView<'p> {
     Stored(&'p ViewPlan),

@@ -1,4 +1,5 @@
-//! The one spelling of a numeric join key under `reading: 2`, shared by events, reads and spines.
+//! Normalizes numeric join keys under `reading: 2`, so that `7` and `7.0` identify the same entity in events, reads and
+//! the spines of training sets.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ impl FieldPlan {
     }
 }
 
+/// Whether `text` is an integer followed by a point and only zeros, such as `7.0` or `7.00`.
 fn is_whole_float(text: &str) -> bool {
     let Some(whole) = text.strip_suffix('0').and_then(|text| text.trim_end_matches('0').strip_suffix('.')) else {
         return false;
@@ -36,7 +38,7 @@ fn is_whole_float(text: &str) -> bool {
 }
 
 impl Plan {
-    /// The canonical bytes of a requested key. They are empty for a null key, which no entity has.
+    /// Encodes a requested key as canonical bytes. A null key yields no bytes, and so matches no entity.
     pub fn encode_read_key<'t>(&self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.write_read_key(view, parts, &mut bytes);
@@ -57,7 +59,7 @@ impl Plan {
         }
     }
 
-    /// The key of each row, from one column for each of its parts.
+    /// Encodes the key of each row. `columns` has one column per key part.
     #[must_use]
     pub fn encode_read_keys(
         &self,
@@ -88,8 +90,8 @@ impl Plan {
         one.source == other.source || is_verbatim(one) && is_verbatim(other)
     }
 
-    /// The spelling under which a view stores `text`, part number `part` of a requested key. `None` if it
-    /// stands for null.
+    /// Normalizes `text`, the part with index `part` of a requested key, to the spelling that the view stores. Returns
+    /// `None` if the text represents null.
     #[must_use]
     pub fn read_key<'t>(&self, view: &ViewPlan, part: usize, text: &'t str) -> Option<Cow<'t, str>> {
         view.keys.get(part).map_or(Some(text.into()), |(_, key)| self.source_of(view).spell(key, text))

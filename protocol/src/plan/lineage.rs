@@ -1,4 +1,4 @@
-//! Which results are computed from which others.
+//! Lineage: finds the results that a result depends on, through formulas, joins and the lookups of derived sources.
 
 use std::collections::BTreeSet;
 
@@ -16,13 +16,13 @@ impl Plan {
         self.readable(of.view).results().nth(of.result).unwrap_or_default()
     }
 
-    /// `VIEW:FEATURE`
+    /// Formats a result as `VIEW:FEATURE`.
     #[must_use]
     pub fn feature_reference(&self, of: ServiceResult) -> String {
         format!("{}:{}", self.readable(of.view).name(), self.result_name(of))
     }
 
-    /// `results`, and all that they are computed from.
+    /// Returns `results` together with all their direct and indirect inputs.
     pub fn with_inputs(&self, results: impl IntoIterator<Item = ServiceResult>) -> BTreeSet<ServiceResult> {
         let mut waiting = Vec::from_iter(results);
         let mut found = BTreeSet::new();
@@ -34,7 +34,7 @@ impl Plan {
         found
     }
 
-    /// What some inputs of a derived source read, with what their keys and request values need.
+    /// The results that `inputs` look up, including those needed for the keys and request values of their lookups.
     pub fn looked_up_results<'p>(
         &self,
         derived: &'p DerivedPlan,
@@ -45,10 +45,9 @@ impl Plan {
         let mut found = BTreeSet::new();
         while let Some(input) = waiting.pop() {
             let view = self.readable_index(&derived.lookups[input.lookup].view);
-            found.extend(
-                view.zip(self.result_of_input(derived, input))
-                    .map(|(view, (_, result))| ServiceResult { view, result }),
-            );
+            if let Some((view, (_, result))) = view.zip(self.result_of_input(derived, input)) {
+                found.insert(ServiceResult { view, result });
+            }
             if lookups.insert(input.lookup) {
                 waiting.extend(derived.needs(input.lookup).into_iter().map(|at| &derived.inputs[at]));
             }
@@ -76,18 +75,19 @@ impl Plan {
                     let measure = stored.ladders[feature.ladder].columns[feature.column].measure;
                     return self.looked_up_results(source, source.inputs_of_measure(stored, measure));
                 }
+
                 let derived = result.checked_sub(stored.features.len()).and_then(|at| stored.derived.get(at));
                 let input = |(input, _)| match stored.formula_input(input) {
                     FormulaInput::Result(result) => Some(ServiceResult { view, result }),
                     FormulaInput::Request(_) => None,
                 };
-                derived.into_iter().flat_map(|it| it.formula.inputs()).filter_map(input).collect()
+                derived.into_iter().flat_map(|feature| feature.formula.inputs()).filter_map(input).collect()
             }
         }
     }
 }
 
-/// Includes what the keys of its joins are computed from.
+/// The results that a formula of a joined view uses, including those that the keys of its joins are computed from.
 fn joined_inputs(joined: &JoinedViewPlan, view: usize, formula: &Expression) -> Vec<ServiceResult> {
     let mut found = Vec::new();
     for (number, _) in formula.inputs() {
@@ -103,10 +103,11 @@ fn joined_inputs(joined: &JoinedViewPlan, view: usize, formula: &Expression) -> 
 }
 
 impl SinkPlan {
-    /// What it reads, for its records and its conditions.
+    /// The results that the sink reads for its records and its conditions.
     pub fn results(&self) -> impl Iterator<Item = ServiceResult> {
-        self.views.iter().flat_map(|it| {
-            it.current.results.iter().chain(&it.previous.results).map(|&result| ServiceResult { view: it.view, result })
+        self.views.iter().flat_map(|read| {
+            let results = read.current.results.iter().chain(&read.previous.results);
+            results.map(|&result| ServiceResult { view: read.view, result })
         })
     }
 }

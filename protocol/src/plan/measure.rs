@@ -9,7 +9,7 @@ use crate::limits;
 use crate::number::NumericDomain;
 use crate::value::record;
 
-/// (filter, value, domain, rank): what a row contributes.
+/// What each row contributes to an aggregate. Features with the same filter, value and rank share a measure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Measure {
     /// Hash of the canonical definition, the view's filter included.
@@ -18,12 +18,13 @@ pub struct Measure {
     pub filter: Option<Expression>,
     /// The aggregated expression; `None` if rows are only counted.
     pub value: Option<(Expression, MeasureType)>,
-    /// The number that ranks rows. If set, it is stored as the row's word, and the value is stored as a text (in digits
-    /// if it is not one).
+    /// The number that ranks rows. If set, the rank is stored as the row's word, and the value is stored as a text (a
+    /// value of another type as digits).
     pub rank: Option<Expression>,
-    /// Replaces the number of different values that are counted exactly.
+    /// Overrides the default number of distinct values that are counted exactly.
     pub exact_up_to: Option<u32>,
-    /// If it uses lookups, the index of the measure that counts the rows in which one of these has a mark.
+    /// If this measure uses lookups, the index of the measure that counts the rows in which one of them is marked as
+    /// approximate or late.
     #[serde(skip)]
     pub marks: Option<usize>,
 }
@@ -36,7 +37,7 @@ impl Measure {
             || matches!(self.items(), MeasureType::Texts | MeasureType::WideDecimals(_) | MeasureType::Records)
     }
 
-    /// The longest text of a row; 0 if it has none.
+    /// The maximum length of a row's text in bytes; 0 if rows have no text.
     #[must_use]
     pub fn text_bytes_max(&self) -> usize {
         match &self.value {
@@ -53,7 +54,7 @@ impl Measure {
         ExactLimits::of(self.exact_up_to)
     }
 
-    /// The type of a result over this measure. One over records has a `field`.
+    /// The type of a result over this measure. For a measure of records, `field` selects the field that is returned.
     #[must_use]
     pub fn result_type(&self, operator: Operator, field: Option<&SequenceField>) -> ResultType {
         match (operator.result_type(self.items()), field) {

@@ -1,11 +1,12 @@
-//! What the definitions say about objects and features for people. No value depends on it.
+//! The metadata of objects and features: descriptions, owners, tags, protection and deprecation. No feature value
+//! depends on metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Plan, ReadableView, ServiceResult};
 use crate::ids::ControlIndex;
 
-/// Each kind has its own names. A table is a source and a view.
+/// The kind of an object in the definitions. Each kind has its own namespace. A table is both a source and a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectKind {
     Entity,
@@ -25,7 +26,7 @@ impl ObjectKind {
     }
 }
 
-/// A text is empty where the definitions have none.
+/// The metadata declared on one object or feature. An omitted text is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeclaredMetadata {
     pub description: String,
@@ -37,18 +38,19 @@ pub struct DeclaredMetadata {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectMetadata {
+    /// The metadata of the object itself.
     pub own: DeclaredMetadata,
-    /// For a view, by the names of its results.
+    /// The metadata of a view's results, by result name.
     pub results: BTreeMap<String, DeclaredMetadata>,
-    /// For a protected object, the texts that must stay: one with its settings, and one for each field.
+    /// The parts of a protected object that must not change, as texts: one for its settings, and one for each field.
     pub(crate) protected_parts: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlanMetadata {
-    /// By kind. Objects without metadata are left out.
+    /// Indexed by `ObjectKind`, then by name. Objects without metadata are omitted.
     pub(crate) objects: [BTreeMap<String, ObjectMetadata>; ObjectKind::ALL.len()],
-    /// The control entry of the amendment that it is from.
+    /// The control entry of the amendment (a change of metadata alone) that set this metadata, if any.
     pub(crate) amendment: Option<ControlIndex>,
 }
 
@@ -60,7 +62,10 @@ impl PlanMetadata {
 
     #[must_use]
     pub fn of(&self, kind: ObjectKind, name: &str) -> Option<&DeclaredMetadata> {
-        self.of_kind(kind).get(name).map(|object| &object.own).filter(|own| **own != DeclaredMetadata::default())
+        self.of_kind(kind)
+            .get(name)
+            .map(|object| &object.own)
+            .filter(|declared| **declared != DeclaredMetadata::default())
     }
 
     #[must_use]
@@ -68,7 +73,7 @@ impl PlanMetadata {
         self.of_kind(ObjectKind::View).get(view)?.results.get(result)
     }
 
-    /// Empty if the object has none.
+    /// The owner of an object; empty if none is declared.
     #[must_use]
     pub fn owner(&self, kind: ObjectKind, name: &str) -> &str {
         self.of_kind(kind).get(name).map_or("", |object| &object.own.owner)
@@ -76,7 +81,8 @@ impl PlanMetadata {
 
     #[must_use]
     pub fn owners(&self) -> BTreeSet<&str> {
-        self.objects.iter().flat_map(BTreeMap::values).map(|it| &*it.own.owner).filter(|it| !it.is_empty()).collect()
+        let owners = self.objects.iter().flat_map(BTreeMap::values).map(|object| &*object.own.owner);
+        owners.filter(|owner| !owner.is_empty()).collect()
     }
 
     /// The warning for users of a deprecated object.
@@ -88,13 +94,13 @@ impl PlanMetadata {
 }
 
 impl Plan {
-    /// The last control entry that has changed it: its own, or a later amendment.
+    /// The last control entry that changed this plan: the one that introduced it, or a later amendment.
     #[must_use]
     pub fn revision(&self) -> ControlIndex {
         self.metadata.amendment.map_or(self.index, |amendment| amendment.max(self.index))
     }
 
-    /// An entity is listed once for each of its views.
+    /// The names of all objects of a kind. An entity is listed once for each of its views.
     #[must_use]
     pub fn object_names(&self, kind: ObjectKind) -> Vec<&str> {
         match kind {
@@ -117,7 +123,7 @@ impl Plan {
         self.view(name).is_some_and(|view| view.table.is_some())
     }
 
-    /// The warnings for a reader of these results. `service` is empty unless they were requested by its name.
+    /// The deprecation warnings for a read of `results`. `service` names the requested feature service, or is empty.
     #[must_use]
     pub fn deprecations(&self, results: &[ServiceResult], service: &str) -> Vec<String> {
         let metadata = &self.metadata;
@@ -127,10 +133,13 @@ impl Plan {
             found.extend(metadata.deprecation(ObjectKind::View, view));
             if let Some(stored) = self.views.get(run[0].view) {
                 let source = metadata.deprecation(ObjectKind::Source, &self.source_of(stored).name);
-                found.extend(source.filter(|_| stored.table.is_none()));
+                if stored.table.is_none() {
+                    found.extend(source);
+                }
                 found.extend(metadata.deprecation(ObjectKind::Entity, &stored.entity));
             }
-            let declared = metadata.of_kind(ObjectKind::View).get(view).into_iter().flat_map(|it| &it.results);
+
+            let declared = metadata.of_kind(ObjectKind::View).get(view).into_iter().flat_map(|object| &object.results);
             for (name, DeclaredMetadata { deprecated, .. }) in declared {
                 if !deprecated.is_empty() && run.iter().any(|result| self.result_name(*result) == name) {
                     found.insert(format!("feature `{view}:{name}` is deprecated: {deprecated}"));

@@ -7,7 +7,7 @@ use crate::time::{Span, Timestamp};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MissingPolicy {
-    /// All results are null, so that each depends on the windows of the others.
+    /// All results are null. Whether a feature is null thus depends on the windows of the view's other features.
     #[default]
     NotFound,
     /// Each feature has the value of an empty window.
@@ -28,7 +28,7 @@ impl MissingPolicy {
 }
 
 impl ViewPlan {
-    /// The span and the hop within which an entity is found; `None` if it is found for ever.
+    /// The window in which an entity needs an event to be found; `None` if the view has a lifetime window.
     #[must_use]
     pub fn longest_window(&self) -> Option<LadderLevel> {
         let levels = self.ladders.iter().map(|ladder| ladder.longest().filter(|_| !ladder.lifetime));
@@ -37,7 +37,7 @@ impl ViewPlan {
 }
 
 impl FeaturePlan {
-    /// The window outside of which no event concerns the feature; `None` if there is none.
+    /// The window that contains all events that can affect the feature; `None` if it is unbounded.
     #[must_use]
     pub fn reach(&self) -> Option<LadderLevel> {
         let LadderLevel { hop, span } = self.window.tail()?;

@@ -1,7 +1,6 @@
 //! Aggregation operators, with their argument and result types.
 //!
-//! `accumulators` has the accumulators that they need, `parameter` and `baseline` their parameters, and `describe`
-//! their documentation.
+//! `accumulators` defines the state that operators need. `parameter` and `baseline` define their parameters.
 
 mod baseline;
 mod accumulators;
@@ -47,7 +46,7 @@ pub enum Operator {
     MaxBy,
     /// The values of the n rows with the smallest `by`, in the order in which `MinBy` would choose them.
     MinByN(u16),
-    /// The same for the largest.
+    /// The values of the n rows with the largest `by`, in the order in which `MaxBy` would choose them.
     MaxByN(u16),
     Variance(VarianceKind),
     Stddev(VarianceKind),
@@ -202,7 +201,7 @@ impl Operator {
         }
     }
 
-    /// Whether it takes a half-life instead of a window.
+    /// Whether the operator takes a half-life instead of a window.
     #[must_use]
     pub fn is_decayed(self) -> bool {
         matches!(self, Self::DecayedCount | Self::DecayedSum | Self::DecayedMean)
@@ -252,25 +251,25 @@ impl Operator {
         }
     }
 
-    /// Whether it aggregates numbers of `decimal(38, s)`.
+    /// Whether the operator can aggregate `decimal(38, s)` values.
     #[must_use]
     pub fn takes_wide_decimals(self) -> bool {
         matches!(self, Self::Sum | Self::Mean | Self::Min | Self::Max)
     }
 
-    /// Whether it ranks rows by a `by` expression.
+    /// Whether the operator ranks rows by a `by` expression.
     #[must_use]
     pub fn is_ranked(self) -> bool {
         matches!(self, Self::MinBy | Self::MaxBy | Self::MinByN(_) | Self::MaxByN(_))
     }
 
-    /// Whether its argument may be a list of fields.
+    /// Whether the argument may be a list of fields.
     #[must_use]
     pub fn takes_records(self) -> bool {
         self.is_ranked() || matches!(self, Self::FirstN(_) | Self::LastN(_) | Self::LastNDistinct(_))
     }
 
-    /// The most items of its result, if that is a list.
+    /// The maximum length of the result, if the result is a list.
     #[must_use]
     pub fn list_length(self) -> Option<u16> {
         if let ResultType::List(list) = self.result_type(MeasureType::Bools) { Some(list.max) } else { None }

@@ -1,4 +1,8 @@
-//! What a source carries over from earlier control entries, and the rules for late events and event ids that follow.
+//! What a source carries over from earlier control entries, and the rules that depend on this history: how long event
+//! ids are remembered for deduplication, which events stay late, and which events an import replaces.
+//!
+//! An import supplies the events of a time interval from files. Within that interval, the imported events are used
+//! instead of the topic's events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,28 +16,32 @@ use crate::mutations::{Mutation, enabled};
 
 use crate::time::{Span, Timestamp};
 
+/// The facts about a source that do not follow from its current definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourcePast {
-    /// One for each change of `allowed_lateness` or `dedup_window`, oldest first.
+    /// The rules before each change of `allowed_lateness` or `dedup_window`, oldest first.
     pub earlier_rules: Vec<EarlierTimeRules>,
     pub import: Option<ImportedPast>,
-    /// T is at least this: the time of the newest event that was ever imported.
+    /// The time of the newest event ever imported. The source's maximum event time T is never lower.
     pub clock_floor: Timestamp,
-    /// No event that the topic had deleted before the source began is newer.
+    /// An upper bound on the times of the events that the topic had already deleted when the source was added.
     pub newest_deleted: Timestamp,
-    /// The definitions in force do not declare the source: a backfill has added it, or it was removed.
+    /// Whether the definitions in force lack the source, because only a backfill has added it or because it was
+    /// removed.
     pub is_pending: bool,
     /// Whether earlier definitions have declared a pending source.
     pub was_removed: bool,
-    /// The backfills of a table that have not switched. The records that were staged for them do not count.
+    /// The backfills of a table that have not switched. Records that were loaded for them are not served.
     pub unserved_stages: BTreeSet<ControlIndex>,
-    /// For a training set, the offset after the first load of a table whose history it reads. Earlier rows count as happened.
+    /// Training sets only: the offset after the first load of a table. Earlier rows are treated as known from their own
+    /// time.
     pub first_load_end: Option<Offset>,
-    /// For a training set, the time of that load if the source has `row_key`. Earlier versions of its rows are unknown.
+    /// Training sets only: the time of the first load of a source with `row_key`. Earlier row versions are unknown.
     pub versions_from: Timestamp,
-    /// For a training set, the end of each partition at the first start. Earlier events are known from their own time.
+    /// Training sets only: the end of each partition at the first start. Earlier events are treated as known from their
+    /// own time.
     pub backlog_ends: BTreeMap<u32, Offset>,
-    /// For a training set, the columns or schemas that the records of its history had before, oldest first.
+    /// Training sets only: the columns or schemas that older records in the history have, oldest first.
     pub earlier_formats: Vec<EarlierFormat>,
     pub derived: DerivedPast,
     pub keys: RecordKeys,
@@ -42,7 +50,7 @@ pub struct SourcePast {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlierFormat {
     pub format: RecordFormat,
-    /// By the number of a partition, the offset from which the next one was in force.
+    /// The offset at which the next format took effect, by partition number.
     pub ends: BTreeMap<u32, Offset>,
 }
 
@@ -66,7 +74,7 @@ impl Default for SourcePast {
     }
 }
 
-/// Rules that were in force up to an activation. What had expired by then stays so (trace G15).
+/// Rules that were in force up to an activation. Whatever had expired by then stays expired (trace G15).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EarlierTimeRules {
     pub lateness_horizon: Span,
@@ -105,7 +113,8 @@ impl IdRules<'_> {
     #[must_use]
     pub fn horizon(&self, max: Timestamp) -> Timestamp {
         let earlier = self.earlier.iter().filter(|_| !enabled(Mutation::G15ExpiredIdsReturn));
-        let expired = earlier.filter_map(|it| Some(max.min(*it.maxima.get(&self.partition)?) - it.id_retention));
+        let expired =
+            earlier.filter_map(|rules| Some(max.min(*rules.maxima.get(&self.partition)?) - rules.id_retention));
         expired.fold(max - self.retention, Timestamp::max)
     }
 }
@@ -141,11 +150,12 @@ impl SourcePlan {
     #[must_use]
     pub fn stays_late_before(&self, partition: PartitionId) -> Timestamp {
         let edges = self.past.earlier_rules.iter();
-        let edges = edges.filter_map(|it| Some(*it.maxima.get(&partition)? - it.lateness_horizon));
+        let edges = edges.filter_map(|rules| Some(*rules.maxima.get(&partition)? - rules.lateness_horizon));
         edges.fold(Timestamp::MIN, Timestamp::max)
     }
 
-    /// Whether an event counts as a duplicate, because the other side of the import's seam has its time (trace G13).
+    /// Whether an event is dropped as a duplicate because of an import: a log event at an imported time, or an imported
+    /// event outside the interval that its import supplies (trace G13).
     #[inline]
     #[must_use]
     pub fn is_replaced(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
@@ -156,20 +166,23 @@ impl SourcePlan {
         }
     }
 
-    /// Whether a record of the log was appended after the import of its event time had begun, so that the files may lack it.
+    /// Whether a record of the log was appended after the import of its event time had begun, so that the files may
+    /// lack it.
     #[must_use]
     pub fn arrives_after_import(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
         let interval = self.past.import.as_ref().and_then(|import| import.interval_at(ts));
         interval.is_some_and(|interval| interval.precedes(partition, offset))
     }
 
-    /// A maximum event time before which the log has no record that counts from `from` on.
+    /// Where to start reading the log to get all events from `from` on, as a maximum event time. Records before that
+    /// point are too old, or are replaced by imports.
     #[must_use]
     pub fn log_needed_from(&self, from: Timestamp) -> Timestamp {
         self.past.import.as_ref().map_or(from, |import| import.log_needed_from(from))
     }
 
-    /// The time of the newest event that is missing in the end, if the records that are read lack `newest_missing`.
+    /// The time of the newest event that is still missing after imports are considered, if the records that are read
+    /// lack events up to `newest_missing`.
     #[must_use]
     pub fn newest_missing(&self, newest_missing: Timestamp) -> Timestamp {
         let missing = newest_missing.max(self.past.newest_deleted);
@@ -179,8 +192,9 @@ impl SourcePlan {
         }
     }
 
-    /// Like [`Self::newest_missing`], for records of a partition before the offset `end`. The import does not make up for
-    /// replayed events: those that are `known`, and those that a record may be which followed the import of its time.
+    /// Like [`Self::newest_missing`], if the records of a partition before offset `end` are missing, with events up to
+    /// `newest`. An import does not supply events that were replayed into the log after it. This applies to the `known`
+    /// replays, and to any missing record that follows the import of its event time and so could be a replay.
     #[must_use]
     pub fn newest_missing_in(
         &self,
@@ -197,7 +211,7 @@ impl SourcePlan {
 }
 
 impl Plan {
-    /// The source with the import that is in force, and with one that is running.
+    /// The source as it is in force, followed by the source as it will be after the running backfill or import.
     fn import_stages(&self, source: SourceId) -> impl Iterator<Item = &SourcePlan> {
         self.source(source).into_iter().chain(self.backfill().and_then(|backfill| backfill.target.source(source)))
     }
@@ -208,7 +222,7 @@ impl Plan {
         self.source(self.backfill()?.request.import.as_ref()?.source)
     }
 
-    /// No import that is in force or running has events of the source from this time on.
+    /// The exclusive upper bound of the source's imported event times, including a running import.
     #[must_use]
     pub fn imported_until(&self, source: SourceId) -> Timestamp {
         let imports = self.import_stages(source).filter_map(|source| source.past.import.as_ref());

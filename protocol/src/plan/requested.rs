@@ -36,7 +36,7 @@ impl Plan {
         (0..self.readable(view).results().count()).map(move |result| ServiceResult { view, result })
     }
 
-    /// One result, or all fields of a sequence.
+    /// Resolves a feature name to its result, or the name of a sequence to the results of all its fields.
     pub fn results_of_feature(&self, view: &str, name: &str) -> Result<Vec<ServiceResult>, UnknownName> {
         let read = self.find_readable(view)?;
         let readable = self.readable(read);
@@ -78,7 +78,10 @@ impl QualifiedName<'_> {
     #[must_use]
     pub fn column_names(all: &[Self], are_full: bool) -> Vec<String> {
         let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
-        all.iter().for_each(|name| *occurrences.entry(name.feature).or_default() += 1);
+        for name in all {
+            *occurrences.entry(name.feature).or_default() += 1;
+        }
+
         let column = |&Self { view, feature }: &Self| match occurrences[feature] {
             1 if !are_full => feature.to_owned(),
             _ => format!("{view}__{feature}"),

@@ -1,7 +1,7 @@
 //! Sources with `row_key`, whose records replace rows (PROTOCOLS U).
 //!
-//! Such a source is an undated table. The view of that table, its *row view*, has the newest record of each row, and
-//! only the loader reads it. Its feature views aggregate the current rows.
+//! Such a source is planned as a table without timestamps. The view of that table, its *row view*, holds the newest
+//! record of each row, and only the loader reads it. The feature views of the source aggregate the current rows.
 
 use super::{JoinKey, Operator, Plan, SourcePlan, ViewPlan};
 use crate::expression::Expression;
@@ -11,7 +11,7 @@ use crate::ids::{ColumnId, SourceId};
 pub struct RowKeyPlan {
     pub parts: Vec<(String, JoinKey)>,
     pub delete_if: Option<Expression>,
-    /// Stands for both, with their fields.
+    /// A hash of `parts` and `delete_if`, including the definitions of the fields that they use.
     pub id: ColumnId,
 }
 

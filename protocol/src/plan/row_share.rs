@@ -4,7 +4,7 @@ use std::fmt;
 
 const WHOLE: u32 = 1_000_000_000;
 
-/// In billionths.
+/// A fraction between 0 and 1, in billionths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowShare(u32);
 
@@ -21,6 +21,7 @@ impl RowShare {
         (0.0..=1.0).contains(&share).then(|| Self((share * f64::from(WHOLE)).round() as u32))
     }
 
+    /// Whether `rows` is at most this share of the total `of`.
     #[must_use]
     pub fn allows(self, rows: u64, of: u64) -> bool {
         u128::from(rows) * u128::from(WHOLE) <= u128::from(of) * u128::from(self.0)

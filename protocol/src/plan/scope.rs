@@ -1,11 +1,11 @@
-//! The objects to which a right is limited.
+//! The scope of an access right: the objects to which the right is limited.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use super::{ObjectKind, Plan};
 
-/// An object is covered if any of the sets has it. A source does not cover the views on it.
+/// A scope covers an object if it lists the object or its owner. Listing a source does not cover the source's views.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ObjectScope {
     pub owners: BTreeSet<String>,

@@ -1,5 +1,5 @@
-//! Sinks: when a record is triggered and what it contains. `destination` has where it goes, `body` its form for
-//! an endpoint, and `model` how it is scored.
+//! Compiled sinks: when a record is triggered and what it contains. `destination` defines where records are sent,
+//! `body` their form for an HTTP endpoint, and `model` how they are scored.
 //!
 //! A record is a list of values, one per slot. The first slots are its columns; the others only serve conditions, a
 //! body and request values.
@@ -25,14 +25,15 @@ pub type SlotIndex = usize;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SinkPlan {
     pub name: String,
-    /// The entry that added it. A sink that is removed and added again is another sink.
+    /// The control entry that added the sink. A sink that is removed and added again is a new sink.
     pub since: ControlIndex,
     /// Where that entry was activated. Earlier events trigger nothing.
     pub start: ActivationPoint,
-    /// The source and the entity of its first view, whose events trigger it.
+    /// The source of the first view. The events of this source trigger the sink.
     pub source: SourceId,
+    /// The entity of the first view.
     pub entity: String,
-    /// That of its source.
+    /// The slack of the source: how far behind the newest event a read may be evaluated.
     pub slack: Span,
     pub trigger: SinkTrigger,
     pub interval: Option<SinkInterval>,
@@ -46,11 +47,12 @@ pub struct SinkPlan {
     pub conditions: Vec<SinkCondition>,
     pub model: Option<ModelPlan>,
     pub destination: SinkDestination,
-    /// If it lists a table or a joined view: the slot with the cell `tokens` of a spine that reproduces the record.
+    /// The slot with the value for the spine column `tokens`, which lets a training set reproduce the record. Set if
+    /// the sink lists a table or a joined view.
     pub tokens: Option<SlotIndex>,
-    /// If it reads a view with lookups: the column [`Self::INEXACT_INPUT`].
+    /// The slot of the column [`Self::INEXACT_INPUT`]. Set if the sink reads a view with lookups.
     pub inexact_input: Option<SlotIndex>,
-    /// `behind: pause`
+    /// Whether ingest pauses when the sink falls behind (`behind: pause`).
     pub pauses_ingest: bool,
 }
 
@@ -59,7 +61,7 @@ pub enum SinkTrigger {
     Event,
     Change,
     Read,
-    /// Only `every`.
+    /// The sink has `every` and no other trigger.
     Interval,
 }
 
@@ -90,14 +92,14 @@ pub struct SinkView {
     /// A read index: see [`Plan::readable`].
     pub view: usize,
     pub name: String,
-    /// Whether its entity or source is not the sink's, so that another node may hold it. That holds for all tables
-    /// and joined views.
+    /// Whether the view's entity or source differs from the sink's, so that another node may hold its state. Always
+    /// true for tables and joined views.
     pub is_joined: bool,
     pub keys: Vec<SlotIndex>,
     /// The event field for each request value of the view, if the source has one of that name.
     pub request: Vec<Option<SlotIndex>>,
     pub current: ResultSlots,
-    /// Read just before the event.
+    /// The results that are evaluated just before the event.
     pub previous: ResultSlots,
 }
 
@@ -110,7 +112,7 @@ pub struct ResultSlots {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SinkCondition {
-    /// Its inputs are slots.
+    /// The condition, whose inputs are slot indexes.
     pub expression: Expression,
     /// False for the half of `becomes` that looks at the previous values.
     pub must_hold: bool,
@@ -133,11 +135,11 @@ impl SinkPlan {
     pub const AS_OF: &str = "as_of";
     /// The name of a header, and of its slot.
     pub const TOKENS: &str = "featuregrid-tokens";
-    /// In the metadata of a Parquet file: the latest erasure that its writer has applied, if there was one. All its
-    /// rows are from before any later erasure.
+    /// The key in a Parquet file's metadata for the latest erasure that the writer had applied, if any. All rows of the
+    /// file precede any later erasure.
     pub const LAST_ERASURE: &str = "featuregrid-erasure";
     pub const PREDICTION: &str = "prediction";
-    /// Whether any reading of a record has that flag.
+    /// The column that tells whether any value of the record has the flag `inexact_input`.
     pub const INEXACT_INPUT: &str = "inexact_input";
 
     #[must_use]
@@ -145,7 +147,7 @@ impl SinkPlan {
         &self.slots[..self.columns]
     }
 
-    /// The join keys of its entity.
+    /// The slots of the join keys of the sink's entity.
     #[must_use]
     pub fn keys(&self) -> &[SlotIndex] {
         &self.views[0].keys
@@ -155,7 +157,7 @@ impl SinkPlan {
         self.views.iter().filter(|view| !view.is_joined)
     }
 
-    /// Whether it has a position in the log.
+    /// Whether the sink is driven by the event log, and so has a position in it. Only read sinks are not.
     #[must_use]
     pub fn follows_log(&self) -> bool {
         self.trigger != SinkTrigger::Read

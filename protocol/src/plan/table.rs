@@ -1,7 +1,8 @@
 //! Tables, which hold the current row of each key (PROTOCOLS T).
 //!
-//! A table is a source with one partition, its table log, and a view of the same name. That view has one ladder without
-//! windows, and its only measure stands for everything that the stored rows depend on.
+//! A loader copies the rows from a topic or from files into the table log in the object store. In the plan, a table is
+//! a source whose only partition is that log, plus a view of the same name. The view has one ladder without windows,
+//! and the id of its only measure is a hash of everything that the stored rows depend on.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +14,10 @@ use crate::limits::{
 };
 use crate::time::Span;
 
-/// Above what a page stores with each version, beside its values.
+/// An upper bound on the bytes that a page stores with each row version, in addition to the values.
 const VERSION_HEAD_BYTES: usize = 64;
 
-/// What makes a source a table.
+/// The settings that only the source of a table has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TablePlan {
     /// `None` if the rows come from the topic of the source.
@@ -91,7 +92,7 @@ pub struct DatedRows {
 /// What the view of a table stores of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableRow {
-    /// Its results, in order of definition.
+    /// The results of the table, in order of definition.
     pub fields: Vec<TableField>,
     pub delete_if: Option<Expression>,
 }
@@ -122,7 +123,7 @@ impl TableValue {
 }
 
 impl TableRow {
-    /// An upper bound of the size of its values.
+    /// An upper bound on the size of a row's values.
     #[must_use]
     pub fn bytes_max(&self) -> usize {
         let item = |of| if of == ValueType::Text { TABLE_TEXT_BYTES_MAX } else { size_of::<i128>() };
@@ -133,7 +134,8 @@ impl TableRow {
         self.fields.iter().map(bytes).sum::<usize>().min(TABLE_ROW_BYTES_MAX)
     }
 
-    /// How many versions of one key may be dated ahead. Large rows allow fewer, so that an entity keeps its bound.
+    /// How many versions of one key may have a future timestamp. Large rows allow fewer, so that an entity stays within
+    /// its size limit.
     #[must_use]
     pub fn versions_ahead_max(&self) -> usize {
         let fitting = ENTITY_BYTES_MAX as usize / (self.bytes_max() + VERSION_HEAD_BYTES);
@@ -142,7 +144,7 @@ impl TableRow {
 }
 
 impl SourcePlan {
-    /// `None` unless it is a table of files.
+    /// The file settings; `None` unless the source is a table that is loaded from files.
     #[must_use]
     pub fn files(&self) -> Option<&TableFiles> {
         self.table.as_ref()?.files.as_ref()
@@ -151,8 +153,8 @@ impl SourcePlan {
     /// The fields that a table reads from its files, each with the name of its column.
     pub fn column_fields(&self) -> impl Iterator<Item = (&str, &FieldPlan)> {
         let fields = self.slots().chain(self.files().and_then(|files| files.created_timestamp.as_ref()));
-        let own = fields.filter(|field| field.from == RecordPart::Payload);
-        own.filter_map(|field| Some((field.path.first()?.name()?, field)))
+        let in_payload = fields.filter(|field| field.from == RecordPart::Payload);
+        in_payload.filter_map(|field| Some((field.path.first()?.name()?, field)))
     }
 
     /// The columns that a table of files declares, sorted.
@@ -161,7 +163,7 @@ impl SourcePlan {
         BTreeSet::from_iter(self.column_fields().map(|(column, _)| column)).into_iter().collect()
     }
 
-    /// Stands for everything, apart from the view, that decides which records a loader makes of the source.
+    /// A text that captures all settings, apart from the view, that determine which records a loader produces.
     #[must_use]
     pub fn loading_rules(&self) -> String {
         let Some(files) = self.files() else { return self.origin() };
@@ -171,7 +173,7 @@ impl SourcePlan {
         [&self.origin(), &self.columns().join(" "), &created.unwrap_or_default(), mark, order].join("\n")
     }
 
-    /// The name of its log in metrics and dead letters: the topic, `table:NAME` or `derived:NAME`.
+    /// The name of the source's log in metrics and dead letters: the topic, `table:NAME` or `derived:NAME`.
     #[must_use]
     pub fn log_name(&self) -> String {
         match (&self.table, &self.derived) {
@@ -187,7 +189,7 @@ impl SourcePlan {
         self.table.as_ref().is_none_or(|table| table.dated.is_some() || table.row_key.is_some())
     }
 
-    /// What the definitions call it.
+    /// The word for this kind of source in definitions and messages.
     #[must_use]
     pub fn noun(&self) -> &'static str {
         if self.table.is_some() && self.row_key().is_none() { "table" } else { "source" }
@@ -231,7 +233,7 @@ impl Plan {
         self.served_views().filter(|view| view.table.is_some())
     }
 
-    /// The one of [`Self::tables`] that has the rows of a source.
+    /// The view among [`Self::tables`] that stores the rows of `source`.
     #[must_use]
     pub fn table_of(&self, source: SourceId) -> Option<&ViewPlan> {
         self.tables().find(|table| table.source == source)

@@ -9,7 +9,7 @@ use super::ReadingVersion;
 pub enum UndatedPolicy {
     #[default]
     Accept,
-    /// It becomes a dead letter.
+    /// The record becomes a dead letter.
     Reject,
 }
 

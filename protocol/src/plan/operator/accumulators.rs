@@ -79,7 +79,7 @@ impl AccumulatorSet {
     pub const WEIGHTS: Self = bits(2048);
     /// The sum of the numbers, each times its weight.
     pub const WEIGHTED: Self = bits(4096);
-    /// The sum of their squares, each times its weight.
+    /// The sum of the squared numbers, each times its weight.
     pub const WEIGHTED_SQUARES: Self = bits(8192);
     /// Sum, minimum and maximum of wide decimals.
     pub const WIDE_TOTALS: Self = bits(1 << 16);
@@ -140,7 +140,7 @@ impl AccumulatorSet {
         rows(4, n)
     }
 
-    /// How many rows are kept: the earliest, the latest, the latest of different values, the least and the greatest.
+    /// The capacities of the five row lists: earliest, latest, latest with distinct values, least and greatest.
     #[must_use]
     pub const fn rows(self) -> [u16; 5] {
         self.rows
@@ -155,6 +155,7 @@ impl AccumulatorSet {
             // A list grows by doubling, from four.
             COLLECTION_BYTES + most.next_power_of_two().max(4) * LIST_ROW_BYTES + most * text
         });
+
         let others = [
             (Self::DISTINCT, u64::from(limits.distinct.max(ExactLimits::DEFAULT.distinct)) * 8),
             (Self::QUANTILES, BUCKETS_MAX as u64 * 16),

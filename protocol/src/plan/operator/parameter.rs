@@ -68,7 +68,7 @@ impl Operator {
     /// The percentage of [`Operator::Median`].
     pub const HALF: PercentileLevel = PercentileLevel::whole(50);
 
-    /// The key and formatted value of its parameter.
+    /// The key and the formatted value of the operator's parameter, if it has one.
     #[must_use]
     pub fn parameter(self) -> Option<(&'static str, String)> {
         match self {
@@ -111,21 +111,21 @@ impl Operator {
     #[must_use]
     pub fn with_parameter(self, written: &str) -> Option<Self> {
         let up_to = |most: u16| written.parse().ok().filter(|n| (1..=most).contains(n));
-        let many = || up_to(LIST_ITEMS_MAX);
+        let list_length = || up_to(LIST_ITEMS_MAX);
         match self {
-            Self::FirstN(_) => many().map(Self::FirstN),
-            Self::LastN(_) => many().map(Self::LastN),
-            Self::LastNDistinct(_) => many().map(Self::LastNDistinct),
-            Self::MinByN(_) => many().map(Self::MinByN),
-            Self::MaxByN(_) => many().map(Self::MaxByN),
+            Self::FirstN(_) => list_length().map(Self::FirstN),
+            Self::LastN(_) => list_length().map(Self::LastN),
+            Self::LastNDistinct(_) => list_length().map(Self::LastNDistinct),
+            Self::MinByN(_) => list_length().map(Self::MinByN),
+            Self::MaxByN(_) => list_length().map(Self::MaxByN),
             Self::TopK(_) => up_to(CATEGORIES_DECLARED_MAX).map(Self::TopK),
             Self::TopKShare(_) => up_to(CATEGORIES_DECLARED_MAX).map(Self::TopKShare),
             Self::Percentile(_) => PercentileLevel::read(written).map(Self::Percentile),
-            Self::AnomalyCount(of) => {
-                SigmaThreshold::read(written).map(|sigmas| Self::AnomalyCount(AnomalyBaseline { sigmas, ..of }))
+            Self::AnomalyCount(baseline) => {
+                SigmaThreshold::read(written).map(|sigmas| Self::AnomalyCount(AnomalyBaseline { sigmas, ..baseline }))
             }
-            Self::AnomalyRate(of) => {
-                SigmaThreshold::read(written).map(|sigmas| Self::AnomalyRate(AnomalyBaseline { sigmas, ..of }))
+            Self::AnomalyRate(baseline) => {
+                SigmaThreshold::read(written).map(|sigmas| Self::AnomalyRate(AnomalyBaseline { sigmas, ..baseline }))
             }
             _ => None,
         }

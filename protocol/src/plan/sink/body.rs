@@ -8,15 +8,15 @@ pub enum BodyTemplate<Leaf = BodyValue> {
     Null,
     Value(Leaf),
     List(Vec<Self>),
-    /// In the order of the definitions.
+    /// The members of an object, in the order of the definitions.
     Map(Vec<(String, Self)>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BodyValue {
-    /// Of any type, also a list or a histogram.
+    /// The value of a slot, which may have any type, including a list or a histogram.
     Slot(SlotIndex),
-    /// Its inputs are slots.
+    /// An expression whose inputs are slot indexes.
     Computed(Expression),
 }
 

@@ -14,7 +14,7 @@ pub enum SinkDestination {
     /// One file per node and `every` in the cluster's object store.
     Parquet {
         every: Span,
-        /// Whether all lists are lists of Parquet, and none is JSON text.
+        /// Whether all lists are written as native Parquet lists rather than as JSON text.
         has_native_lists: bool,
     },
 }
@@ -22,7 +22,7 @@ pub enum SinkDestination {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaDestination {
     pub topic: String,
-    /// `None` is the Kafka cluster of the sources.
+    /// `None` selects the Kafka cluster of the sources.
     pub connection: Option<String>,
     pub format: SinkFormat,
     pub is_exactly_once: bool,
@@ -47,7 +47,7 @@ pub struct HttpDestination {
     /// The time between two requests of the cluster, from `limit`.
     pub spacing: Option<Span>,
     pub headers: Vec<(String, String)>,
-    /// `None` sends the record.
+    /// The template of the request body. Without one, the record itself is sent.
     pub body: Option<BodyTemplate>,
 }
 
@@ -75,7 +75,7 @@ pub struct RedisDestination {
     pub connection: String,
     pub layout: RedisLayout,
     pub ttl: Option<Span>,
-    /// By join key; the others are texts.
+    /// The Feast type of each join key. Keys that are not listed are texts.
     pub entity_types: BTreeMap<String, EntityKeyType>,
 }
 

@@ -5,26 +5,26 @@ use crate::time::Span;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModelPlan {
-    /// The sink that declares it. Sinks that are derived from that one share its predictions.
+    /// The sink that declares the model. Sinks derived from that sink share its predictions.
     pub sink: String,
     pub connection: String,
     pub protocol: ModelProtocol,
     /// The path after the URL of the connection; with gRPC, the name of the model.
     pub target: String,
-    /// Columns, in the model's order.
+    /// The columns that are sent to the model, in the order that the model expects.
     pub inputs: Vec<SlotIndex>,
     /// If set, the inputs are one matrix of this name with a row per record. Otherwise each is sent under its name.
     pub matrix: Option<String>,
     pub datatype: TensorType,
-    /// The output, if the model has several.
+    /// The output to use, if the model has several.
     pub output: Option<String>,
-    /// The element, if an output has several per record.
+    /// The element to use, if the output has several per record.
     pub index: Option<usize>,
     pub prediction: SlotIndex,
     pub batch: usize,
     pub in_flight: usize,
     pub timeout: Span,
-    /// Counts from the evaluation of a record.
+    /// How long failed requests are retried, measured from the evaluation of the record.
     pub retry_for: Span,
     pub on_error: ModelErrorPolicy,
 }

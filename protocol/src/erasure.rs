@@ -1,7 +1,7 @@
 //! Erasures, which remove the entities and the earlier records of some keys (PROTOCOLS X).
 //!
-//! The control log has a digest of each key, and every later plan has all of them in a `list`.
-//! `progress` has the stored records of the work in the background.
+//! The control log stores only a salted digest of each erased key. Every later plan carries all digests (see `list`).
+//! `progress` defines the stored state of the background work that removes the data.
 
 mod list;
 pub mod rewritten;
@@ -32,11 +32,12 @@ impl fmt::Debug for ErasureKey {
     }
 }
 
-/// All erasures of a cluster have that of the first, so that a key is hashed only one time.
+/// The salt of key digests. Every erasure reuses the first erasure's salt, so checking a key takes only one hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErasureSalt(pub [u64; 2]);
 
-/// Half of the SHA-256 of the salt, the name of a join key, a zero byte and the value. That must never change.
+/// The first half of the SHA-256 of the salt, the join key's name, a zero byte and the value. Digests are stored, so
+/// this formula must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyDigest([u8; 16]);
 
@@ -49,32 +50,32 @@ impl ErasureSalt {
     }
 }
 
-/// What the control log has of an erasure.
+/// An erasure as it is stored in the control log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErasureRequest {
-    /// Not below that of the erasure before it. It decides for the records that have no offset in the cluster.
+    /// The cutoff for records that have no offset in the cluster. Never earlier than the time of the previous erasure.
     pub time: Timestamp,
     pub salt: ErasureSalt,
     pub join_keys: BTreeSet<String>,
-    /// Ascending, without repeats.
+    /// The digests of the erased keys, sorted and without duplicates.
     pub digests: Vec<KeyDigest>,
     /// The tables and sources with `row_key` that have one of the join keys.
     pub tables: BTreeMap<SourceId, HeldTable>,
 }
 
-/// Where a loader waits for the decision on an erasure.
+/// The position at which a table's loader is paused until the erasure is activated or aborted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldTable {
-    /// The erasure is aborted unless this is its activation offset in the table log.
+    /// The end of the table log. The erasure is aborted unless it is activated at exactly this offset.
     pub log_end: Offset,
-    /// `None` for files, and for a topic that did not answer.
+    /// The ends of the table's topic; `None` for a table of files, or if the topic did not respond.
     pub topic: Option<HeldTopic>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldTopic {
     pub id: TopicId,
-    /// By the number of a partition.
+    /// The end offsets, by partition number.
     pub ends: BTreeMap<u32, Offset>,
 }
 
@@ -85,6 +86,6 @@ pub struct Erasure {
     pub request: ErasureRequest,
     /// The activation offsets.
     pub at: OffsetVector,
-    /// The number of sources then. `at` tells nothing about later ones.
+    /// The number of sources at the activation. `at` does not apply to sources that were added later.
     pub sources: usize,
 }

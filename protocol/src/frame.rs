@@ -1,4 +1,7 @@
 //! Chunks of decoded rows, and the frames in which the replication feed sends them.
+//!
+//! One node decodes each partition. Every node subscribes with a set of key ranges, and receives the rows of these
+//! ranges as frames that cover consecutive offset intervals.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -8,7 +11,8 @@ use crate::position::{PartitionCounters, PartitionPosition, RecordFingerprint};
 use crate::row::RowBatch;
 use crate::time::Timestamp;
 
-/// The encoding has a place for Kafka's leader epoch. 02b0c23 halts the partition if it rises.
+/// A placeholder for Kafka's leader epoch in the encoding. Must stay constant, because nodes built from commit 02b0c23
+/// halt the partition if it rises.
 const LEADER_EPOCH: u32 = 0;
 
 /// The rows of `[from, to)` of one partition, decoded under one control index.
@@ -61,7 +65,8 @@ impl DecodedChunk {
     }
 }
 
-/// The released order of the fields mixes those of frame and chunk. The fingerprints follow the whole message.
+/// The released wire format interleaves the fields of frame and chunk. The fingerprints are encoded separately, after
+/// the whole message.
 impl Serialize for Frame {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self { topic, partition, generation, chunk } = self;

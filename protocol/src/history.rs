@@ -67,7 +67,7 @@ pub struct HistoryFileName {
     pub day: UtcDay,
     /// The partition's number in its log.
     pub partition: u32,
-    /// The first offset that it covers.
+    /// The first offset that the file covers.
     pub from: Offset,
 }
 
@@ -87,7 +87,7 @@ impl HistoryFileName {
         (name.to_string() == text).then_some(name)
     }
 
-    /// The name with these parts. A pattern may stand for the day.
+    /// Formats a file name from its parts. `day` may be a pattern.
     #[must_use]
     pub fn format(source: &str, day: impl fmt::Display, partition: u32, from: Offset) -> String {
         format!("source={source}/day={day}/{partition:05}-{from:020}.parquet")
@@ -108,7 +108,7 @@ impl fmt::Display for HistoryFileName {
 /// The boundary between two files of a partition, with all state needed to write the next file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryLink {
-    /// The first offset that no file before it covers.
+    /// The first offset that no earlier file covers.
     pub next: Offset,
     /// The partition's maximum event time before `next`, needed to decide lateness (trace A5).
     pub max: Timestamp,
@@ -126,7 +126,7 @@ impl HistoryLink {
         HistoryFileName { source: source.to_owned(), day, partition: partition.number(), from }
     }
 
-    /// The place of that file.
+    /// The offset and day of the file that begins at this link.
     #[must_use]
     pub fn start(&self) -> HistoryFileStart {
         HistoryFileStart { from: self.next, day: UtcDay::of(self.logged) }
@@ -142,7 +142,7 @@ pub struct HistoryFileMetadata {
     pub from: HistoryLink,
     /// The start of the next file.
     pub to: HistoryLink,
-    /// Records of the log in its interval.
+    /// The number of log records in the file's offset interval.
     pub records: u64,
     /// Accepted records. Each is one row of the file, or with `explode` one for each element.
     pub events: u64,
@@ -154,10 +154,11 @@ pub struct HistoryFileMetadata {
     pub tombstones: u64,
     /// The interval was deleted from the log before it was archived, so its contents are unknown.
     pub is_missing: bool,
-    /// Its last record, from format level 3 on. The next file must continue the same log.
+    /// The fingerprint of the last record, from format level 3 on. The next file must continue the same log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<RecordFingerprint>,
-    /// Its events that count beside an import, from format level 4 on.
+    /// The events that were replayed after an import of their time, and so apply in addition to it. From format level 4
+    /// on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replayed: Option<ReplayedEvents>,
 }

@@ -92,7 +92,7 @@ impl PartitionId {
         Self(source.0 as u32 * Self::NUMBERS + self.number())
     }
 
-    /// The partition whose records are the imported rows of a source. No log has it.
+    /// The virtual partition whose records are the imported rows of a source. Uses the highest partition number.
     #[must_use]
     pub const fn import(source: SourceId) -> Self {
         Self((source.0 as u32 + 1) * Self::NUMBERS - 1)
@@ -103,7 +103,8 @@ impl PartitionId {
         self.number() == Self::NUMBERS - 1
     }
 
-    /// The partition whose position says how far a backfill has read this one. It belongs to no source.
+    /// The virtual partition whose position records how far a backfill has read this partition. The id lies above those
+    /// of all sources.
     #[must_use]
     pub const fn backfill(self) -> Self {
         Self(self.0 + Self::FIRST_BACKFILL)

@@ -1,8 +1,8 @@
 //! Stored formats of an import: events from files that replace a source's log before a time.
 //!
 //! The rows are sorted by event time and numbered from 0, so they read like a partition. They are stored in files of
-//! consecutive rows, which an index lists. The hash of the index names the import. `intervals` combines the imports of a
-//! source.
+//! consecutive rows, which an index lists. The hash of the index names the import. `intervals` combines the imports of
+//! a source.
 
 mod intervals;
 
@@ -34,23 +34,23 @@ impl fmt::Display for ImportId {
     }
 }
 
-/// What the control log says about an import at format level 3.
+/// An import as the control log stores it at format level 3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceImport {
     pub id: ImportId,
-    /// The import has the events before this time, and the log those from it on.
+    /// Events before this time come from the import, and all others from the log.
     pub until: Timestamp,
     pub rows: u64,
-    /// The time of its newest event.
+    /// The time of the newest imported event.
     pub newest: Timestamp,
-    /// The newest event before `until` that it lacks; [`Timestamp::MIN`] if it lacks none.
+    /// The time of the newest event before `until` that the import lacks; [`Timestamp::MIN`] if none is missing.
     pub newest_missing: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportIndex {
     pub until: Timestamp,
-    /// In order of rows.
+    /// The files, in row order.
     pub files: Vec<ImportFile>,
     /// The distinct headers of the tables that rows came from.
     pub tables: Vec<ImportTable>,
@@ -62,7 +62,7 @@ pub struct ImportFile {
     pub rows: u64,
     /// The time of the newest event in this file or an earlier one.
     pub newest: Timestamp,
-    /// xxh3 of its bytes.
+    /// The xxh3 hash of the file.
     pub checksum: u64,
 }
 

@@ -15,7 +15,7 @@ impl KeyHash {
     }
 }
 
-/// The key of an entity without join keys. It has no [`parts`], but is not empty, which stands for null.
+/// The key of an entity without join keys. This key has no [`parts`] but is not empty, because an empty key means null.
 pub const KEYLESS: &[u8] = &[0];
 /// The join key that Feast gives such an entity, with an empty text as its value.
 pub const FEAST_KEYLESS_COLUMN: &str = "__dummy_id";

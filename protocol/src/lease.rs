@@ -1,4 +1,4 @@
-//! Stored format of a lease: the time-limited right of an incarnation to write.
+//! Stored format of a lease: the time-limited right of an incarnation (one run of a node's process) to write.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,8 @@ pub struct Lease {
     pub nonce: Nonce,
     /// The offsets of the holder's idle ranges. Fencing or releasing the lease preserves them.
     pub record: NodeRecord,
-    /// Stored as the version of the object. Successors follow it, and not the format level that they know.
+    /// Encoded as the version of the stored object. Successors follow this mode rather than the format level that they
+    /// know.
     #[serde(skip)]
     pub renewal: LeaseRenewal,
 }
@@ -24,10 +25,10 @@ pub struct Lease {
 /// How the holder extends the lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LeaseRenewal {
-    /// By writing it again. A lease that does not change expires.
+    /// The holder rewrites the lease. A lease that does not change expires.
     #[default]
     Rewrite,
-    /// By reading it. It expires only after a successor has changed it. Format level 3.
+    /// The holder rereads the lease, which expires only after a successor has changed it. Format level 3.
     Read,
 }
 
@@ -39,7 +40,7 @@ pub enum LeaseState {
     Fenced,
     /// The holder shut down, so successors need not wait for expiry.
     Released,
-    /// Another node wants to know whether the holder runs, which answers with [`Self::Active`]. Format level 3.
+    /// Another node asks whether the holder is alive. The holder answers by writing [`Self::Active`]. Format level 3.
     Asked,
 }
 
@@ -51,6 +52,7 @@ impl LeaseState {
     }
 }
 
-/// Leases name only the id of a node, which is a hash of this. Format level 3.
+/// The name of a node. Stored separately, because a lease contains only the node id, a hash of the name. Format level
+/// 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeName(pub String);

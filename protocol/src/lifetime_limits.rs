@@ -53,7 +53,7 @@ impl LimitUsage {
         self.used as f64 / self.allowed as f64
     }
 
-    /// `None` while the cluster is far from the limit.
+    /// A warning if the usage is near the limit.
     #[must_use]
     pub fn warning(self) -> Option<String> {
         let Self { limit, used, allowed } = self;

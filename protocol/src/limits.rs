@@ -18,40 +18,44 @@ pub const MEASURES_PER_VIEW_MAX: usize = 64;
 pub const VIEWS_MAX: usize = 1024;
 /// Keys of one erasure, which must fit into a control entry.
 pub const ERASURE_KEYS_MAX: usize = 10_000;
-/// Keys of all erasures of a cluster. Every node has their digests in memory.
+/// Keys of all erasures of a cluster. Every node holds their digests in memory.
 pub const ERASED_KEYS_MAX: usize = 1_000_000;
 /// Joins of one joined view.
 pub const JOINS_MAX: usize = 16;
+
 /// The packed values of one row of a table.
 pub const TABLE_ROW_BYTES_MAX: usize = 64 << 10;
 /// One text in a row of a table.
 pub const TABLE_TEXT_BYTES_MAX: usize = 4 << 10;
 /// The numbers of a vector.
 pub const VECTOR_NUMBERS_MAX: u16 = 4096;
-/// The vectors and lists of one reply, at four bytes for a number of a vector, and eight and its text for an item.
+/// Size of the vectors and lists in one reply. A vector element counts as four bytes, and a list item as eight plus its
+/// text.
 pub const REPLY_VECTOR_BYTES_MAX: usize = 32 << 20;
 /// The files of one table. Each segment of its log lists them.
 pub const TABLE_FILES_MAX: usize = 10_000;
-/// The versions that a table has of one row, up to the time of its newest load.
+/// Versions that a table retains of one row, up to the time of its newest load.
 pub const ROW_VERSIONS_MAX: usize = 64;
 /// Key, payload and headers of a record in a source with `row_key`.
 pub const ROW_RECORD_BYTES_MAX: usize = 64 << 10;
-/// The versions of one row that are dated ahead: three weeks of quarter hours. Each read passes over them.
+/// Versions of one row with a future timestamp: three weeks of quarter hours. Each read must skip them.
 pub const ROW_VERSIONS_AHEAD_MAX: usize = 2048;
-/// The records at which a segment of a table log ends.
+/// Size of the records at which a segment of a table log is closed.
 pub const SEGMENT_BYTES: usize = 8 << 20;
-/// The rows at which a frame ends. Those of tables and sequences are large (traces T16 and Q6).
+/// Size of the rows at which a frame is closed. Rows of tables and sequences can be large (traces T16 and Q6).
 pub const FRAME_BYTES: usize = 256 << 10;
+
 /// Sources of one project: each has its own log client and its own clock in every frontier.
 pub const SOURCES_MAX: usize = 64;
 /// Lookups of a derived source. Each is a read for every event.
 pub const LOOKUPS_MAX: usize = 16;
-/// The length of a chain of lookups in which each has the key of the next.
+/// Length of a chain of lookups in which each supplies the key of the next.
 pub const LOOKUP_ROUNDS_MAX: usize = 4;
 /// The longest `wait` of a lookup, by which a miss delays its partition.
 pub const LOOKUP_WAIT_MAX: Span = Span::seconds(600);
 /// The looked-up values of one record.
 pub const LOOKUP_BYTES_MAX: usize = 1 << 20;
+
 /// Levels of one ladder: each is a pass boundary of every read.
 pub const LEVELS_MAX: usize = 16;
 /// Tiles of one ladder, over all levels. A read of the longest window scans them all.
@@ -62,9 +66,9 @@ pub const ENTITY_BYTES_MAX: u64 = 32 << 20;
 /// Longest stored text value; it is copied into every tile that counts it. A longer text is a bad value, and results
 /// get the flag `inexact_input`.
 pub const TEXT_BYTES_MAX: usize = 128;
-/// Items of one list. Those of an aggregate are kept in every tile.
+/// Items of one list. The list of an aggregate is stored in every tile.
 pub const LIST_ITEMS_MAX: u16 = 1024;
-/// The same below format level 4.
+/// Items of one list below format level 4.
 pub const SHORT_LIST_ITEMS_MAX: u16 = 64;
 /// Items of a declared list without `max`, and parts of a text that is split.
 pub const LIST_ITEMS_DEFAULT: u16 = 256;
@@ -90,6 +94,7 @@ pub const RAW_ROWS_MAX: usize = 64;
 pub const SLACK_EXACT: Span = Span::seconds(10);
 /// An evaluation time that cannot be resolved exactly within tiles is rounded down to a multiple of this.
 pub const EVALUATION_TIME_STEP: Span = Span::seconds(5);
+
 /// Rows of one frame: large enough that per-frame costs vanish, small enough that a read waits < 1 ms for it.
 pub const FRAME_ROWS_MAX: usize = 512;
 /// Records one frame may cover, so that intervals without rows still end.
@@ -106,19 +111,21 @@ pub const FRAME_CREDITS: usize = 8;
 pub const ID_OFFSETS_MAX: u64 = 1 << 22;
 /// Maximum memory per remembered event id, including its index entry and spare capacity.
 pub const ID_BYTES_MAX: u64 = 100;
+
 /// Row batches in flight to one shard: bounds its mailbox and the time a read waits.
 pub const SHARD_ROW_BATCHES_MAX: usize = 4;
 /// Rows at which a batch goes to its shard: they outweigh the cost of waking it, and delay a read by about 0.1 ms.
 pub const SHARD_BATCH_ROWS_MAX: usize = 256;
-/// Bytes at which it goes, for rows with long texts.
+/// Bytes at which a batch goes to its shard. Matters for rows with long texts.
 pub const SHARD_BATCH_BYTES_MAX: usize = 256 << 10;
-/// Frames at which it goes, not counting those that were merged into others.
+/// Frames at which a batch goes to its shard, not counting frames that were merged into others.
 pub const SHARD_BATCH_FRAMES_MAX: usize = 64;
-/// Read batches in flight to one shard. Its other queries have as many again.
+/// Read batches in flight to one shard. Other queries have a separate limit of the same size.
 pub const SHARD_READ_BATCHES_MAX: usize = 64;
+
 /// How often a log reader sends an empty frame while it waits for an acknowledgement. It reveals a lost frame.
 pub const IDLE_FRAME_EVERY: Span = Span::millis(100);
-/// A subscription that lacks nothing gets an empty frame after this long, to show that both sides still exist.
+/// An up-to-date subscription gets an empty frame after this long, to show that both sides still exist.
 pub const KEEPALIVE_EVERY: Span = Span::seconds(5);
 /// Minimum interval between NACKs per group. After a gap, every frame in flight arrives out of order, and each NACK
 /// would resend all of them.
@@ -126,7 +133,7 @@ pub const NACK_EVERY: Span = Span::millis(50);
 /// A receiver resubscribes after waiting this long for a frame: three idle frames were lost, or the log reader
 /// restarted and lost the subscription.
 pub const RESUBSCRIBE_AFTER: Span = Span::millis(300);
-/// After a mismatch with a log reader, the next one counts only after this long, since its frames may be in flight.
+/// After a mismatch with a log reader, further mismatches are ignored for this long, since its frames may be in flight.
 pub const MISMATCH_EVERY: Span = Span::millis(300);
 /// A subscription is dropped after waiting this long for a reply (30 idle frames). A live subscriber
 /// resubscribes.
@@ -139,6 +146,7 @@ pub const REPLAYS_MAX: usize = 16;
 pub const JOIN_HOLD_MAX: Span = Span::millis(500);
 /// After that wait timed out, the leading side runs for this long before it waits again.
 pub const JOIN_HOLD_BACKOFF: Span = Span::seconds(1);
+
 /// A lease holder trusts its lease this long after a successful renewal was sent.
 pub const LEASE_HOLDER: Span = Span::seconds(2);
 /// A successor waits this long after the last change of the lease it saw (PROTOCOLS C1, trace C8).
@@ -162,6 +170,7 @@ pub const PART_DEADLINE: Span = Span::seconds(60);
 pub const STORE_RETRY_AFTER: Span = Span::millis(100);
 /// Concurrent store reads per state machine: enough to hide latency, few enough to avoid throttling.
 pub const STORE_READS_MAX: usize = 32;
+
 /// Poll interval for the next control entry or a pending decision; small compared with [`HOLD_MAX`].
 pub const CONTROL_POLL_EVERY: Span = Span::millis(200);
 /// A paused node resends its report this often, because messages can be lost.
@@ -172,6 +181,7 @@ pub const PROPOSE_RETRY_AFTER: Span = Span::seconds(1);
 pub const RECONCILE_EVERY: Span = Span::millis(500);
 /// Ranges that a node claims, or brings to a new index, at a time. Thousands would time out together, again and again.
 pub const RECONCILING_RANGES_MAX: usize = 256;
+
 /// Placement must be stable for this long before replicas are added or dropped, so that a flapping node moves no state.
 pub const PLACEMENT_SETTLED_AFTER: Span = Span::seconds(1);
 /// Delay after a failed restore of a replica.
@@ -209,9 +219,10 @@ pub const ORPHANED_AFTER: Span = Span::seconds(7);
 /// An owner that does not appear in the membership is considered dead after this long.
 pub const UNKNOWN_OWNER_TIMEOUT: Span = Span::seconds(2);
 /// A lease that is rewritten is fenced only after this long without a change: two missed renewals of
-/// [`LEASE_RENEW_EVERY`]. A node that is merely unreachable for some peers keeps its lease. The holder of a lease that is
-/// read is asked again this long after its answer.
+/// [`LEASE_RENEW_EVERY`]. A node that is merely unreachable for some peers keeps its lease. The holder of a lease that
+/// is read is asked again this long after its answer.
 pub const LEASE_STALE_AFTER: Span = Span::millis(1200);
+
 /// Largest manifest, lease or control entry. Prevents large allocations from a corrupt length.
 pub const OBJECT_BYTES_MAX: usize = 4 << 20;
 /// A read between nodes is split into far smaller messages, but the lists of one entity must come from one state.
@@ -244,6 +255,7 @@ pub const GARBAGE_EVERY: Span = Span::seconds(600);
 pub const VERIFY_BYTES: u64 = 8 << 20;
 /// Ranges verified concurrently, to hide the store's latency.
 pub const VERIFY_RANGES_MAX: usize = 8;
+
 /// Shortest poll interval for the log's end offsets and identity, and thus the finest resolution of staleness.
 pub const LOG_POLL_INTERVAL_MIN: Span = Span::millis(50);
 /// The work of a poll grows with the partitions, and so does its interval, by this much for each.
@@ -252,6 +264,7 @@ pub const LOG_POLL_INTERVAL_PER_PARTITION: Span = Span::millis(2);
 pub const LOG_POLL_INTERVAL_MAX: Span = Span::millis(250);
 /// Retained samples of end offsets. Older ones are thinned out, so that they cover days.
 pub const LOG_END_SAMPLES_MAX: usize = 64;
+
 /// Deltas of a range before a new base is written. Each costs one more read on restore.
 pub const DELTAS_MAX: usize = 16;
 /// Uncompressed size of a block, unless one entity is larger. Small enough for reading single entities, large enough
@@ -269,6 +282,7 @@ pub const PART_BYTES_MAX: usize = 1 << 30;
 pub const VISIBILITY_SAMPLES_MAX: usize = 1 << 16;
 /// Size of an event history file, which is buffered and read as a whole.
 pub const HISTORY_FILE_BYTES: usize = 64 << 20;
+
 /// Largest file of definitions or settings, bytes.
 pub const DEFINITIONS_BYTES_MAX: usize = 1 << 20;
 /// Bytes of `description` and of `deprecated`.
@@ -291,6 +305,7 @@ pub const NULLS_MAX: usize = 32;
 pub const FIELDS_MAX: usize = 1024;
 /// Steps of the path of one field.
 pub const PATH_STEPS_MAX: usize = 32;
+
 /// Length of an expression. At this size the recursive parser uses less than half of a 2 MiB stack.
 pub const EXPRESSION_BYTES_MAX: usize = 2048;
 /// Nesting depth of an expression, which is traversed recursively.
@@ -299,14 +314,15 @@ pub const EXPRESSION_DEPTH_MAX: usize = 64;
 pub const EXPRESSION_PARTS_MAX: usize = 256;
 /// Steps of a derived feature in the worst case: two lists of the default length can be compared item by item.
 pub const EXPRESSION_STEPS_MAX: u64 = 1 << 17;
-/// The same for an expression that runs for every event.
+/// Worst-case steps of an expression that runs for every event.
 pub const EVENT_STEPS_MAX: u64 = 1 << 12;
 /// Steps that a read may take in one shard, which applies no rows meanwhile, and again in its joined views.
 pub const READ_STEPS_MAX: u64 = 1 << 25;
-/// A text that is split, replaced in, or computed for a list or a feature view. Repeated doubling ends here.
+/// Length of a text that is split, replaced in, or computed for a list or a feature view. Stops repeated doubling.
 pub const COMPUTED_TEXT_BYTES_MAX: usize = 4 << 10;
 /// A compiled regular expression, bytes: a few hundred times the usual one.
 pub const PATTERN_BYTES_MAX: usize = 1 << 20;
+
 /// Results of one view; a read returns all of them.
 pub const FEATURES_PER_VIEW_MAX: usize = 1024;
 /// Request values that one view declares: a request of a model has tens of columns.
@@ -334,11 +350,13 @@ pub const DURATION_MAX: Span = Span::seconds(36_500 * 86_400);
 /// Restarts of a supervised actor per incarnation. A record that crashes an actor does so at every replay, so more
 /// restarts would only hide the problem.
 pub const CHILD_RESTARTS_MAX: u32 = 5;
+
 /// Entities of one read: with thirty features each, a reply of a few megabytes.
 pub const READ_ENTITIES_MAX: usize = 4096;
 /// Features of one read, with those of whole views and with repetitions.
 pub const READ_FEATURES_MAX: usize = 1 << 16;
-/// One gRPC request, bytes: room for a push of the largest record, with its key and headers, and for a file of an import.
+/// One gRPC request, bytes: room for a push of the largest record, with its key and headers, and for a file of an
+/// import.
 pub const GRPC_REQUEST_BYTES_MAX: usize = 16 << 20;
 /// Events in one `PushMany`. Checking them takes a few dozen milliseconds.
 pub const PUSHED_EVENTS_MAX: usize = 8192;
@@ -372,7 +390,7 @@ pub const SINK_FIELDS_MAX: usize = 64;
 pub const SINK_HEADERS_MAX: usize = 64;
 /// Expressions in the `body` of a sink: each runs for every record.
 pub const SINK_BODY_VALUES_MAX: usize = 1024;
-/// A longer field makes the record a dead letter.
+/// Size of an event field in a sink. A longer field makes the record a dead letter.
 pub const SINK_FIELD_BYTES_MAX: usize = 1024;
 /// An encoded record of a sink, and an answer of a model or an HTTP destination.
 pub const SINK_RECORD_BYTES_MAX: usize = 1 << 20;

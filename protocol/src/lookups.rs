@@ -1,5 +1,8 @@
-//! Stored formats of derived sources (PROTOCOLS L): what was looked up for a record, the `cursor` of a loader, and the
-//! objects of a `fill`.
+//! Stored formats of derived sources (PROTOCOLS L), which enrich each event with values looked up in tables or views.
+//!
+//! This file defines the values that are stored with a record. A value that is not an exact read at the event's time
+//! has a mark. A fill recomputes lookups from past data, and a repair is an automatic backfill that runs a fill to
+//! replace marked values. `cursor` defines the position of a loader, and `fill` the objects that a fill writes.
 
 mod cursor;
 mod fill;
@@ -12,20 +15,21 @@ use crate::codec::{self, CodecError};
 pub use crate::ids::LookupId;
 use crate::value::Value;
 
-/// How a value differs from an exact read at the time of its event. Of several, the last one here counts.
+/// How a value differs from an exact read at the time of its event. If several marks apply, the last variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LookupMark {
-    /// It is from the row that a table had after `wait`. That is right, but no fill would find it.
+    /// The value is from a table row that appeared only after `wait`. The value is correct, but a fill would not find
+    /// it.
     Awaited,
-    /// Its reading had a flag, and a fill would get the same.
+    /// The looked-up result was flagged, and a fill would get the same flag.
     Inexact,
-    /// Its time was rounded down.
+    /// The evaluation time was rounded down.
     Rounded,
-    /// Its time was out of range, so it was read at the present.
+    /// The event's time was out of range, so the value was read at the current time.
     Later,
-    /// Its reading had a flag that a fill may not get.
+    /// The looked-up result had a flag that a fill may not get.
     Inherited,
-    /// Its view did not answer yet, or a backfill was changing it.
+    /// The looked-up view was not served yet, or a backfill was changing it.
     Unfilled,
 }
 
@@ -62,7 +66,7 @@ pub struct LookupValue {
 }
 
 impl LookupValue {
-    /// What counts where a record lacks the value.
+    /// The placeholder for a value that a record lacks.
     #[must_use]
     pub fn unfilled(id: LookupId) -> Self {
         Self { id, mark: Some(LookupMark::Unfilled), value: Value::Null }
@@ -74,12 +78,13 @@ impl LookupValue {
     }
 }
 
-/// The values of each event of a record. They name their definitions, so any plan finds its own among them.
+/// The looked-up values for each event of a record. A value's id is a hash of its definition, so any plan can find the
+/// values that it needs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RecordLookups(pub Vec<Vec<LookupValue>>);
 
 impl RecordLookups {
-    /// The header that has them in a derived log and in its history.
+    /// The record header that stores the values in a derived log and in its history.
     pub const HEADER: &'static str = "featuregrid-lookups";
     const NAME: &'static str = "lookups of a record";
 
@@ -94,7 +99,7 @@ impl RecordLookups {
     }
 
     /// # Errors
-    /// The bytes are no output of [`Self::encode`].
+    /// The bytes were not produced by [`Self::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode_body(bytes, Self::NAME)
     }

@@ -29,16 +29,18 @@ pub struct Manifest {
 /// A data object a manifest refers to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SnapshotPart {
-    /// Its random name in the object store. If it is that of an ancestor of the range, `@` and the bits of that follow.
+    /// The random name in the object store. A part inherited in a split has the suffix `@BITS`, where `BITS` is the
+    /// prefix length of the ancestor range that stores it.
     pub name: String,
-    /// Its length in bytes.
+    /// The size of the object in bytes.
     pub bytes: u64,
-    /// The offsets at which it was taken.
+    /// The offsets at which the part was taken.
     pub v: OffsetVector,
 }
 
 impl SnapshotPart {
-    /// A part tells by its name which erasure it has passed, so a listing shows those that may have an erased key.
+    /// Appends the latest applied erasure to a part's name, so that a listing shows which parts may contain erased
+    /// keys.
     #[must_use]
     pub fn name_after(random: String, erasure: ControlIndex) -> String {
         if erasure == ControlIndex(0) { random } else { format!("{random}-x{}", erasure.0) }
@@ -52,13 +54,13 @@ impl SnapshotPart {
 }
 
 impl Manifest {
-    /// Whether its base has not passed the erasure with this index (PROTOCOLS X R3).
+    /// Whether the base snapshot was taken before the erasure with this index (PROTOCOLS X R3).
     #[must_use]
     pub fn precedes_erasure(&self, erasure: ControlIndex) -> bool {
         self.base_erasure().is_some_and(|passed| passed < erasure)
     }
 
-    /// The index of the last erasure that its base has passed; `None` without a base.
+    /// The index of the latest erasure that was applied before the base snapshot; `None` without a base.
     #[must_use]
     pub fn base_erasure(&self) -> Option<ControlIndex> {
         self.parts.first().map(|base| SnapshotPart::erasure_in(self.location_of(base).1))
@@ -68,7 +70,7 @@ impl Manifest {
     #[must_use]
     pub fn for_child(&self, range: RangeId) -> Self {
         let inherit = |part: &SnapshotPart| match self.location_of(part) {
-            (own, _) if own == range => part.clone(),
+            (stored_under, _) if stored_under == range => part.clone(),
             (ancestor, name) => SnapshotPart { name: format!("{name}@{}", ancestor.bits), ..part.clone() },
         };
         Self { range, parts: self.parts.iter().map(inherit).collect(), ..self.clone() }
@@ -88,7 +90,7 @@ impl Manifest {
         self.parts.iter().any(|part| self.location_of(part).0 != self.range)
     }
 
-    /// The size of the snapshot. An inherited part counts with the share of this range.
+    /// The size of the snapshot. For an inherited part, only this range's share is counted.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.parts.iter().map(|part| part.bytes >> (self.range.bits - self.location_of(part).0.bits)).sum()

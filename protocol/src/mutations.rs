@@ -298,7 +298,7 @@ mutations! {
 }
 
 impl Mutation {
-    /// Whether it must be detected, as opposed to tolerated.
+    /// Whether tests must detect this mutation. The others are faults that the cluster must tolerate.
     #[must_use]
     pub fn breaks_a_rule(self) -> bool {
         self != Self::StalledShard

@@ -52,6 +52,7 @@ impl NumericDomain {
         if let Some(magnitude) = parse_simple(digits, self.scale()) {
             return ParsedNumber::Unscaled(if negative { -magnitude } else { magnitude });
         }
+
         let Some(mantissa) = Mantissa::read(digits) else {
             let word = String::from_utf8_lossy(digits).to_ascii_lowercase();
             return if matches!(word.as_str(), "nan" | "inf" | "infinity") {
@@ -60,6 +61,7 @@ impl NumericDomain {
                 ParsedNumber::NotANumber
             };
         };
+
         match mantissa.round(i64::from(self.scale())) {
             Some(magnitude) if negative && magnitude <= i64::MAX as u128 + 1 => {
                 ParsedNumber::Unscaled((magnitude as i128).wrapping_neg() as i64)
@@ -78,21 +80,24 @@ pub fn parse_wide(text: &str, scale: u8) -> Option<i128> {
     Some(if negative { -magnitude } else { magnitude })
 }
 
-/// The digits that a number has after the point, if `scale` does not hold them. The error of a double does not count:
-/// a scale of 1 holds 0.30000000000000004.
+/// The scale that a number needs, if that exceeds `scale`. The rounding error of a double is ignored, so a scale of 1
+/// is enough for 0.30000000000000004.
 #[must_use]
 pub fn digits_beyond(text: &str, scale: u8) -> Option<usize> {
-    // The last digits and the byte before them settle most numbers.
-    let mark = text.bytes().rposition(|byte| !byte.is_ascii_digit())?;
-    if text.as_bytes()[mark] == b'.' && text.len() - mark - 1 <= scale.into() {
+    // Fast path: an integer, or a number that ends in a short enough fraction.
+    let last_non_digit = text.bytes().rposition(|byte| !byte.is_ascii_digit())?;
+    if text.as_bytes()[last_non_digit] == b'.' && text.len() - last_non_digit - 1 <= scale.into() {
         return None;
     }
+
     let text = shortest(text)?;
     let digits = text.split_once('.').map(|(_, fraction)| fraction.len()).filter(|digits| *digits > scale.into())?;
     let significant = text.bytes().skip_while(|byte| !matches!(byte, b'1'..=b'9')).filter(u8::is_ascii_digit).count();
     if !(f64::DIGITS as usize + 1..=17).contains(&significant) {
         return Some(digits);
     }
+
+    // 16 or 17 significant digits suggest a printed double. Find the smallest scale that matches within its precision.
     let float: f64 = text.parse().ok()?;
     let holds = |scale: &usize| {
         let scaled = float * 10f64.powi(*scale as i32);
@@ -127,6 +132,7 @@ fn parse_simple(text: &[u8], scale: u8) -> Option<i64> {
             _ => return None,
         }
     }
+
     let fraction = point.map_or(0, |point| text.len() - point - 1);
     let digits = text.len() - usize::from(point.is_some());
     if digits == 0 || digits > 18 {
@@ -147,7 +153,7 @@ const POWERS: [i64; 19] = {
     powers
 };
 
-/// Digits without sign: `value = 0.d1d2d3... x 10^point`.
+/// An unsigned number as written: `whole.fraction x 10^exponent`.
 struct Mantissa<'a> {
     whole: &'a [u8],
     fraction: &'a [u8],
@@ -169,7 +175,7 @@ impl<'a> Mantissa<'a> {
         (!empty && digits(whole) && digits(fraction)).then_some(Self { whole, fraction, exponent })
     }
 
-    /// Clamped far outside every scale, so that sums with lengths of texts cannot overflow.
+    /// Parses an exponent. The result is clamped far beyond every scale, so that adding text lengths cannot overflow.
     fn read_exponent(text: &[u8]) -> Option<i64> {
         let (negative, digits) = split_sign(text);
         if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
@@ -195,6 +201,8 @@ impl<'a> Mantissa<'a> {
                 std::cmp::Ordering::Greater => more |= digit != 0,
             }
         }
+
+        // Pad with zeros if the digits end before the cut.
         let missing = cut - (self.whole.len() + self.fraction.len()) as i64;
         if magnitude != 0 {
             for _ in 0..missing.max(0) {
@@ -204,6 +212,7 @@ impl<'a> Mantissa<'a> {
                 magnitude *= 10;
             }
         }
+
         let half_up = mutations::enabled(Mutation::RoundHalfUp);
         let up = next > 5 || (next == 5 && (more || half_up || magnitude % 2 == 1));
         Some(magnitude + u128::from(up))

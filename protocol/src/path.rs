@@ -38,8 +38,8 @@ fn needs_no_quotes(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_-$/ ".contains(c))
 }
 
-/// The characters of a column's name without what a warehouse or a spreadsheet may change: letter case, outer spaces,
-/// and spaces or hyphens for underscores.
+/// Normalizes a column name against the changes that warehouses and spreadsheets make: trims it, converts it to lower
+/// case, and replaces spaces and hyphens with underscores.
 pub fn folded_name(name: &str) -> impl Iterator<Item = char> {
     name.trim().chars().flat_map(char::to_lowercase).map(|c| if c.is_whitespace() || c == '-' { '_' } else { c })
 }

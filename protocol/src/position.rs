@@ -68,7 +68,7 @@ pub struct PartitionCounters {
 }
 
 impl PartitionCounters {
-    /// Law 6, the source's equation.
+    /// Whether every record is counted in exactly one category (law 6).
     #[must_use]
     pub fn balanced(&self) -> bool {
         self.records == self.late + self.dead_lettered + self.tombstones + self.unmatched + self.routed
@@ -88,6 +88,7 @@ impl PartitionCounters {
                 views.insert(*view, ViewCounters { rows, rejected });
             }
         }
+
         let knows = |view: &ViewId| self.views.contains_key(view);
         Some(Self {
             records: self.records.checked_sub(earlier.records)?,
@@ -124,16 +125,16 @@ impl AddAssign<&Self> for PartitionCounters {
 pub struct RecordFingerprint {
     pub offset: Offset,
     pub leader_epoch: i32,
-    /// A re-created topic has the same epochs again. The lower half is of timestamp, key and payload. From format
-    /// level 4 on, the upper half is of key and payload alone, and is not zero. Without it, the encoding is that of 32
-    /// bits.
+    /// Distinguishes the records of a re-created topic, whose leader epochs repeat. The lower 32 bits hash the
+    /// timestamp, key and payload. From format level 4 on, the upper 32 bits hash only the key and payload, and are
+    /// never zero. Before level 4 they are zero, and the checksum is encoded like a 32-bit number.
     pub checksum: u64,
 }
 
-/// Compaction by Redpanda may shift the timestamps of the records that stay.
+/// Ignores the timestamp where possible, because Redpanda's compaction may shift the timestamps of retained records.
 impl PartialEq for RecordFingerprint {
     fn eq(&self, other: &Self) -> bool {
-        let identity = |it: &Self| (it.offset, it.leader_epoch, it.of_content().ok_or(it.checksum));
+        let identity = |record: &Self| (record.offset, record.leader_epoch, record.of_content().ok_or(record.checksum));
         identity(self) == identity(other)
     }
 }
@@ -152,6 +153,7 @@ impl RecordFingerprint {
         Self { offset, leader_epoch, checksum: u64::from(of_content) << 32 | u64::from(hash(timestamp.0 as u64)) }
     }
 
+    /// The hash of the key and payload alone; `None` before format level 4.
     fn of_content(self) -> Option<u64> {
         Some(self.checksum >> 32).filter(|half| *half != 0)
     }
@@ -161,13 +163,14 @@ impl RecordFingerprint {
         Self { checksum: u64::from(self.checksum as u32), ..self }
     }
 
-    /// Whether both are of one record, by the rule of the lower of their format levels.
+    /// Whether both fingerprints identify the same record, by the rule of the lower of their format levels.
     #[must_use]
     pub fn matches(self, other: Self) -> bool {
         self == other || self.strict() == other || self == other.strict()
     }
 
-    /// For the last records before one offset: the offset of `one`, if both are known and they differ.
+    /// Compares two fingerprints of the last record before the same offset. Returns the offset of `one` if both are
+    /// known and they differ.
     #[must_use]
     pub fn conflict(one: Option<Self>, other: Option<Self>) -> Option<Offset> {
         one.zip(other).filter(|(one, other)| !one.matches(*other)).map(|(one, _)| one.offset)
@@ -182,7 +185,7 @@ pub struct PartitionPosition {
     pub next: Offset,
     /// Maximum event time so far, ignoring dead-lettered, late and future records; [`Timestamp::MIN`] if none.
     pub max: Timestamp,
-    /// Accounting of the prefix.
+    /// The counters of the records before `next`.
     pub counters: PartitionCounters,
     /// The last record before `next`, if it was read from Kafka at format level 3. It is encoded after the object that
     /// has the position ([`StoredRecord::fingerprints`](crate::codec::StoredRecord::fingerprints)).
@@ -191,7 +194,7 @@ pub struct PartitionPosition {
 }
 
 impl PartitionPosition {
-    /// Nothing read, starting at `next`.
+    /// The position of a reader that starts at `next` and has read nothing.
     #[must_use]
     pub fn start(next: Offset) -> Self {
         Self { next, max: Timestamp::MIN, counters: PartitionCounters::default(), last: None }
@@ -207,7 +210,7 @@ pub struct LogCursor {
 }
 
 impl LogCursor {
-    /// No event lies before `next`.
+    /// A cursor at `next` with no earlier events.
     #[must_use]
     pub fn start(next: Offset) -> Self {
         Self { next, max: Timestamp::MIN }
@@ -225,14 +228,14 @@ pub type PartitionPositions = BTreeMap<PartitionId, PartitionPosition>;
 
 pub type RangePositions = BTreeMap<RangeId, PartitionPositions>;
 
-/// The offsets in the log, as tokens have them.
+/// The offsets of the log's partitions, as in a token. Backfill partitions are omitted.
 #[must_use]
 pub fn offsets(positions: &PartitionPositions) -> OffsetVector {
     let live = positions.iter().take_while(|(partition, _)| !partition.is_backfill());
     OffsetVector(live.map(|(partition, position)| (*partition, position.next)).collect())
 }
 
-/// Like [`offsets`], with those of backfills. Snapshots are ordered by these.
+/// Like [`offsets`], but including backfill partitions. Snapshots are ordered by these offsets.
 #[must_use]
 pub fn all_offsets(positions: &PartitionPositions) -> OffsetVector {
     OffsetVector(positions.iter().map(|(partition, position)| (*partition, position.next)).collect())
@@ -256,9 +259,11 @@ pub fn common<'a>(all: impl IntoIterator<Item = &'a PartitionPositions>) -> Part
     let mut common = all.next().cloned().unwrap_or_default();
     for other in all {
         common.retain(|partition, mine| {
-            let theirs = other.get(partition);
-            theirs.filter(|theirs| theirs.next < mine.next).into_iter().for_each(|theirs| mine.clone_from(theirs));
-            theirs.is_some()
+            let Some(theirs) = other.get(partition) else { return false };
+            if theirs.next < mine.next {
+                mine.clone_from(theirs);
+            }
+            true
         });
     }
     common
@@ -267,6 +272,6 @@ pub fn common<'a>(all: impl IntoIterator<Item = &'a PartitionPositions>) -> Part
 /// T(v) of a source: the largest accepted event time of its partitions; the only clock of its views' state.
 #[must_use]
 pub fn t_max(positions: &PartitionPositions, source: SourceId) -> Timestamp {
-    let own = positions.iter().filter(|(partition, _)| partition.source() == source);
-    own.map(|(_, position)| position.max).max().unwrap_or(Timestamp::MIN)
+    let of_source = positions.iter().filter(|(partition, _)| partition.source() == source);
+    of_source.map(|(_, position)| position.max).max().unwrap_or(Timestamp::MIN)
 }

@@ -14,7 +14,7 @@ use crate::key::KeyHash;
 pub struct RangeId {
     /// The leading bits, left-aligned; the others are zero.
     pub prefix: u64,
-    /// How many bits count, 0 to 63; 0 is the whole space.
+    /// The length of the prefix, 0 to 63; 0 is the whole space.
     pub bits: u8,
 }
 
@@ -48,7 +48,7 @@ impl RangeId {
         if self.bits == 0 { 0 } else { (self.prefix >> (64 - u32::from(self.bits))) as usize }
     }
 
-    /// Its greatest hash.
+    /// The greatest hash in the range.
     #[must_use]
     pub fn last(self) -> u64 {
         self.prefix | !Self::mask(self.bits)
@@ -65,24 +65,24 @@ impl RangeId {
         self.includes(other) || other.includes(self)
     }
 
-    /// The range of `bits` bits that has its first hash: an ancestor, or the first child.
+    /// The range of `bits` bits that contains this range's first hash: an ancestor, or the first child.
     #[must_use]
     pub fn with_bits(self, bits: u8) -> Self {
         Self::of(KeyHash(self.prefix), bits)
     }
 
-    /// Its children of `bits` bits, or itself if it has that many.
+    /// The children with `bits` bits, or the range itself if it already has at least that many.
     pub fn split(self, bits: u8) -> impl Iterator<Item = Self> + Clone {
         let bits = bits.max(self.bits);
         (0..1 << (bits - self.bits)).map(move |index| Self { prefix: self.prefix | Self::align(index, bits), bits })
     }
 
-    /// Itself, and then the ever larger ranges that include it.
+    /// This range, followed by the ever larger ranges that include it.
     pub fn and_ancestors(self) -> impl Iterator<Item = Self> {
         (0..=self.bits).rev().map(move |bits| self.with_bits(bits))
     }
 
-    /// The bits of each of `count` equal ranges.
+    /// The prefix length if the hash space is split into `count` equal ranges.
     #[must_use]
     pub fn bits_of(count: usize) -> u8 {
         count.checked_ilog2().unwrap_or(0) as u8
@@ -128,7 +128,7 @@ impl FromStr for RangeId {
     }
 }
 
-/// A set of ranges that do not overlap. It stands for their hashes, so it remains valid when the ranges are split.
+/// A set of non-overlapping ranges. The set represents their hashes, so it remains valid when the ranges are split.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RangeSet(BTreeSet<RangeId>);
 
@@ -144,14 +144,16 @@ impl RangeSet {
     /// Whether the set has all hashes of this range.
     #[must_use]
     pub fn contains(&self, range: RangeId) -> bool {
+        if self.0.contains(&range) {
+            return true;
+        }
+
+        // Follow the overlapping members until there is a gap. `next` is the first hash that is not covered yet.
         let extend = |next: u128, member: RangeId| {
             (u128::from(member.prefix) <= next).then(|| next.max(u128::from(member.last()) + 1))
         };
-        self.0.contains(&range)
-            || self
-                .overlapping(range)
-                .try_fold(range.prefix.into(), extend)
-                .is_some_and(|next| next > range.last().into())
+        let covered_until = self.overlapping(range).try_fold(u128::from(range.prefix), extend);
+        covered_until.is_some_and(|next| next > u128::from(range.last()))
     }
 
     /// Whether the set has some hash of this range.
@@ -199,7 +201,7 @@ impl RangeSet {
         self.0.iter().copied()
     }
 
-    /// Those that have the first hash of `first`, or later ones.
+    /// The members from `first` on, beginning with an ancestor of `first` if the set has one.
     pub fn iter_from(&self, first: RangeId) -> impl Iterator<Item = RangeId> + '_ {
         let ancestor = self.0.range(..first).next_back().filter(|member| member.includes(first));
         ancestor.into_iter().chain(self.0.range(first..)).copied()

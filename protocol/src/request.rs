@@ -1,4 +1,5 @@
-//! Validates the request values of a read and converts them to the types that views declare.
+//! Validates the request values of a read and converts them to the types that views declare. Request values are inputs
+//! that a client sends with a read, for use in derived features.
 //!
 //! Each view that declares a name converts the column to its own type. Values are parsed like event fields, and text is
 //! accepted for any type. Unlike in events, a bad number is rejected, because the error can be returned to the client.
@@ -35,7 +36,7 @@ pub enum RawRequestValue<'r> {
     /// The JSON text of a list or an object.
     Composite(Cow<'r, str>),
     List(Vec<Self>),
-    /// Stands for its shortest text.
+    /// A float, which is converted like its shortest decimal text.
     Float(f64),
 }
 
@@ -72,9 +73,9 @@ impl<'r> From<&'r Value> for RawRequestValue<'r> {
 /// The values of one name, one for each entity of the read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RawRequestColumn<'r> {
-    /// As declared by at least one view of the read.
+    /// The name, which at least one view of the read must declare.
     pub name: &'r str,
-    /// In the order of the entities. A single list holds for all of them.
+    /// One value per entity, in order. A single list applies to all entities.
     pub values: Vec<RawRequestValue<'r>>,
 }
 
@@ -84,7 +85,7 @@ pub enum TypedRequestValue {
     #[default]
     Null,
     Bool(bool),
-    /// Unscaled.
+    /// An unscaled number: value x 10^scale.
     Number(i64),
     Text(Box<str>),
     Timestamp(Timestamp),
@@ -198,7 +199,7 @@ pub enum RequestValueError {
         view: String,
         expected: ResultType,
     },
-    /// The lists of one list of records.
+    /// The fields of one list of records were sent as lists of different lengths.
     #[error(
         "request values `{}` and `{}` of row {row} have {} and {} items; send an item or null for each record",
         .names[0], .names[1], .lengths[0], .lengths[1]
@@ -255,6 +256,7 @@ pub fn of_row<'r>(
     if request.is_empty() {
         return Ok(TypedRequestColumns::default());
     }
+
     let mut columns = Vec::new();
     for RequestValue { name, records, .. } in request {
         let value = match (sent(name), records) {
@@ -263,8 +265,11 @@ pub fn of_row<'r>(
             }
             (value, _) => value,
         };
-        columns.extend(value.map(|value| RawRequestColumn { name, values: vec![value] }));
+        if let Some(value) = value {
+            columns.push(RawRequestColumn { name, values: vec![value] });
+        }
     }
+
     check(plan, &[view], 1, &columns)?;
     of_view(plan.readable(view), &columns)
 }
@@ -284,6 +289,7 @@ fn check(
     columns: &[RawRequestColumn<'_>],
 ) -> Result<(), RequestValueError> {
     check_count(columns.len(), entities)?;
+
     let declared = || views.iter().flat_map(|view| plan.readable(*view).request());
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
@@ -299,10 +305,12 @@ fn check(
         if !seen.insert(*name) {
             return Err(RequestValueError::Duplicate(owned()));
         }
+
         let is_list = declared().all(|known| known.name != *name || !ResultType::from(known.kind).is_scalar());
         if values.len() != entities && !(is_list && matches!(values[..], [RawRequestValue::List(_)])) {
             return Err(RequestValueError::LengthMismatch { name: owned(), count: values.len(), entities });
         }
+
         if is_list {
             bytes += values.iter().map(lists::text_bytes).sum::<usize>();
             continue;
@@ -335,6 +343,7 @@ fn of_view(view: ReadableView<'_>, columns: &[RawRequestColumn<'_>]) -> Result<T
         });
         values.collect()
     };
+
     let typed = TypedRequestColumns(view.request().iter().map(typed).collect::<Result<_, _>>()?);
     lists::check_records(view.request(), &typed).map(|()| typed)
 }
@@ -346,7 +355,7 @@ impl TypedRequestValue {
         Self::convert(raw, kind).ok()
     }
 
-    /// The error describes the value.
+    /// Converts a value to `kind`. The error is a description of the invalid value.
     fn convert(raw: &RawRequestValue<'_>, kind: FieldKind) -> Result<Self, String> {
         match ResultType::from(kind) {
             of if !of.is_scalar() && *raw != RawRequestValue::Null => {

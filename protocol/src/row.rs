@@ -30,14 +30,14 @@ pub struct RowHead {
     pub hash: KeyHash,
     /// Event time.
     pub ts: Timestamp,
-    /// The partition is the frame's.
+    /// The row's place within the partition of its frame.
     pub place: RowPlace,
     /// Bit m: the row counts for measure m (its filter matches and its value, if any, is not null).
     pub present: u64,
     /// Bit m: the value is invalid (not a finite number of the domain, or too long a text) and counts in `n_bad`. A
     /// subset of `present`.
     pub bad: u64,
-    /// Index into the plan's views. Beyond them, it is the trigger row of a sink.
+    /// Index into the plan's views. An index beyond the views denotes the trigger row of a sink.
     pub view: u16,
     /// Length of the key bytes.
     pub key_len: u16,
@@ -79,7 +79,7 @@ pub struct Row<'a> {
     /// `number_len` words: unscaled numbers, booleans as 0 and 1, and hashes of texts. For a table, see
     /// [`row_words`].
     pub numbers: &'a [i64],
-    /// The texts among them, in the same order.
+    /// The texts whose hashes are in `numbers`, in the same order.
     pub texts: PackedTexts<'a>,
     /// The event id, if it has one.
     pub id: Option<&'a EventId>,
@@ -139,7 +139,7 @@ impl TextBuffer {
         PackedTexts(&self.0)
     }
 
-    /// Empties it and keeps its memory.
+    /// Empties the buffer and keeps its capacity.
     pub fn clear(&mut self) {
         self.0.clear();
     }
@@ -287,6 +287,7 @@ pub struct RowIter<'a> {
     texts: &'a str,
     /// Where the texts of the next row that has some begin.
     from: u32,
+    /// The index of the next row.
     at: u32,
 }
 
@@ -300,15 +301,24 @@ impl<'a> Iterator for RowIter<'a> {
         let (row_numbers, numbers) = self.numbers.split_at(usize::from(head.number_len));
         self.keys = keys;
         self.numbers = numbers;
-        let id = self.ids.split_first().filter(|((at, _), _)| *at == self.at).map(|((_, id), rest)| {
-            self.ids = rest;
-            id
-        });
-        let texts = self.text_ends.split_first().filter(|((at, _), _)| *at == self.at).and_then(|((_, to), rest)| {
-            let texts = self.texts.get(self.from as usize..*to as usize);
-            (self.text_ends, self.from) = (rest, *to);
-            texts
-        });
+
+        let id = match self.ids.split_first() {
+            Some(((row, id), rest)) if *row == self.at => {
+                self.ids = rest;
+                Some(id)
+            }
+            _ => None,
+        };
+        let texts = match self.text_ends.split_first() {
+            Some(((row, to), rest)) if *row == self.at => {
+                let texts = self.texts.get(self.from as usize..*to as usize);
+                self.text_ends = rest;
+                self.from = *to;
+                texts
+            }
+            _ => None,
+        };
+
         self.at += 1;
         Some(Row { head, key, numbers: row_numbers, texts: PackedTexts(texts.unwrap_or_default()), id })
     }

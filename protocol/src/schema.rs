@@ -39,7 +39,7 @@ pub struct SchemaDocument {
     pub kind: SchemaKind,
     /// Text, or an encoded Protobuf file descriptor.
     pub content: Vec<u8>,
-    /// Name and content of each direct and indirect reference, after those that it needs itself.
+    /// The name and content of each direct and indirect reference, in dependency order.
     pub references: Vec<(String, Vec<u8>)>,
 }
 
@@ -50,7 +50,8 @@ pub struct KnownSchema {
     pub document: Option<SchemaDocument>,
 }
 
-/// Where a registry files the schemas of a topic. Each of its contexts has its own ids, and the subject selects one.
+/// The subject under which a registry stores the schemas of a topic. Each registry context has its own ids, and the
+/// subject selects the context.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SchemaSubject {
     pub topic: String,
@@ -63,7 +64,7 @@ impl fmt::Display for SchemaSubject {
     }
 }
 
-/// From format level 3 on, a stored answer holds only for the topic that it was asked for.
+/// The registry's answer for one subject. From format level 3 on, a stored answer applies only to that topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubjectSchema {
     pub subject: SchemaSubject,
@@ -103,8 +104,9 @@ impl ParsedSchema {
     /// The full name of each record or message that a payload can be, and whether it has each of the paths.
     #[must_use]
     pub fn paths_by_record(&self, paths: &[&[PathStep]]) -> Vec<(String, Vec<bool>)> {
-        let each =
-            |name: &str, has: &dyn Fn(&[PathStep]) -> bool| (name.to_owned(), paths.iter().map(|it| has(it)).collect());
+        let each = |name: &str, has: &dyn Fn(&[PathStep]) -> bool| {
+            (name.to_owned(), paths.iter().map(|path| has(path)).collect())
+        };
         match self {
             Self::Avro(schema) => {
                 let records = schema.branches(&schema.root).iter();

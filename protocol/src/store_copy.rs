@@ -10,7 +10,7 @@ use crate::ids::{Incarnation, Nonce};
 pub struct CopyRecord {
     /// The nonce of the first control entry, which identifies the cluster.
     pub cluster: Nonce,
-    /// False while the objects of the copy may not fit together.
+    /// False while the copied objects may be inconsistent with each other.
     pub is_complete: bool,
     /// The holders of the leases that were copied. Any other lease shows that a node has run on the copy.
     pub leases: BTreeSet<Incarnation>,

@@ -1,5 +1,6 @@
-//! The stored format of a table log: a chain of segments, each with records and the loader's position after them
-//! (PROTOCOLS T R1).
+//! The stored format of a table log (PROTOCOLS T R1). A loader copies the rows of a table from a topic or from files
+//! into this log in the object store. The log is a chain of segments, each with records and the loader's position after
+//! them.
 //!
 //! ```text
 //! segment   length of the head, head in the envelope of the codec, records compressed with zstd
@@ -40,15 +41,15 @@ pub struct TableRecord {
     pub headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
-/// How far the table log has the source.
+/// How far the source has been copied into the table log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SourcePosition {
-    /// Source and table must be compared.
+    /// There is no position, so the loader must compare the whole source with the table.
     #[default]
     Unknown,
     Topic {
         id: TopicId,
-        /// By the number of a partition.
+        /// The next offset, by partition number.
         next: BTreeMap<u32, Offset>,
         /// The last records before these offsets.
         last: BTreeMap<u32, RecordFingerprint>,
@@ -57,13 +58,13 @@ pub enum SourcePosition {
     },
     /// A hash of the name and the version of each file that is loaded.
     Files(BTreeSet<u64>),
-    /// In a derived log, whose end is the position in the parent.
+    /// The cursor of a derived log. The end offset of that log is also the position in the parent.
     Parent(DerivedCursor),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirstLoad {
-    /// The offset after it.
+    /// The offset after the first load.
     pub end: Offset,
     pub time: Timestamp,
 }
@@ -74,17 +75,18 @@ pub struct LoaderCursor {
     pub position: SourcePosition,
     /// A hash of the definitions under which the position holds.
     pub rules: u64,
-    /// `None` until it has ended.
+    /// `None` until the first load has ended.
     pub first_load: Option<FirstLoad>,
     /// Whether the log has a deletion, after which no row is dated back.
     pub has_deletion: bool,
-    /// The rows of a dated table that had expired when they were found were in force until this time.
+    /// In a dated table, the latest expiry time of the rows that had already expired when they were found.
     pub expired_until: Option<Timestamp>,
-    /// Set if retention had removed records at the last comparison: the rows that stayed although the topic lacks them.
+    /// The number of rows that the table retained although the topic lacks them. Set if the last comparison found that
+    /// retention had removed records.
     pub retained_rows: Option<u64>,
     /// How long after their newest timestamp the last files of a dated table were loaded.
     pub arrival_delay: Option<Span>,
-    /// Below format level 4, only the node of the loader has it.
+    /// Stored from format level 4 on. Below that, the ledger exists only on the loader's node.
     #[serde(skip)]
     pub ledger: TableLedger,
 }
@@ -93,9 +95,10 @@ pub struct LoaderCursor {
 pub struct SegmentHead {
     /// The offset of the first record, and the name of the segment.
     pub first: Offset,
-    /// The name of the next one. In a table log, the offset before it has no record, so that every segment has a name.
+    /// The first offset, and thus the name, of the next segment. In a table log, the offset before `end` has no record,
+    /// so that even an empty segment has a unique name.
     pub end: Offset,
-    /// Above that of the segment before.
+    /// When the segment was loaded; strictly later than the previous segment.
     pub load_time: Timestamp,
     pub cursor: LoaderCursor,
 }
@@ -178,16 +181,17 @@ fn take_head(input: &mut ByteReader<'_>) -> Result<SealedHead, CodecError> {
             sealed.0.cursor.ledger = ledger;
             Ok(sealed)
         }
+        // A segment from before format level 4 has no ledger.
         Err(CodecError::Kind { .. }) => codec::decode(&bytes),
         Err(error) => Err(error),
     }
 }
 
 impl SegmentHead {
-    /// So many bytes at the start of a segment hold its head, unless the table has thousands of files.
+    /// A prefix of this size contains the head of a segment, unless the table has thousands of files.
     pub const USUAL_BYTES: u64 = 256 << 10;
 
-    /// `None` unless it is of a derived log.
+    /// The cursor of a derived log; `None` for a table log.
     #[must_use]
     pub fn derived(&self) -> Option<&DerivedCursor> {
         if let SourcePosition::Parent(cursor) = &self.cursor.position { Some(cursor) } else { None }
@@ -220,11 +224,13 @@ impl TableSegment {
             record.put(&mut records);
         }
         let records = zstd::bulk::compress(&records, 1).map_err(|_| CodecError::Body(SealedHead::NAME))?;
+
         let sealed = SealedHead(self.head.clone(), crc32c::crc32c(&records));
         let head = match level >= FormatLevel::FOUR {
             true => codec::encode(&HeadWithLedger(sealed, self.head.cursor.ledger.clone()))?,
             false => codec::encode(&sealed)?,
         };
+
         let mut out = Vec::new();
         put_bytes(Some(&head), &mut out);
         out.extend(records);
@@ -239,6 +245,7 @@ impl TableSegment {
         if crc32c::crc32c(input.0) != checksum {
             return Err(CodecError::Damaged(SealedHead::NAME));
         }
+
         let unreadable = CodecError::Body(SealedHead::NAME);
         let plain = zstd::decode_all(input.0).map_err(|_| unreadable.clone())?;
         Self::take(head, ByteReader(&plain)).map_err(|_| unreadable)
@@ -257,6 +264,7 @@ impl TableSegment {
             }
             segment.records.push(TableRecord::take(&mut input)?);
         }
+
         let is_whole = is_derived
             || segment.records.len() as Offset == segment.head.end.saturating_sub(segment.head.first).saturating_sub(1);
         is_whole.then_some(segment).ok_or(CorruptState("a segment has another number of records than its head"))

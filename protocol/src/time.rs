@@ -44,7 +44,7 @@ impl Timestamp {
 
     /// The last microsecond of the year 9999.
     pub const LATEST: Self = Self(253_402_300_799_999_999);
-    /// The same below format level 4: 9999-12-30T22:00:00.999999Z.
+    /// The latest supported time below format level 4: 9999-12-30T22:00:00.999999Z.
     pub const LATEST_OF_LEVEL_THREE: Self = Self(253_402_207_200_999_999);
 
     /// Rounds down to a multiple of `hop`.
@@ -67,7 +67,8 @@ impl Timestamp {
         cycle::split(Self(micros)).map(|_| Self(micros))
     }
 
-    /// The end of 9999 in a zone west of Greenwich becomes [`Self::LATEST`], as it does in a text.
+    /// Clamps a time up to one day after [`Self::LATEST`], as parsing does. Such a time is the end of 9999 in a zone
+    /// west of Greenwich.
     #[must_use]
     pub fn within_last_year(self) -> Self {
         if self > Self::LATEST && self - Self::LATEST <= Span::seconds(86_400) { Self::LATEST } else { self }
@@ -78,6 +79,8 @@ impl Timestamp {
         if let Some(timestamp) = utc::parse(text.as_bytes()) {
             return Ok(timestamp);
         }
+
+        // `jiff` cannot represent the last hours of 9999, so parse them one calendar cycle earlier.
         let in_last_year = || {
             let rest = text.strip_prefix(&format!("{LAST_YEAR}-"))?;
             format!("{}-{rest}", LAST_YEAR - CYCLE_YEARS).parse().ok().map(cycle::later)

@@ -10,11 +10,11 @@ use crate::limits::OBJECT_BYTES_MAX;
 use crate::plan::{Plan, ServiceResult};
 use crate::time::{Span, Timestamp};
 
-/// What was read within this time is in use.
+/// A feature or service is in use if it was read within this time.
 pub const IN_USE: Span = Span::seconds(7 * 86_400);
-/// For each subject.
+/// The number of readers that are remembered for each feature or service.
 const READERS_MAX: usize = 8;
-/// A read is stored at once if the stored ones are this much older.
+/// A read is stored immediately if the reader's stored read is older by more than this.
 const NEWS_AGE: Span = Span::seconds(3600);
 /// Leaves room for the message in which a record is sent to another node.
 const RECORD_BYTES_MAX: usize = OBJECT_BYTES_MAX - (16 << 10);
@@ -35,7 +35,7 @@ pub struct LastRead {
     pub identity: String,
 }
 
-/// The last read of each of the last readers, newest first. Format level 4.
+/// For each feature and service, the latest read of each recent reader, newest first. Format level 4.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRecord(BTreeMap<UsageSubject, Vec<LastRead>>);
 
@@ -67,7 +67,7 @@ impl UsageSubject {
         }
     }
 
-    /// In the order of the plan.
+    /// All features and services of a plan, in the plan's order.
     pub fn all(plan: &Plan) -> impl Iterator<Item = Self> {
         let services = plan.services.iter().map(|service| Self::Service(service.name.clone()));
         plan.all_results().map(|result| Self::of_result(plan, result)).chain(services)
@@ -76,7 +76,7 @@ impl UsageSubject {
 
 #[cfg(feature = "wire")]
 impl crate::wire::v1::FeatureUsage {
-    /// The identities that have read it within [`IN_USE`].
+    /// The identities that have read the feature within [`IN_USE`].
     #[must_use]
     pub fn recent_readers(&self, now: Timestamp) -> BTreeSet<&str> {
         self.reads
@@ -103,25 +103,31 @@ impl UsageRecord {
         reads.truncate(READERS_MAX);
     }
 
-    /// What they are computed from is read too.
+    /// Records a read of `results` and of all results that they are computed from.
     pub fn add_results(&mut self, plan: &Plan, results: impl IntoIterator<Item = ServiceResult>, read: &LastRead) {
-        plan.with_inputs(results).into_iter().for_each(|result| self.add(UsageSubject::of_result(plan, result), read));
+        for result in plan.with_inputs(results) {
+            self.add(UsageSubject::of_result(plan, result), read);
+        }
     }
 
     pub fn merge(&mut self, other: &Self) {
         for (subject, reads) in &other.0 {
-            reads.iter().for_each(|read| self.add(subject.clone(), read));
+            for read in reads {
+                self.add(subject.clone(), read);
+            }
         }
     }
 
-    /// Whether a crash would lose more than a recent time: that a subject is in use, or who uses it.
+    /// Whether this record should be stored promptly, because it has a reader that `stored` lacks or a much newer read.
     #[must_use]
     pub fn has_news_for(&self, stored: &Self) -> bool {
         self.0.iter().any(|(subject, reads)| {
             let stored = stored.reads(subject);
             reads.iter().any(|read| {
-                // Where readers push each other out, none of them is news.
-                let known = stored.iter().find(|it| it.identity == read.identity).or(stored.get(READERS_MAX - 1));
+                // If the list is full, compare a new reader with its oldest entry. Otherwise readers that displace each
+                // other would cause constant writes.
+                let known =
+                    stored.iter().find(|earlier| earlier.identity == read.identity).or(stored.get(READERS_MAX - 1));
                 known.is_none_or(|known| known.time + NEWS_AGE < read.time)
             })
         })
@@ -144,6 +150,7 @@ impl UsageRecord {
         if self.bytes() <= RECORD_BYTES_MAX {
             return self;
         }
+
         let mut ranked = Vec::new();
         for (subject, reads) in &self.0 {
             ranked.extend(reads.iter().enumerate().map(|(rank, read)| (rank, subject, read)));
@@ -162,7 +169,7 @@ impl UsageRecord {
         retained
     }
 
-    /// Forgets what `plan` lacks, unless it is in use: another node may have newer definitions.
+    /// Removes the subjects that `plan` lacks, unless they are in use: another node may have newer definitions.
     pub fn prune(&mut self, plan: &Plan, now: Timestamp) {
         let defined: BTreeSet<UsageSubject> = UsageSubject::all(plan).collect();
         self.0.retain(|subject, reads| defined.contains(subject) || reads.iter().any(|read| now < read.time + IN_USE));

@@ -41,13 +41,13 @@ pub enum Value {
 }
 
 impl Value {
-    /// Its bytes in memory.
+    /// The size in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.variable_bytes() + if let Self::Vector(numbers) = self { size_of_val(&**numbers) } else { 0 }
     }
 
-    /// Its bytes in memory, without the numbers of a vector, whose size follows from the definitions.
+    /// The size in memory without the numbers of a vector, whose size follows from the definitions.
     #[must_use]
     pub fn variable_bytes(&self) -> usize {
         size_of::<Self>()
@@ -55,7 +55,7 @@ impl Value {
                 Self::Text(text) => text.len(),
                 Self::List(items) => items.iter().map(Self::variable_bytes).sum(),
                 Self::Counts(counts) => {
-                    counts.values.iter().map(|(it, _)| it.variable_bytes() + size_of::<u128>()).sum()
+                    counts.values.iter().map(|(value, _)| value.variable_bytes() + size_of::<u128>()).sum()
                 }
                 _ => 0,
             }
@@ -82,7 +82,7 @@ pub enum ValueStatus {
     OutsideMaxAge,
     /// No row of the view lies in its longest window; the value is null.
     NotFound,
-    /// The evaluation time is before T - slack; use a training set instead.
+    /// The evaluation time is more than the source's slack before its newest event; use a training set instead.
     OutOfRange,
     /// The category limit or the 38 digits of a sum were exceeded; the value is null or partial.
     Overflow,
@@ -133,7 +133,7 @@ pub struct FeatureReading<V = Value> {
     pub status: ValueStatus,
     /// An input in the window was not a finite number of the domain.
     pub inexact_input: bool,
-    /// The column began at an activation: earlier rows are not in it.
+    /// The window may lack events, for example those from before the feature was added.
     pub partial_coverage: bool,
     /// The tail of an exact window was rounded down to its hop, because there are too many rows near it.
     pub rounded: bool,
@@ -207,7 +207,7 @@ fn decimal(unscaled: i128, scale: u8, f: &mut fmt::Formatter<'_>) -> fmt::Result
     if fraction.is_empty() { Ok(()) } else { write!(f, ".{fraction}") }
 }
 
-/// As a JSON string.
+/// Writes `text` as a JSON string.
 fn quote(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     use fmt::Write as _;
 

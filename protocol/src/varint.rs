@@ -47,6 +47,7 @@ impl<'a> ByteReader<'a> {
         loop {
             let byte = self.take(1)?[0];
             let bits = u128::from(byte & 0x7f);
+            // Reject bits beyond 128, and a needless trailing zero byte.
             if shift > 126 || shift == 126 && bits > 3 || byte == 0 && shift > 0 {
                 return Err(CorruptState("an integer is not encoded in its shortest form"));
             }

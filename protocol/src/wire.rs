@@ -1,6 +1,6 @@
 //! The gRPC messages, clients and server traits generated from `proto/`. `column` converts feature values, `request`
-//! request values, and `description` plans. `codec` turns messages into bytes. `read_request` and `matrix` decode a read and
-//! its reply in place.
+//! request values, and `description` plans. `codec` turns messages into bytes. `read_request` and `matrix` decode a
+//! read and its reply in place.
 
 pub(crate) mod codec;
 mod request_size;
@@ -20,7 +20,7 @@ pub const GET_FEATURES: &str = "/featuregrid.v1.FeatureGrid/GetFeatures";
 /// The trailer of a read that a node has refused because it is overloaded. Its value is the reason.
 pub const OVERLOADED_TRAILER: &str = "featuregrid-overloaded";
 
-/// gRPC prescribes this code for a message that cannot be parsed.
+/// The status for a message that cannot be parsed, with the code that gRPC prescribes.
 #[must_use]
 pub fn malformed(error: prost::DecodeError) -> tonic::Status {
     tonic::Status::internal(error.to_string())
@@ -42,7 +42,8 @@ pub mod peer {
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/featuregrid.bin"));
 
 impl v1::GetDefinitionsRequest {
-    /// A node of an earlier release returns all versions, so use the last one of the reply.
+    /// Requests the latest version. A node of an earlier release returns all versions, so use the last one of the
+    /// reply.
     pub const LATEST: Self = Self { selection: Some(v1::get_definitions_request::Selection::Latest(true)) };
 
     #[must_use]
@@ -57,7 +58,7 @@ impl v1::GetDefinitionsRequest {
 }
 
 impl v1::GetDefinitionsResponse {
-    /// The versions, each with its text, which a page omits where it repeats.
+    /// The versions with their texts restored. A page omits a text that equals the previous one.
     pub fn into_versions(self) -> impl Iterator<Item = v1::Definitions> {
         self.versions.into_iter().scan(String::new(), |text, version| {
             if !version.text.is_empty() {

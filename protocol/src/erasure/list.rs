@@ -1,4 +1,8 @@
-//! All erasures of a cluster, and the search for a key among them.
+//! All erasures of a cluster, with an index for finding the erasures of a key by its digest.
+//!
+//! A node holds the plans of all control entries, and each plan has its own list. A separate index for each would take
+//! quadratic memory. Instead, the lists share immutable sorted runs of digests, as in a log-structured merge tree: each
+//! erasure adds a run, and eight runs that cover the same number of erasures are merged into one.
 
 use std::collections::BTreeSet;
 use std::ops::RangeBounds;
@@ -10,22 +14,22 @@ use crate::position::OffsetVector;
 use crate::shared::SharedList;
 use crate::time::Timestamp;
 
-/// So many runs of equally many erasures become one.
+/// The number of runs of one size class that are merged into a single run.
 const MERGED_RUNS: usize = 8;
 
-/// A node has the plans of all control entries, so one index for each would take quadratic memory. They share sorted
-/// runs instead, which are merged as in a log-structured tree.
+/// The erasures up to one control entry. Clones share their memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErasureList {
     erasures: SharedList<Arc<Erasure>>,
     join_keys: BTreeSet<String>,
-    /// Oldest first.
+    /// Sorted runs of digests, oldest run first.
     runs: Vec<Arc<Vec<ListedDigest>>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ListedDigest {
     digest: KeyDigest,
+    /// Index into `ErasureList::erasures`.
     erasure: u32,
 }
 
@@ -35,13 +39,13 @@ impl ErasureList {
         self.erasures.is_empty()
     }
 
-    /// Oldest first.
+    /// The erasures, oldest first.
     #[must_use]
     pub fn all(&self) -> &SharedList<Arc<Erasure>> {
         &self.erasures
     }
 
-    /// That of the latest erasure, or 0.
+    /// The control index of the latest erasure, or 0 if there is none.
     #[must_use]
     pub fn last_index(&self) -> ControlIndex {
         self.erasures.last().map_or(ControlIndex(0), |erasure| erasure.index)
@@ -50,22 +54,23 @@ impl ErasureList {
     /// Like [`Self::last_index`], among the erasures whose records all lie before these offsets.
     #[must_use]
     pub fn last_passed(&self, offsets: &OffsetVector) -> ControlIndex {
-        self.erasures.iter().rfind(|it| offsets.covers(&it.at)).map_or(ControlIndex(0), |erasure| erasure.index)
+        let passed = self.erasures.iter().rfind(|erasure| offsets.covers(&erasure.at));
+        passed.map_or(ControlIndex(0), |erasure| erasure.index)
     }
 
-    /// Those of which any value is erased.
+    /// The names of the join keys that have at least one erased value.
     #[must_use]
     pub fn join_keys(&self) -> &BTreeSet<String> {
         &self.join_keys
     }
 
-    /// A key counts for each erasure that has it.
+    /// The number of erased keys. A key that was erased several times is counted each time.
     #[must_use]
     pub fn key_count(&self) -> usize {
         self.runs.iter().map(|run| run.len()).sum()
     }
 
-    /// The next erasure, without its tables. `salt` is used only by the first.
+    /// Builds the request for the next erasure, with `tables` still empty. `salt` is used only for the first erasure.
     #[must_use]
     pub fn request(&self, keys: &[ErasureKey], salt: ErasureSalt, now: Timestamp) -> ErasureRequest {
         let last = self.erasures.last().map(|erasure| &erasure.request);
@@ -80,14 +85,16 @@ impl ErasureList {
         }
     }
 
-    /// The latest erasure of a value, `among` those with these indexes.
+    /// Finds the latest erasure of a value whose control index is in the range `among`.
     pub fn find(&self, join_key: &str, value: &[u8], among: &impl RangeBounds<ControlIndex>) -> Option<&Arc<Erasure>> {
         let first = self.erasures.first().filter(|_| self.join_keys.contains(join_key))?;
         let digest = first.request.salt.digest(join_key, value);
+
         let listed = self.runs.iter().rev().flat_map(|run| {
-            run[..run.partition_point(|it| it.digest <= digest)].iter().rev().take_while(|it| it.digest == digest)
+            let end = run.partition_point(|entry| entry.digest <= digest);
+            run[..end].iter().rev().take_while(|entry| entry.digest == digest)
         });
-        listed.map(|it| &self.erasures[it.erasure as usize]).find(|erasure| among.contains(&erasure.index))
+        listed.map(|entry| &self.erasures[entry.erasure as usize]).find(|erasure| among.contains(&erasure.index))
     }
 
     pub(crate) fn push(&mut self, new: Erasure) {
@@ -95,9 +102,14 @@ impl ErasureList {
         let mut run = Vec::from_iter(new.request.digests.iter().map(|&digest| ListedDigest { digest, erasure }));
         self.join_keys.extend(new.request.join_keys.iter().cloned());
         self.erasures.push(Arc::new(new));
+
+        // Like a carry in base 8: each trailing zero of the count merges the last seven runs into the new one.
         let mut count = self.erasures.len();
         while count.is_multiple_of(MERGED_RUNS) {
-            self.runs.drain(self.runs.len() + 1 - MERGED_RUNS..).for_each(|older| run.extend(older.iter()));
+            let first_merged = self.runs.len() + 1 - MERGED_RUNS;
+            for older in self.runs.drain(first_merged..) {
+                run.extend(older.iter());
+            }
             count /= MERGED_RUNS;
         }
         run.sort();

@@ -1,20 +1,22 @@
-//! How far erasures have got. Each index is that of the latest erasure for which a step is done, or 0. The step is then
-//! also done for all earlier ones. Format level 4.
+//! The stored progress of the background work that removes erased data (format level 4).
+//!
+//! Each step is recorded as the control index of the latest erasure for which it is done, or 0. The step is then also
+//! done for all earlier erasures.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::ControlIndex;
 
-/// The steps in the object store. The owner of the first range writes it.
+/// The progress of the steps in the object store. The owner of the first range writes this record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErasureProgress {
     /// Every range has a snapshot from after the erasure, which needs no earlier part.
     pub rebased: ControlIndex,
-    /// The earlier parts are deleted.
+    /// The snapshot parts from before the erasure have been deleted.
     pub collected: ControlIndex,
     /// Snapshots, the event history and sinks need no record of the log from before the erasure.
     pub archived: ControlIndex,
-    /// No other object has the erased records.
+    /// All other stored objects have been rewritten without the erased records.
     pub rewritten: ControlIndex,
     /// What keeps `archived` or `rewritten` from advancing. One line may be a [`RewriteCheckpoint`].
     pub problems: Vec<String>,
@@ -22,8 +24,8 @@ pub struct ErasureProgress {
 
 /// How far an unfinished pass over the objects has got.
 ///
-/// The checkpoint is stored as a line of [`ErasureProgress::problems`], because the record cannot gain a field at format
-/// level 4. Release 0.3.0 shows the line and starts the pass again. Its wording is therefore a stored format.
+/// The checkpoint is stored as a line of [`ErasureProgress::problems`], because the record cannot gain a field at
+/// format level 4. Release 0.3.0 shows the line and starts the pass again. Its wording is therefore a stored format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RewriteCheckpoint {
     pub erasure: ControlIndex,
@@ -47,7 +49,7 @@ impl RewriteCheckpoint {
 }
 
 impl ErasureProgress {
-    /// `None` unless a pass has begun and not ended.
+    /// The checkpoint of the unfinished rewrite pass, if there is one.
     #[must_use]
     pub fn checkpoint(&self) -> Option<RewriteCheckpoint> {
         let stored = self.problems.iter().find_map(|line| RewriteCheckpoint::parse(line));
@@ -55,16 +57,17 @@ impl ErasureProgress {
     }
 }
 
-/// The steps of one node, which writes it.
+/// The progress of the steps on one node. Each node writes its own record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeErasureProgress {
-    /// It says nothing about a later incarnation, which may have another data folder.
+    /// The incarnation that wrote the record. The record does not apply to a later one, which may use another data
+    /// folder.
     pub boot: u64,
-    /// All its replicas have reached the activation offsets.
+    /// All replicas on the node have reached the erasure's activation offsets.
     pub passed: ControlIndex,
-    /// Its data folder has none of the erased records.
+    /// The node's data folder contains none of the erased records.
     pub cleaned: ControlIndex,
-    /// Why the last attempt to clean it has failed.
+    /// Why the last attempt to clean the data folder failed.
     pub problem: Option<String>,
 }
 

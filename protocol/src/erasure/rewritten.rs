@@ -1,4 +1,7 @@
-//! The checksums of zstd files that are known by their hash, and that an erasure rewrites under their name.
+//! Checksums for zstd files that are identified by their hash, but that an erasure must rewrite in place.
+//!
+//! A rewritten file no longer matches the hash that refers to it. The rewrite therefore appends a trailer, which zstd
+//! decoders skip, with the original hash and a checksum of the new content:
 //!
 //! ```text
 //! zstd frames | skippable frame: xxh3 of the original file, xxh3 of all bytes before this number
@@ -9,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The magic number of a skippable frame, and its length.
 const FRAME_HEAD: [u8; 8] = [0x5e, 0x2a, 0x4d, 0x18, 16, 0, 0, 0];
 
-/// Makes `content` stand for the file with the hash `original`.
+/// Appends the trailer that identifies `content` as the replacement of the file with the hash `original`.
 #[must_use]
 pub fn seal(mut content: Vec<u8>, original: u64) -> Vec<u8> {
     content.extend(FRAME_HEAD);
@@ -18,13 +21,13 @@ pub fn seal(mut content: Vec<u8>, original: u64) -> Vec<u8> {
     content
 }
 
-/// The arguments of [`seal`].
+/// A rewritten file, split into the arguments of [`seal`].
 pub struct RewrittenFile<'f> {
     pub content: &'f [u8],
     pub original: u64,
 }
 
-/// `None` if the file was never rewritten, or is damaged.
+/// Verifies and removes the trailer. Returns `None` if the file was never rewritten, or is damaged.
 #[must_use]
 pub fn unseal(file: &[u8]) -> Option<RewrittenFile<'_>> {
     let (checked, checksum) = file.split_last_chunk()?;
@@ -34,13 +37,13 @@ pub fn unseal(file: &[u8]) -> Option<RewrittenFile<'_>> {
         .then_some(RewrittenFile { content, original: u64::from_le_bytes(*original) })
 }
 
-/// The hash of the file, or of the one that it stands for.
+/// The hash that identifies the file: for a rewritten file, the hash of the original.
 #[must_use]
 pub fn checksum(file: &[u8]) -> u64 {
     unseal(file).map_or_else(|| xxh3_64(file), |rewritten| rewritten.original)
 }
 
-/// Whether it is the file with this hash, or an undamaged replacement of it.
+/// Whether `file` has the `expected` hash, or is an undamaged replacement of the file with that hash.
 #[must_use]
 pub fn has_checksum(file: &[u8], expected: u64) -> bool {
     checksum(file) == expected

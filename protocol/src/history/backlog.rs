@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::Offset;
 
-/// The end offsets at that start, by the name of the source and the number of the partition.
+/// The end offsets at the cluster's first start, by source name and partition number.
 ///
-/// The history has the time at which these records were read, which tells nothing about when they could have been
-/// known. The record is written one time, and only if there were such records.
+/// For earlier records, the event history stores the time at which the cluster read them, which does not show when they
+/// could first have been known. This object is written once, and only if there were such records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirstBacklog {
     pub sources: BTreeMap<String, BTreeMap<u32, Offset>>,

@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 use crate::ids::Offset;
 use crate::time::Timestamp;
 
-/// One record for the cluster, from format level 2 on. It is a lower bound: files may have been written since.
+/// The coverage of all sources, stored once per cluster from format level 2 on. This is a lower bound, because files
+/// may have been written since.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryCoverage {
-    /// By name, because readers compile their own definitions, which may number the sources differently.
+    /// Keyed by source name, because readers compile their own definitions, which may number the sources differently.
     pub sources: BTreeMap<String, SourceCoverage>,
 }
 
@@ -18,7 +19,7 @@ pub struct HistoryCoverage {
 pub struct SourceCoverage {
     /// All records that were in the log at this time, by a node's clock, are covered.
     pub complete_until: Option<Timestamp>,
-    /// By partition number, the first offset that is not covered.
+    /// The first offset that is not covered, by partition number.
     pub ends: BTreeMap<u32, Offset>,
 }
 
@@ -28,7 +29,9 @@ impl HistoryCoverage {
         for (name, other) in &other.sources {
             let source = self.sources.entry(name.clone()).or_default();
             source.complete_until = source.complete_until.max(other.complete_until);
-            other.ends.iter().for_each(|(partition, end)| source.raise(*partition, *end));
+            for (partition, end) in &other.ends {
+                source.raise(*partition, *end);
+            }
         }
     }
 }

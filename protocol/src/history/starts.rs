@@ -1,4 +1,5 @@
-//! Where the event history begins. Its files cannot show this, because `history.keep` deletes the oldest ones.
+//! Records where the event history begins. The files alone cannot show this, because retention (`history.keep`) deletes
+//! the oldest ones.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +9,20 @@ use super::{HistoryFileName, UtcDay};
 use crate::ids::Offset;
 use crate::import::ReplayedEvents;
 
-/// The place of a file among those of its partition. An empty file has the offset of the next one, and an earlier day.
+/// The sort key of a file within its partition. An empty file has the same offset as the next one, but an earlier day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HistoryFileStart {
     pub from: Offset,
     pub day: UtcDay,
 }
 
-/// The oldest file that each partition must have, by the name of its source and its number.
+/// The oldest file that each partition must have, by source name and partition number.
 ///
-/// One record for the cluster, from format level 4 on: earlier releases delete files without raising it.
+/// Stored once per cluster, and only from format level 4 on, because earlier releases delete files without updating it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryStarts {
     pub sources: BTreeMap<String, BTreeMap<u32, HistoryFileStart>>,
-    /// Those of the deleted files, which no import has.
+    /// The bounds of the events in deleted files that were replayed after an import. No import contains these events.
     pub replayed: BTreeMap<String, BTreeMap<u32, ReplayedEvents>>,
 }
 
@@ -36,18 +37,18 @@ impl HistoryStarts {
         self.replayed.get(source)?.get(&partition).copied()
     }
 
-    /// Notes the replayed events of a file that is given up.
+    /// Records the replayed events of a file that is about to be deleted.
     pub fn add_replayed(&mut self, file: &HistoryFileName, replayed: ReplayedEvents) {
         let all = replayed.with(self.replayed(&file.source, file.partition));
         self.replayed.entry(file.source.clone()).or_default().insert(file.partition, all);
     }
 
-    /// Lets a partition begin with this file, unless its start is known.
+    /// Sets the start of the file's partition to `file`, unless a start is already recorded. Returns the start.
     pub fn begin_with(&mut self, file: &HistoryFileName) -> &mut HistoryFileStart {
         self.sources.entry(file.source.clone()).or_default().entry(file.partition).or_insert(file.start())
     }
 
-    /// Gives up the files before this one.
+    /// Advances the start of the partition to `file`, so that earlier files may be deleted.
     pub fn raise_to(&mut self, file: &HistoryFileName) {
         let start = self.begin_with(file);
         *start = file.start().max(*start);

@@ -1,4 +1,5 @@
-//! All imports of a source as consecutive intervals of event time, and how a control entry changes them.
+//! All imports of a source as consecutive intervals of event time, and how a control entry changes them. Within its
+//! interval, an import's events are used instead of the events in the log.
 //!
 //! ```text
 //! event time   MIN ----------- U1 ------ U2 ------ U3 -------->
@@ -20,18 +21,19 @@ use crate::position::{ActivationPoint, OffsetVector};
 use crate::shared::SharedList;
 use crate::time::{Span, Timestamp};
 
-/// A shorter time without events is an ordinary pause, such as a night.
+/// The shortest time without events that is treated as missing data. A shorter one is an ordinary pause, such as a
+/// night.
 pub const HOLE_MIN: Span = Span::seconds(86_400);
 
-/// What a source has from files. It has at least one interval.
+/// All imported events of a source, in at least one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "OwnedPast", into = "OwnedPast")]
 pub struct ImportedPast {
     /// Shared, because a node keeps the plan of every control entry, and each append adds two.
     intervals: SharedList<Arc<ImportInterval>>,
-    /// The time of its oldest event, unless it was imported below format level 4.
+    /// The time of the oldest imported event; `None` if it was imported below format level 4.
     pub oldest: Option<Timestamp>,
-    /// The time of the newest event that may precede its rows; [`Timestamp::MIN`] if none does.
+    /// The time of the newest event that may be missing before the imported rows; [`Timestamp::MIN`] if there is none.
     pub missing_before: Timestamp,
 }
 
@@ -39,25 +41,26 @@ pub struct ImportedPast {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportInterval {
     pub id: ImportId,
-    /// [`Timestamp::MIN`] in the first one.
+    /// The start of the interval; [`Timestamp::MIN`] for the first interval.
     pub from: Timestamp,
     pub until: Timestamp,
-    /// The number of its first row among those of all intervals.
+    /// The number of the first row, counted across all intervals.
     pub first_row: Offset,
-    /// Its rows in the files of `id`.
+    /// The rows in the files of import `id` that belong to this interval.
     pub stored: Range<Offset>,
-    /// No event of it is newer.
+    /// An upper bound on the event times in the interval.
     pub newest: Timestamp,
-    /// The times of the events of the log that it replaces and lacks.
+    /// The times of log events that the interval replaces but does not contain.
     pub gap: Option<Range<Timestamp>>,
-    /// `None` below format level 4, where it also replaces the records that arrive later.
+    /// `None` below format level 4, where an import also replaces the records that arrive after it.
     pub cutover: Option<LogCutover>,
 }
 
 /// Where the log ended when an import began. The import replaces only the records before that (PROTOCOLS G R6).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogCutover {
-    /// By partition number, because a training set compiles its own definitions, which may number the sources differently.
+    /// The end offsets. Keyed by partition number, because a training set compiles its own definitions, which may
+    /// number the sources differently.
     offsets: BTreeMap<u32, Offset>,
     /// Each partition had reached this maximum event time by then.
     reached: Timestamp,
@@ -84,7 +87,7 @@ impl ReplayedEvents {
     }
 }
 
-/// An import, as a control entry has it.
+/// An import as it is stored in a control entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportChange {
     pub source: SourceId,
@@ -96,7 +99,7 @@ pub struct ImportChange {
     pub newest: Timestamp,
     /// See [`ImportInterval::gap`].
     pub gap: Option<Range<Timestamp>>,
-    /// The new [`ImportedPast::missing_before`], unless its interval fills that time.
+    /// The new [`ImportedPast::missing_before`], unless the imported interval supplies the events of that time.
     pub missing_before: Timestamp,
     /// The ends of the log when the import was checked. Nodes may not have read that far.
     pub log_ends: OffsetVector,
@@ -110,13 +113,13 @@ pub enum ImportScope {
     /// The time from `from` on.
     Interval {
         from: Timestamp,
-        /// The earlier rows of that time.
+        /// The previously imported rows that are replaced.
         rows: Range<Offset>,
-        /// The time of the row before them.
+        /// The time of the last row before `rows`.
         newest_before: Timestamp,
     },
-    /// Nothing: it follows the last interval, and no event of the log lies in its own. So its rows are added to the
-    /// state (PROTOCOLS G R7).
+    /// Nothing: the import follows the last interval, and the log has no event in its time. The imported rows can
+    /// therefore be added to the existing state (PROTOCOLS G R7).
     Addition,
 }
 
@@ -126,7 +129,7 @@ impl ImportInterval {
         self.stored.end - self.stored.start
     }
 
-    /// The number that follows its last row among those of all intervals.
+    /// The number after the last row, counted across all intervals.
     #[must_use]
     pub fn end_row(&self) -> Offset {
         self.first_row + self.rows()
@@ -140,19 +143,20 @@ impl ImportInterval {
             .is_some_and(|cutover| cutover.offsets.get(&partition.number()).is_none_or(|end| offset >= *end))
     }
 
-    /// The number in its files of the row with this number among all, or of the nearest one that it has.
+    /// Maps a row number across all intervals to the row number in this import's files, clamped to this interval.
     pub(crate) fn stored_row(&self, row: Offset) -> Offset {
         self.stored.start + row.saturating_sub(self.first_row).min(self.rows())
     }
 }
 
 impl LogCutover {
-    /// For an import of `source` that begins at `at`, or at `log_ends` where these are further.
+    /// The cutover for an import of `source`: in each partition, the greater offset of `at` and `log_ends`.
     #[must_use]
     pub fn new(source: SourceId, at: &ActivationPoint, log_ends: &OffsetVector) -> Self {
         let mut offsets = at.offsets.clone();
         offsets.raise(log_ends);
         offsets.0.retain(|partition, _| partition.source() == source);
+
         let maxima = offsets.0.keys().map(|partition| at.maxima.get(partition).copied().unwrap_or(Timestamp::MIN));
         let reached = maxima.min().unwrap_or(Timestamp::MIN);
         Self { offsets: offsets.0.iter().map(|(partition, end)| (partition.number(), *end)).collect(), reached }
@@ -160,12 +164,12 @@ impl LogCutover {
 }
 
 impl ImportedPast {
-    /// In order of time.
+    /// The intervals, in time order.
     pub fn intervals(&self) -> impl DoubleEndedIterator<Item = &ImportInterval> + ExactSizeIterator + Clone {
         self.intervals.iter().map(|interval| &**interval)
     }
 
-    /// The files have the events before this time, and the log those from it on.
+    /// The end of the imported time. Earlier events come from the imports, and all others from the log.
     #[inline]
     #[must_use]
     pub fn until(&self) -> Timestamp {
@@ -177,13 +181,14 @@ impl ImportedPast {
         self.intervals.last().map_or(0, |last| last.end_row())
     }
 
-    /// The time of its newest event.
+    /// The time of the newest imported event.
     #[must_use]
     pub fn newest(&self) -> Timestamp {
         self.intervals().rfind(|interval| interval.rows() > 0).map_or(Timestamp::MIN, |last| last.newest)
     }
 
-    /// The time of the newest event before [`Self::until`] that it lacks; [`Timestamp::MIN`] if it lacks none.
+    /// The time of the newest event before [`Self::until`] that the imports lack; [`Timestamp::MIN`] if none is
+    /// missing.
     #[must_use]
     pub fn newest_missing(&self) -> Timestamp {
         let gap = self.intervals().rev().find_map(|interval| interval.gap.as_ref()).map(|gap| gap.end - Span::TICK);
@@ -193,38 +198,45 @@ impl ImportedPast {
     /// The interval that has this time; `None` from [`Self::until`] on.
     #[must_use]
     pub fn interval_at(&self, time: Timestamp) -> Option<&ImportInterval> {
-        self.intervals.get(self.intervals.partition_point(|interval| interval.until <= time)).map(|it| &**it)
+        let index = self.intervals.partition_point(|interval| interval.until <= time);
+        self.intervals.get(index).map(|interval| &**interval)
     }
 
-    /// The interval that has the row with this number among all.
+    /// The interval that contains `row`, which is counted across all intervals.
     pub(crate) fn interval_of_row(&self, row: Offset) -> Option<&ImportInterval> {
-        self.intervals.get(self.intervals.partition_point(|interval| interval.end_row() <= row)).map(|it| &**it)
+        let index = self.intervals.partition_point(|interval| interval.end_row() <= row);
+        self.intervals.get(index).map(|interval| &**interval)
     }
 
-    /// Whether an event of this row lies in the row's interval. Those of an exploded record may lie on both sides.
+    /// Whether the event at `time` lies in the interval of its `row`. The events of an exploded record may straddle a
+    /// boundary.
     #[must_use]
     pub fn counts(&self, row: Offset, time: Timestamp) -> bool {
-        self.interval_at(time).is_some_and(|it| (it.first_row..it.end_row()).contains(&row))
+        self.interval_at(time).is_some_and(|interval| (interval.first_row..interval.end_row()).contains(&row))
     }
 
-    /// The time of the newest of these events that may still count; `None` if their times were imported again.
+    /// The time of the newest `replayed` event that may still apply in addition to the imports. Returns `None` if later
+    /// imports have replaced all of them.
     #[must_use]
     pub fn newest_beside(&self, partition: PartitionId, replayed: ReplayedEvents) -> Option<Timestamp> {
         let ReplayedEvents { last, oldest, newest } = replayed;
-        let mut overlapping = self.intervals().filter(|it| it.from <= newest && oldest < it.until);
-        overlapping.rfind(|it| it.precedes(partition, last)).map(|it| newest.min(it.until - Span::TICK))
+        let mut overlapping = self.intervals().filter(|interval| interval.from <= newest && oldest < interval.until);
+        overlapping
+            .rfind(|interval| interval.precedes(partition, last))
+            .map(|interval| newest.min(interval.until - Span::TICK))
     }
 
-    /// A maximum event time before which no partition of the log has a record that counts from `from` on. A dead letter
-    /// that is replayed counts at any age, but follows the cutover of its interval.
+    /// Where to start reading the log to get all events from `from` on, as a maximum event time. Imported times can be
+    /// skipped only up to their cutover, because a dead letter that is replayed after the cutover applies at any age.
     #[must_use]
     pub fn log_needed_from(&self, from: Timestamp) -> Timestamp {
-        let cutovers = self.intervals().filter(|it| it.until > from).filter_map(|it| it.cutover.as_ref());
+        let cutovers =
+            self.intervals().filter(|interval| interval.until > from).filter_map(|interval| interval.cutover.as_ref());
         cutovers.map(|cutover| cutover.reached).fold(self.until(), Timestamp::min).max(from)
     }
 
-    /// Moves [`Self::missing_before`] back through the intervals that were imported for that time, of which the latest
-    /// begins at `latest`. Less than a hole may lie between the rows of one and the next.
+    /// Recomputes [`Self::missing_before`] after an import that begins at `latest`. Moves the time back across the
+    /// intervals that now supply the missing events, and stops at the first hole of at least `HOLE_MIN`.
     fn unfilled_before(&self, latest: Timestamp) -> Timestamp {
         let mut missing = self.missing_before;
         for interval in self.intervals().rev().filter(|interval| interval.from <= self.missing_before) {
@@ -235,6 +247,7 @@ impl ImportedPast {
             }
             missing = interval.from - Span::TICK;
         }
+
         missing.max(self.oldest.map_or(Timestamp::MIN, |oldest| oldest - Span::TICK)).min(self.missing_before)
     }
 
@@ -248,6 +261,7 @@ impl ImportedPast {
             Some(_) => Arc::clone(interval),
             None => Arc::new(ImportInterval { cutover: Some(cutover.clone()), ..ImportInterval::clone(interval) }),
         };
+
         let mut intervals = self.intervals.clone();
         intervals.truncate(first);
         intervals.extend(self.intervals.iter_from(first).map(with_cutover));
@@ -256,7 +270,7 @@ impl ImportedPast {
 }
 
 impl ImportChange {
-    /// What an entry of format level 3 means.
+    /// Converts an import of format level 3, which always replaces all earlier imports.
     #[must_use]
     pub fn replacing_all(source: SourceId, import: SourceImport) -> Self {
         let SourceImport { id, until, rows, newest, newest_missing } = import;
@@ -283,7 +297,7 @@ impl ImportChange {
         SourceImport { id, until, rows, newest, newest_missing }
     }
 
-    /// Where its interval begins.
+    /// The start of the imported interval, given the source's `earlier` imports.
     #[must_use]
     pub fn from(&self, earlier: Option<&ImportedPast>) -> Timestamp {
         match self.scope {
@@ -293,7 +307,7 @@ impl ImportChange {
         }
     }
 
-    /// What the source has after it. The new interval has no cutover yet.
+    /// Applies this import to the source's `earlier` imports. The new interval has no cutover yet.
     #[must_use]
     pub fn apply(&self, earlier: Option<&ImportedPast>) -> ImportedPast {
         let Self { id, until, newest, missing_before, .. } = *self;
@@ -306,32 +320,40 @@ impl ImportChange {
             ImportScope::Interval { rows, newest_before, .. } => (rows.clone(), *newest_before),
             ImportScope::All | ImportScope::Addition => (end..end, Timestamp::MAX),
         };
-        let before = old.iter_from(unchanged).filter(|it| it.from < from).map(|it| match it.until <= from {
-            true => Arc::clone(it),
-            false => Arc::new(ImportInterval {
-                until: from,
-                stored: it.stored.start..it.stored_row(replaced.start),
-                newest: it.newest.min(newest_before),
-                gap: it.gap.as_ref().map(|gap| gap.start..gap.end.min(from)).filter(|gap| !gap.is_empty()),
-                ..ImportInterval::clone(it)
-            }),
+
+        // The old intervals that begin before the new one, cut off at its start.
+        let before = old.iter_from(unchanged).filter(|interval| interval.from < from).map(|interval| {
+            match interval.until <= from {
+                true => Arc::clone(interval),
+                false => Arc::new(ImportInterval {
+                    until: from,
+                    stored: interval.stored.start..interval.stored_row(replaced.start),
+                    newest: interval.newest.min(newest_before),
+                    gap: interval.gap.as_ref().map(|gap| gap.start..gap.end.min(from)).filter(|gap| !gap.is_empty()),
+                    ..ImportInterval::clone(interval)
+                }),
+            }
         });
+
         let first_row = replaced.start;
         let gap = self.gap.clone();
-        let own = ImportInterval { id, from, until, first_row, stored: 0..self.rows, newest, gap, cutover: None };
-        let after = old.iter_from(unchanged).filter(|it| it.until > until).map(|it| {
+        let added = ImportInterval { id, from, until, first_row, stored: 0..self.rows, newest, gap, cutover: None };
+
+        // The old intervals that end after the new one, cut off at its end and renumbered.
+        let after = old.iter_from(unchanged).filter(|interval| interval.until > until).map(|interval| {
             Arc::new(ImportInterval {
-                from: it.from.max(until),
-                first_row: first_row + self.rows + it.first_row.saturating_sub(replaced.end),
-                stored: it.stored_row(replaced.end)..it.stored.end,
-                gap: it.gap.as_ref().map(|gap| gap.start.max(until)..gap.end).filter(|gap| !gap.is_empty()),
-                ..ImportInterval::clone(it)
+                from: interval.from.max(until),
+                first_row: first_row + self.rows + interval.first_row.saturating_sub(replaced.end),
+                stored: interval.stored_row(replaced.end)..interval.stored.end,
+                gap: interval.gap.as_ref().map(|gap| gap.start.max(until)..gap.end).filter(|gap| !gap.is_empty()),
+                ..ImportInterval::clone(interval)
             })
         });
+
         let oldest = earlier.filter(|_| first_row > 0).map_or(self.oldest, |earlier| earlier.oldest);
         let mut intervals = old.clone();
         intervals.truncate(unchanged);
-        intervals.extend(before.chain([Arc::new(own)]).chain(after));
+        intervals.extend(before.chain([Arc::new(added)]).chain(after));
         let past = ImportedPast { intervals, oldest, missing_before };
         match self.scope {
             ImportScope::Interval { .. } => ImportedPast { missing_before: past.unfilled_before(from), ..past },

@@ -1,4 +1,6 @@
-//! What a segment of a derived log has beyond one of a table log (PROTOCOLS L R1).
+//! The loader state that is stored with each segment of a derived log (PROTOCOLS L R1).
+//!
+//! The loader of a derived source copies the parent's records into that log, together with their looked-up values.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -12,7 +14,7 @@ use crate::time::Timestamp;
 /// All that the loader of a partition needs to continue at the end of a segment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DerivedCursor {
-    /// The definitions whose lookups the segment has.
+    /// The control index of the definitions under which the segment's lookups were made.
     pub index: ControlIndex,
     /// The maximum event time of the parent, which decides lateness (trace L2).
     pub max: Timestamp,
@@ -35,16 +37,16 @@ impl Default for DerivedCursor {
     }
 }
 
-/// Since the derived log began. Invariant: records of the parent = copied + refused.
+/// Counters since the derived log began. Invariant: records of the parent = copied + refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoaderCounts {
     pub copied: u64,
     pub refused: u64,
-    /// These three count lookups by their mark. Inherited ones count as unfilled.
+    /// `later`, `rounded` and `unfilled` count lookups by their `LookupMark`. `Inherited` is counted as unfilled.
     pub later: u64,
     pub rounded: u64,
     pub unfilled: u64,
-    /// Lookups with a key that have found nothing.
+    /// Lookups that had a key but found nothing.
     pub missed: u64,
 }
 

@@ -1,12 +1,14 @@
-//! The objects of a fill, whose values take the place of those in the records (PROTOCOLS L R12).
+//! The stored objects of a fill, which recomputes the lookups of past events. Readers use a fill's values instead of
+//! the values stored in the records (PROTOCOLS L R12).
 //!
 //! ```text
-//! index   the blocks that count after one fill, also those of earlier fills
-//! block   zstd of, for each record: its offset, the length of its lookups, and these; a skippable frame with its place
+//! index   all blocks that are in force after one fill, including those of earlier fills
+//! block   zstd of (offset, length, encoded lookups) per record | skippable zstd frame with the block's place
 //! ```
 //!
-//! A block is named by its hash, and an index is created if absent. So all readers of a fill get the same values.
-//! An erasure empties the entries of its records. So no two places may share a block, even if their values are equal.
+//! A block is named by its hash, and an index is created only if absent, so all readers of a fill get the same values.
+//! An erasure rewrites blocks to empty the entries of erased records. Two places must therefore never share a block,
+//! even if their values are equal, which is why each block includes its place.
 
 use std::collections::BTreeMap;
 
@@ -20,19 +22,21 @@ use crate::import::ImportId;
 use crate::plan::SourcePlan;
 use crate::varint::{ByteReader, CorruptState, put};
 
-/// About half a megabyte of usual lookups. A repair writes whole blocks again.
+/// The offsets that one block covers: about half a megabyte of typical lookups. A repair rewrites whole blocks.
 const BLOCK_OFFSETS: Offset = 1 << 14;
 /// The magic number of a skippable frame of zstd.
 const PLACE_FRAME: [u8; 4] = [0x5d, 0x2a, 0x4d, 0x18];
 
-/// Records whose numbers never change.
+/// A sequence of records with stable numbering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RecordSequence {
     Partition(u32),
-    /// The stored rows of one import. Their numbers among those of all imports change when an interval is replaced.
+    /// The stored rows of one import. Row numbers across all imports are not stable, because an interval can be
+    /// replaced.
     Import(ImportId),
 }
 
+/// Identifies the records that a block covers: the block with index `number` in `sequence`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BlockPlace {
     pub sequence: RecordSequence,
@@ -40,7 +44,7 @@ pub struct BlockPlace {
 }
 
 impl BlockPlace {
-    /// The block of a record of `source`, and its offset in that.
+    /// The block that covers a record of `source`, and the record's offset within that block.
     #[must_use]
     pub fn of(source: &SourcePlan, partition: PartitionId, offset: Offset) -> (Self, Offset) {
         let import = source.past.import.as_ref().filter(|_| partition.is_import());
@@ -51,18 +55,21 @@ impl BlockPlace {
         Self::in_sequence(sequence, offset)
     }
 
-    /// Like [`Self::of`], by the number that the record is stored with.
+    /// Like [`Self::of`], for a record's number within `sequence`.
     #[must_use]
     pub fn in_sequence(sequence: RecordSequence, offset: Offset) -> (Self, Offset) {
         (Self { sequence, number: offset / BLOCK_OFFSETS }, offset % BLOCK_OFFSETS)
     }
 
-    /// The argument of [`LookupBlock::encode_at`].
+    /// Reads the place that [`LookupBlock::encode_at`] wrote into a stored block.
     #[must_use]
     pub fn of_block(stored: &[u8]) -> Option<Self> {
         let content = rewritten::unseal(stored).map_or(stored, |file| file.content);
-        let frame = content.get(zstd::zstd_safe::find_frame_compressed_size(content).ok()?..)?;
-        codec::decode_body(frame.strip_prefix(&PLACE_FRAME)?.get(size_of::<u32>()..)?, LookupBlock::NAME).ok()
+        let compressed_bytes = zstd::zstd_safe::find_frame_compressed_size(content).ok()?;
+        let frame = content.get(compressed_bytes..)?;
+        // Skip the magic number and the length of the skippable frame.
+        let place = frame.strip_prefix(&PLACE_FRAME)?.get(size_of::<u32>()..)?;
+        codec::decode_body(place, LookupBlock::NAME).ok()
     }
 }
 
@@ -79,13 +86,13 @@ impl BlockId {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FillIndex {
     pub blocks: BTreeMap<BlockPlace, BlockId>,
-    /// By the number of a partition, the offset before which no value needs a repair.
+    /// The offset before which no value needs a repair, by partition number.
     pub ends: BTreeMap<u32, Offset>,
-    /// The exception from that: some values are from a derived view that had a flag itself.
+    /// Whether some values before `ends` still need a repair, because they come from a derived view that was flagged.
     pub has_inherited: bool,
-    /// The lookups that this fill has computed.
+    /// The number of lookups that this fill computed.
     pub computed: u64,
-    /// The events whose values it has changed, although they had no mark and are not among its imported rows.
+    /// The number of events whose values the fill changed, although they were neither marked nor newly imported.
     pub corrected: u64,
     pub warnings: Vec<String>,
 }
@@ -116,7 +123,7 @@ impl LookupBlock {
         zstd::bulk::compress(&plain, 1).map_err(|_| CodecError::Body(Self::NAME))
     }
 
-    /// The stored form.
+    /// Encodes the block for storage, followed by its place.
     ///
     /// # Errors
     /// As [`Self::encode`].

@@ -11,7 +11,7 @@ use crate::time::Timestamp;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActivationPoint {
     pub offsets: OffsetVector,
-    /// Unknown, and so missing, for offsets that were reported or stored at format level 1.
+    /// The maximum event time before each offset. Absent for offsets that were reported or stored at format level 1.
     pub maxima: BTreeMap<PartitionId, Timestamp>,
 }
 
@@ -42,7 +42,7 @@ impl ActivationPoint {
 
     /// Raises each partition of `source` to the one with the same number in `other`.
     pub(crate) fn raise_source(&mut self, source: SourceId, other: SourceId) {
-        for (partition, next) in self.offsets.0.clone().into_iter().filter(|(it, _)| it.source() == other) {
+        for (partition, next) in self.offsets.0.clone().into_iter().filter(|(id, _)| id.source() == other) {
             self.raise_partition(partition.in_source(source), next, self.maxima.get(&partition).copied());
         }
     }

@@ -10,7 +10,7 @@ use crate::limits::REQUEST_TEXT_BYTES_MAX;
 use crate::plan::{FieldKind, RequestValue};
 use crate::value::Value;
 
-/// The error describes the value.
+/// Converts a raw value to the list or vector type `of`. The error is a description of the invalid value.
 pub(super) fn read(raw: &RawRequestValue<'_>, of: ResultType) -> Result<Value, String> {
     match raw {
         RawRequestValue::List(items) => of_items(items.iter().cloned(), of),
@@ -29,9 +29,11 @@ fn of_items<'r>(items: impl ExactSizeIterator<Item = RawRequestValue<'r>>, of: R
         0..=REQUEST_TEXT_BYTES_MAX => format!("a list whose item {at} is {item}"),
         _ => format!("a list whose item {at} is longer than {REQUEST_TEXT_BYTES_MAX} bytes, the limit"),
     };
+
     match of {
         ResultType::Vector(dimension) if items.len() == usize::from(dimension) => {
-            let number = |raw: &RawRequestValue<'_>| float(raw).map(|it| it as f32).filter(|it| it.is_finite());
+            let number =
+                |raw: &RawRequestValue<'_>| float(raw).map(|value| value as f32).filter(|value| value.is_finite());
             let numbers = items.enumerate().map(|(at, raw)| number(&raw).ok_or_else(|| wrong(at, &raw)));
             numbers.collect::<Result<_, _>>().map(Value::Vector)
         }
@@ -53,6 +55,7 @@ fn item(raw: &RawRequestValue<'_>, of: ValueType) -> Option<Value> {
         ValueType::Timestamp => FieldKind::Timestamp,
         ValueType::Int | ValueType::Decimal(_) => FieldKind::Number(of.domain()?),
     };
+
     Some(match (TypedRequestValue::single(raw, kind)?, of) {
         (TypedRequestValue::Number(unscaled), ValueType::Decimal(scale)) => {
             Value::Decimal { unscaled: unscaled.into(), scale }
@@ -83,23 +86,25 @@ pub(super) fn text_bytes(raw: &RawRequestValue<'_>) -> usize {
     }
 }
 
-/// The list called `name` with one field of `all` records, which are JSON objects.
+/// Extracts one field from `all`, the JSON list of objects that was sent under the name `records`. `name` is the name
+/// of the resulting list, `RECORDS_FIELD`.
 pub(super) fn field_of(
     all: &RawRequestValue<'_>,
     records: &str,
     name: &str,
     declared: &[RequestValue],
 ) -> Result<RawRequestValue<'static>, RequestValueError> {
-    let is_declared = |field: &String| declared.iter().any(|it| it.name == field_name(records, field));
+    let is_declared = |field: &String| declared.iter().any(|value| value.name == field_name(records, field));
     let field = |json: &str| {
         let objects: Vec<BTreeMap<String, &RawValue>> = serde_json::from_str(json).ok()?;
         let items = objects.iter().map(|object| match object.get(&name[records.len() + 1..]) {
             Some(item) => Some(item.get()),
-            // Another member may be this field, misspelled.
+            // An absent field is null, unless the object has an unknown member, which may be a misspelling.
             None => object.keys().all(is_declared).then_some("null"),
         });
         Some(RawRequestValue::Composite(format!("[{}]", items.collect::<Option<Vec<_>>>()?.join(",")).into()))
     };
+
     let list = match all {
         RawRequestValue::Null => Some(RawRequestValue::Null),
         RawRequestValue::Composite(json) | RawRequestValue::Text(json) => field(json),
@@ -121,7 +126,7 @@ pub(super) fn check_records(declared: &[RequestValue], sent: &TypedRequestColumn
             let lengths = [at, at + 1].map(|value| sent.row(row).get(value).list_length());
             if lengths[0] != lengths[1] {
                 return Err(RequestValueError::UnevenRecords {
-                    names: [0, 1].map(|it| pair[it].name.clone()),
+                    names: [0, 1].map(|side| pair[side].name.clone()),
                     row,
                     lengths,
                 });
@@ -132,7 +137,7 @@ pub(super) fn check_records(declared: &[RequestValue], sent: &TypedRequestColumn
 }
 
 impl TypedRequestValue {
-    /// 0 unless it is a list or a vector.
+    /// The number of items of a list or a vector; 0 for other values.
     pub(super) fn list_length(&self) -> usize {
         match self {
             Self::List(list) if let Value::List(items) = &**list => items.len(),

@@ -1,10 +1,11 @@
-//! The values of a table's row as the numbers of a [`Row`](super::Row), which is also how pages store them.
+//! Packs the values of a table row into the 64-bit words of a [`Row`](super::Row), which is also how pages store them.
 //!
-//! The first word is a checksum of the record, and a deletion has no words. The bytes of the other words have, for each
-//! field, 0 for null, or else 1 and the value in the form of its type. A list has its length, and then
-//! its items like fields. Zeros fill the last word.
+//! The first word is a checksum of the record; a deletion has no words. The remaining words hold the fields as bytes: 0
+//! for null, or 1 followed by the encoded value. A list is its length followed by its items, each encoded like a field.
+//! The last word is padded with zeros.
 //!
-//! A row that takes the place of a withdrawn one has two words before these: [`RESTORED_ROW`], and its own time.
+//! When a version is withdrawn, the earlier row that replaces it is prefixed with two words: [`RESTORED_ROW`] and the
+//! row's original time.
 
 use crate::expression::ValueType;
 use crate::plan::{ResultType, TableRow};
@@ -12,7 +13,7 @@ use crate::time::Timestamp;
 use crate::value::Value;
 use crate::varint::{ByteReader, CorruptState, put, put_signed};
 
-/// No more likely as a checksum than two records with the same one.
+/// Marks a restored row. A checksum is as unlikely to equal this value as to collide with another checksum.
 pub const RESTORED_ROW: u64 = u64::from_le_bytes(*b"restored");
 
 /// Appends the next value of a row.
@@ -30,7 +31,9 @@ pub fn pack_value(value: &Value, out: &mut Vec<u8>) {
         Value::Vector(numbers) => out.extend(numbers.iter().flat_map(|number| number.to_le_bytes())),
         Value::List(items) => {
             put(out, items.len() as u128);
-            items.iter().for_each(|item| pack_value(item, out));
+            for item in items {
+                pack_value(item, out);
+            }
         }
         Value::Null | Value::Counts(_) => {}
     }
@@ -45,7 +48,7 @@ pub fn row_words(checksum: u64, packed: &[u8]) -> impl Iterator<Item = i64> {
         .chain(rest.chunks(8).map(word))
 }
 
-/// What was passed to [`row_words`], with the zeros that fill the last word.
+/// Recovers the bytes that were passed to [`row_words`], including the padding.
 #[must_use]
 pub fn packed_bytes(words: &[u64]) -> Vec<u8> {
     words.iter().skip(1).flat_map(|word| word.to_le_bytes()).collect()
@@ -75,6 +78,7 @@ fn take_value(of: ResultType, input: &mut ByteReader<'_>) -> Result<Value, Corru
         let items = (0..input.count()?).map(|_| take_value(ResultType::Scalar(list.item), input));
         return items.collect::<Result<_, _>>().map(Value::List);
     }
+
     Ok(match of.item() {
         ValueType::Bool => Value::Bool(input.take(1)? != [0]),
         ValueType::Int => Value::Int(input.signed()?),

@@ -20,8 +20,9 @@ const _: () = assert!(RECORD_ROWS_MAX <= 1 << ROW_BITS);
 pub struct RowPlace(u64);
 
 impl RowPlace {
-    /// In a source with `row_key`, the numbers of the row that a record replaces, and of its own (PROTOCOLS U R3).
+    /// In a source with `row_key`, the row number of the replaced row, which is subtracted (PROTOCOLS U R3).
     pub const RETRACTION: usize = 0;
+    /// In a source with `row_key`, the row number of the record's new row.
     pub const ADDITION: usize = 1;
 
     /// The only row of a record.
@@ -51,7 +52,7 @@ impl RowPlace {
         if self.0 & EXPLODED == 0 { None } else { Some(self.0 % (1 << ROW_BITS)) }
     }
 
-    /// Meaningful only in a source with `row_key`.
+    /// Whether the row retracts a replaced row. Meaningful only in a source with `row_key`.
     #[must_use]
     pub fn is_retraction(self) -> bool {
         self.row() == Some(Self::RETRACTION as u64)

@@ -35,21 +35,24 @@ impl AvroSchema {
     /// Whether a value of the type can have something at the path. Lists on the way may be exploded.
     pub(super) fn has_path(&self, of: usize, path: &[PathStep]) -> bool {
         let mut reached = BTreeSet::new();
-        let mut left = vec![(of, 0)];
-        while let Some((of, steps)) = left.pop() {
+        // Each entry is a type, and the number of path steps that lead to it.
+        let mut pending = vec![(of, 0)];
+        while let Some((of, steps)) = pending.pop() {
             let Some(step) = path.get(steps) else { return true };
             if !reached.insert((of, steps)) {
                 continue;
             }
             match (&self.types[of], step.name()) {
                 (AvroType::Text, _) => return true,
-                (AvroType::Union(branches), _) => left.extend(branches.iter().map(|branch| (*branch, steps))),
-                (AvroType::Array(item), name) => left.push((*item, steps + usize::from(name.is_none()))),
-                (AvroType::Map(value), Some(_)) => left.push((*value, steps + 1)),
+                (AvroType::Union(branches), _) => pending.extend(branches.iter().map(|branch| (*branch, steps))),
+                (AvroType::Array(item), name) => pending.push((*item, steps + usize::from(name.is_none()))),
+                (AvroType::Map(value), Some(_)) => pending.push((*value, steps + 1)),
                 (AvroType::Record(fields), Some(name)) => {
                     let is_named =
-                        |field: &&AvroField| self.field_names[field.names.clone()].iter().any(|it| it == name);
-                    left.extend(fields.iter().find(is_named).map(|field| (field.of, steps + 1)));
+                        |field: &&AvroField| self.field_names[field.names.clone()].iter().any(|known| known == name);
+                    if let Some(field) = fields.iter().find(is_named) {
+                        pending.push((field.of, steps + 1));
+                    }
                 }
                 _ => {}
             }
@@ -57,12 +60,16 @@ impl AvroSchema {
         false
     }
 
-    /// Level 2 knows neither aliases nor `big-decimal`.
+    /// The schema as format level 2 reads it, without aliases and `big-decimal`.
     pub(super) fn at_level_two(mut self) -> Self {
         for of in &mut self.types {
             match of {
                 AvroType::BigDecimal => *of = AvroType::Bytes { size: None, scale: None },
-                AvroType::Record(fields) => fields.iter_mut().for_each(|it| it.names.end = it.names.start + 1),
+                AvroType::Record(fields) => {
+                    for field in fields {
+                        field.names.end = field.names.start + 1;
+                    }
+                }
                 _ => {}
             }
         }
@@ -119,7 +126,7 @@ struct Parser {
 }
 
 impl Parser {
-    /// The JSON parser limits the depth, and with it the recursion of this one.
+    /// Parses one schema file and returns its root type. The JSON parser's depth limit also bounds the recursion here.
     fn file(&mut self, content: &[u8]) -> Result<usize, String> {
         let json = serde_json::from_slice(content).map_err(|error| format!("it is not JSON: {error}"))?;
         self.any_type(&json, "")
@@ -144,6 +151,7 @@ impl Parser {
                 inner => return self.any_type(inner, namespace),
             },
         };
+
         let new = match name.as_str() {
             "null" => AvroType::Null,
             "boolean" => AvroType::Boolean,
@@ -183,10 +191,13 @@ impl Parser {
     fn record(&mut self, name: &str, json: &Value) -> Result<AvroType, String> {
         let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
         let declared = member(json, "fields", Value::as_array)?;
+
+        // Count how often each name occurs, so that ambiguous aliases can be ignored.
         let mut uses: BTreeMap<&str, usize> = BTreeMap::new();
         for name in declared.iter().flat_map(|field| field["name"].as_str().into_iter().chain(aliases(field))) {
             *uses.entry(name).or_default() += 1;
         }
+
         let mut fields = Vec::new();
         for field in declared {
             let name = member(field, "name", Value::as_str)?;
@@ -197,6 +208,7 @@ impl Parser {
             all.extend([name].into_iter().chain(aliases(field).filter(|alias| uses[alias] == 1)).map(str::to_owned));
             fields.push(AvroField { names: first..all.len(), of });
         }
+
         let types = fields.iter().map(|field| &self.schema.types[field.of]);
         let is_decimal = name == "io.debezium.data.VariableScaleDecimal"
             && types.eq(&[AvroType::Integer(None), AvroType::Bytes { size: None, scale: None }]);

@@ -25,23 +25,24 @@ pub struct ProtobufSchema {
     top_level: Vec<usize>,
     /// The messages that the file declares, at any depth, without the entries of maps.
     pub(super) own: Vec<usize>,
-    /// Whether it needs an import that releases supply from format level 3 on.
+    /// Whether the schema needs a built-in import that is only available from format level 3 on.
     pub(super) has_new_import: bool,
-    /// Level 2 counts no map entries among the messages, and finds no message by name and no boolean key.
+    /// Whether to decode as format level 2 does: map entries are not counted as messages, messages are not found by
+    /// name, and boolean map keys are not found.
     pub is_level_two: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProtobufMessage {
-    /// In order of number.
+    /// The fields, sorted by number.
     pub fields: Vec<ProtobufField>,
     pub meaning: MessageMeaning,
     pub full_name: String,
     /// For each `oneof`, an index into [`ProtobufSchema::field_names`].
     pub oneofs: Vec<usize>,
-    /// In order of declaration, with the entries of maps.
+    /// The nested messages in order of declaration, including map entries.
     nested: Vec<usize>,
-    /// Whether it is the entry of a map that the schema writes as `map<...>`, and not as a message.
+    /// Whether this is a map entry that the schema writes as `map<...>` rather than as an explicit message.
     is_implied: bool,
 }
 
@@ -50,7 +51,7 @@ pub enum MessageMeaning {
     Plain,
     MapEntry,
     Timestamp,
-    /// Stands for the value of its field 1.
+    /// A wrapper type, which is read as the value of its field 1.
     Wrapper,
     /// Confluent's decimal: the bytes in field 1, the scale in field 3.
     Decimal,
@@ -101,10 +102,10 @@ impl ProtobufSchema {
 
     fn find_own(&self) -> Vec<usize> {
         let mut all = Vec::new();
-        let mut left = self.top_level.clone();
-        while let Some(message) = left.pop() {
+        let mut pending = self.top_level.clone();
+        while let Some(message) = pending.pop() {
             all.push(message);
-            left.extend(self.messages[message].nested.iter().filter(|nested| !self.is_map_entry(**nested)));
+            pending.extend(self.messages[message].nested.iter().filter(|nested| !self.is_map_entry(**nested)));
         }
         all
     }
@@ -141,12 +142,17 @@ impl ProtobufSchema {
 
 pub(super) fn parse(document: &SchemaDocument) -> Result<ProtobufSchema, String> {
     let imports::CompiledFile { file, is_text, has_new_import } = imports::compile(document)?;
+
+    // Find the names that the text declares with `message`, to tell explicit map entries from implied ones.
     let text = String::from_utf8_lossy(&document.content);
-    let words: Vec<&str> = text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|it| !it.is_empty()).collect();
+    let words: Vec<&str> =
+        text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()).collect();
     let written: BTreeSet<&str> = words.windows(2).filter(|pair| pair[0] == "message").map(|pair| pair[1]).collect();
+
     let mut builder = TableBuilder::default();
     builder.schema.has_new_import = has_new_import;
     builder.schema.top_level = file.messages().map(|message| builder.message_index(message)).collect();
+    // Converting a message may discover more messages, so continue until all discovered ones are converted.
     while let Some(next) = builder.discovered.get(builder.schema.messages.len()).cloned() {
         let message = ProtobufMessage {
             nested: next.child_messages().map(|child| builder.message_index(child)).collect(),
@@ -166,7 +172,7 @@ struct TableBuilder {
     schema: ProtobufSchema,
     /// The messages that the file declares or uses, by index.
     discovered: Vec<MessageDescriptor>,
-    /// Of messages and enums, by full name.
+    /// The index of each message and enum, by full name.
     indexes: BTreeMap<String, usize>,
 }
 

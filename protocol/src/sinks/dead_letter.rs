@@ -12,11 +12,11 @@ use crate::value::Value;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SinkRecord {
-    /// Without the name of the sink.
+    /// The record's id, without the name of the sink.
     pub id: String,
-    /// The log record that triggered it.
+    /// The log record that triggered this record.
     pub event: Option<Position>,
-    /// Whether it replaces the record of an interval. Its revision is then `event`.
+    /// Whether this record replaces the one already sent for an interval. If so, `event` is its revision.
     pub is_correction: bool,
     /// Canonical key bytes.
     pub key: Vec<u8>,
@@ -64,7 +64,7 @@ pub struct SinkDeadLetter {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum DeadLetterContent {
-    /// It has the slots of the sink at its control index, and can be replayed.
+    /// A record that can be replayed. The values follow the slots that the sink had at the record's control index.
     Record(Box<SinkRecord>),
     /// Some or all events at these offsets have no record.
     Events(PartitionId, Range<Offset>),
@@ -72,6 +72,6 @@ pub enum DeadLetterContent {
     Intervals(Range<Timestamp>),
 }
 
-/// One object of dead letters.
+/// The dead letters that are stored together in one object.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SinkDeadLetters(pub Vec<SinkDeadLetter>);

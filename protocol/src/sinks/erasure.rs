@@ -1,4 +1,4 @@
-//! Which records of a sink an erasure concerns (PROTOCOLS X R2 and R5).
+//! Determines which records of a sink belong to an erased key (PROTOCOLS X R2 and R5).
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use crate::plan::sink::{EventInput, SinkPlan, SlotIndex};
 use crate::plan::{FieldPlan, Plan};
 use crate::value::Value;
 
-/// A slot that tells to whom a record belongs, if a join key has its name.
+/// A slot of a sink's record that identifies an entity if it is named like a join key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SinkKey<'p> {
     pub slot: SlotIndex,
     pub name: &'p str,
-    /// Set if the slot has the value of a field, which is not spelled as a key yet.
+    /// Set if the slot holds the raw value of this field, which must first be normalized to a key.
     field: Option<&'p FieldPlan>,
 }
 
 impl SinkKey<'_> {
-    /// The latest erasure of one of its values.
+    /// The latest erasure of `value` for this key.
     #[must_use]
     pub fn erasure<'e>(&self, erasures: &'e ErasureList, value: &str) -> Option<&'e Arc<Erasure>> {
         let spelled = self.field.map_or(value.into(), |field| field.text_key(value));
@@ -27,15 +27,17 @@ impl SinkKey<'_> {
 }
 
 impl Plan {
-    /// The join keys of a sink's views, and the fields of its event. Those do not count in a cache, where a record
-    /// that is left out would leave another entity with old values.
+    /// The slots that may identify an entity: the join keys of the sink's views, and the fields of its event. A cache
+    /// ignores the event fields, because dropping such a record would leave another entity with stale values.
     pub fn sink_keys<'p>(&'p self, sink: &'p SinkPlan) -> impl Iterator<Item = SinkKey<'p>> {
         let key =
             |slot: SlotIndex| SinkKey { slot, name: sink.slots[slot].name.trim_start_matches("event."), field: None };
         let fields = self.source(sink.source).map_or(&[][..], |source| &source.fields);
         let values = sink.inputs.iter().filter(|(_, input)| matches!(input, EventInput::Value(_)) && !sink.is_cache());
         let values = values.map(|(slot, _)| *slot).map(key);
-        let values = values.map(move |key| SinkKey { field: fields.iter().find(|it| it.name == key.name), ..key });
+        let values =
+            values.map(move |key| SinkKey { field: fields.iter().find(|field| field.name == key.name), ..key });
+
         sink.views.iter().flat_map(|view| &view.keys).copied().map(key).chain(values)
     }
 
@@ -51,6 +53,7 @@ impl Plan {
             Value::Text(text) => key.erasure(&self.erasures, text),
             other => key.erasure(&self.erasures, &other.to_string()),
         };
+
         self.erasures.all().last().is_some_and(precedes) && self.sink_keys(sink).filter_map(erasure_of).any(precedes)
     }
 }

@@ -1,7 +1,8 @@
 //! The position of a sink in a range: everything before it was acknowledged or is a dead letter.
 //!
-//! A position stays true whoever wrote it, so tables are merged by taking the later version of each range. Parts of
-//! two positions are never mixed: an event needs a correction only if its interval was closed before it.
+//! A position is valid regardless of which node wrote it, so tables are merged by taking the later version for each
+//! range. The fields of two positions are never mixed, because cursors and interval must match: an event needs a
+//! correction only if its interval was closed before the event.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +19,9 @@ use crate::time::Timestamp;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SinkPosition {
-    /// A missing partition is at its start.
+    /// How far each partition has been sent. A partition without an entry is at its start.
     pub cursors: BTreeMap<PartitionId, LogCursor>,
-    /// `None` without `every`, and before the first event.
+    /// The progress through the intervals of `every`; `None` without `every`, and before the first event.
     pub interval: Option<IntervalProgress>,
     /// The next entity of a `sinks resend`.
     pub resend: Option<KeyHash>,
@@ -78,23 +79,25 @@ impl SinkPositions {
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         other.0.iter().all(|(sink, table)| {
-            let own_version = |range: &RangeId| Some(self.0.get(sink)?.0.get(range)?.0);
-            table.0.iter().all(|(range, (version, _))| own_version(range) >= Some(*version))
+            let known_version = |range: &RangeId| Some(self.0.get(sink)?.0.get(range)?.0);
+            table.0.iter().all(|(range, (version, _))| known_version(range) >= Some(*version))
         })
     }
 
     pub fn merge(&mut self, other: Self) {
-        other.0.into_iter().for_each(|(sink, table)| self.0.entry(sink).or_default().merge(table));
+        for (sink, table) in other.0 {
+            self.0.entry(sink).or_default().merge(table);
+        }
     }
 }
 
-/// Most ranges of a node have the same position, so it is stored with the list of them.
+/// Most ranges of a node have the same position, so each distinct position is stored once, with its ranges.
 impl Serialize for PositionTable {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut groups: BTreeMap<&SinkPosition, Vec<_>> = BTreeMap::new();
-        self.0
-            .iter()
-            .for_each(|(range, (version, position))| groups.entry(position).or_default().push((range, version)));
+        for (range, (version, position)) in &self.0 {
+            groups.entry(position).or_default().push((range, version));
+        }
         serializer.collect_seq(groups)
     }
 }

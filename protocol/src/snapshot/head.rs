@@ -25,7 +25,7 @@ use crate::varint::{ByteReader, CorruptState, put, put_signed};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RowCounts {
     pub applied: u64,
-    /// Not applied, because they repeat the event id of another.
+    /// Rows that were skipped because they repeat an earlier event id.
     pub duplicate: u64,
 }
 
@@ -35,7 +35,7 @@ pub struct RangeHead {
     pub range: RangeId,
     /// The control index of the plan that the pages were written under.
     pub index: ControlIndex,
-    /// A part does not store their last records; its manifest does.
+    /// The positions, without the fingerprints of their last records, which only the manifest stores.
     pub positions: PartitionPositions,
     /// `None` for a base. A delta has the pages that changed after these offsets.
     pub since: Option<OffsetVector>,
@@ -46,7 +46,7 @@ pub struct RangeHead {
 }
 
 impl RangeHead {
-    /// Whether the part can be applied to state at these offsets and this index. A base applies only to no state.
+    /// Whether the part can be applied to state at the offsets and index of `before`. A base requires `None`.
     #[must_use]
     pub fn follows(&self, before: Option<(&OffsetVector, ControlIndex)>) -> bool {
         match (&self.since, before) {
@@ -62,6 +62,7 @@ impl RangeHead {
         put(out, self.range.prefix.into());
         put(out, self.range.bits.into());
         put(out, self.index.0.into());
+
         put(out, self.positions.len() as u128);
         for (partition, position) in &self.positions {
             put(out, partition.0.into());
@@ -69,6 +70,7 @@ impl RangeHead {
             put_signed(out, position.max.0.into());
             put_counters(out, &position.counters);
         }
+
         put(out, self.since.is_some().into());
         if let Some(since) = &self.since {
             put(out, since.0.len() as u128);
@@ -77,6 +79,7 @@ impl RangeHead {
                 put(out, (*next).into());
             }
         }
+
         put(out, self.rows.len() as u128);
         for (view, rows) in &self.rows {
             put(out, view.0.into());
@@ -92,6 +95,7 @@ impl RangeHead {
             return Err(CorruptState("it has an invalid range"));
         }
         let index = ControlIndex(input.small()?);
+
         let mut positions = PartitionPositions::new();
         for _ in 0..input.count()? {
             let partition = PartitionId(input.small()?);
@@ -99,6 +103,7 @@ impl RangeHead {
             let max = Timestamp(input.word()?);
             positions.insert(partition, PartitionPosition { next, max, counters: take_counters(input)?, last: None });
         }
+
         let since = match input.small::<u8>()? {
             0 => None,
             1 => {
@@ -108,6 +113,7 @@ impl RangeHead {
             }
             _ => return Err(CorruptState("it is not a base or a delta")),
         };
+
         let mut rows = BTreeMap::new();
         for _ in 0..input.count()? {
             let view = ViewId(input.small()?);

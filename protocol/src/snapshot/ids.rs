@@ -11,7 +11,7 @@ use crate::varint::{ByteReader, CorruptState, put, put_signed};
 #[repr(C, packed(8))]
 pub struct KnownId {
     pub key: KeyHash,
-    /// The time from which its retention counts.
+    /// The time from which the id's retention is measured.
     pub ts: Timestamp,
     pub place: RowPlace,
     /// Hash of the event id.
@@ -36,9 +36,12 @@ pub(super) fn put_lists(out: &mut Vec<u8>, lists: &[IdList]) {
         put(out, list.partition.0.into());
         put(out, list.view.0.into());
         put(out, list.known.len() as u128);
+
         let mut last = 0;
         for known in &list.known {
-            put(out, known.place.word().wrapping_sub(std::mem::replace(&mut last, known.place.word())).into());
+            let place = known.place.word();
+            put(out, place.wrapping_sub(last).into());
+            last = place;
             out.extend_from_slice(&known.key.0.to_le_bytes());
             put_signed(out, known.ts.0.into());
             out.extend_from_slice(&known.hash.to_le_bytes());
@@ -54,8 +57,10 @@ pub(super) fn take_lists(input: &mut ByteReader<'_>) -> Result<Vec<IdList>, Corr
         if lists.last().is_some_and(|last| (last.partition, last.view) >= (partition, view)) {
             return Err(CorruptState("lists of event ids are not sorted"));
         }
+
         let mut last: Option<u64> = None;
-        let known = (0..input.count()?).map(|_| {
+        let mut known = Vec::new();
+        for _ in 0..input.count()? {
             let distance: u64 = input.small()?;
             let word = match last {
                 None => Some(distance),
@@ -64,9 +69,9 @@ pub(super) fn take_lists(input: &mut ByteReader<'_>) -> Result<Vec<IdList>, Corr
             last = word;
             let place = RowPlace::from_word(word.ok_or(CorruptState("event ids are not sorted"))?);
             let key = KeyHash(u64::from_le_bytes(input.array()?));
-            Ok(KnownId { key, ts: Timestamp(input.word()?), place, hash: u128::from_le_bytes(input.array()?) })
-        });
-        let known = known.collect::<Result<Vec<KnownId>, CorruptState>>()?;
+            known.push(KnownId { key, ts: Timestamp(input.word()?), place, hash: u128::from_le_bytes(input.array()?) });
+        }
+
         if known.is_empty() {
             return Err(CorruptState("a list of event ids is empty"));
         }

@@ -1,6 +1,10 @@
-//! Stored format of a page in a snapshot part.
+//! Stored format of a page, the state of one entity in one ladder of a view, within a snapshot part.
 //!
-//! view | ladder | key length, key | page length, page. The key hash is not stored: it follows from the key.
+//! ```text
+//! view | ladder | key length, key | page length, page
+//! ```
+//!
+//! The key hash is not stored, because it follows from the key.
 
 use crate::ids::ViewId;
 use crate::key::KeyHash;
@@ -50,7 +54,10 @@ impl SnapshotPage {
 pub fn seal_pages(pages: &[SnapshotPage]) -> Vec<u8> {
     // The view, the ladder, two lengths and the checksum are a few bytes each.
     let mut out = Vec::with_capacity(pages.iter().map(|page| page.key.len() + page.bytes.len() + 24).sum());
-    pages.iter().for_each(|page| page.put(&mut out));
+    for page in pages {
+        page.put(&mut out);
+    }
+
     let checksum = crc32c::crc32c(&out);
     out.extend_from_slice(&checksum.to_le_bytes());
     out

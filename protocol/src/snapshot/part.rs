@@ -1,4 +1,7 @@
 //! Writes a snapshot part block by block, and reads it whole or by byte range.
+//!
+//! A part consists of a magic number, compressed blocks of pages (entity states), the range's head, a block index, and
+//! a footer that locates the head and the index.
 
 use std::io::{self, Read as _};
 use std::ops::Range;
@@ -60,13 +63,13 @@ impl std::fmt::Display for PartSection {
 /// One block of pages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartBlock {
-    /// Hash of its first key.
+    /// The hash of the block's first key.
     pub first: KeyHash,
-    /// Its byte range in the part.
+    /// The block's byte range in the part.
     pub stored: Range<u64>,
-    /// Its length before compression.
+    /// The length before compression.
     pub raw: u64,
-    /// How many pages it holds.
+    /// The number of pages.
     pub pages: u64,
     crc32c: u32,
 }
@@ -116,9 +119,11 @@ impl PartWriter {
         if self.pages > 0 {
             self.flush_block()?;
         }
+
         let mut raw = Vec::new();
         head.put(&mut raw);
         let head = bulk::compress(&raw, LEVEL)?;
+
         let mut index = Vec::new();
         put(&mut index, self.blocks.len() as u128);
         for block in &self.blocks {
@@ -128,6 +133,7 @@ impl PartWriter {
             put(&mut index, block.pages.into());
             index.extend_from_slice(&block.crc32c.to_le_bytes());
         }
+
         let footer = [
             head.len() as u32,
             raw.len() as u32,
@@ -139,7 +145,9 @@ impl PartWriter {
         ];
         self.out.extend_from_slice(&head);
         self.out.extend_from_slice(&index);
-        footer.iter().for_each(|field| self.out.extend_from_slice(&field.to_le_bytes()));
+        for field in footer {
+            self.out.extend_from_slice(&field.to_le_bytes());
+        }
         Ok(self.out)
     }
 
@@ -184,6 +192,7 @@ impl PartFooter {
         if version > VERSION {
             return Err(PartError::Version(version));
         }
+
         let end = part_bytes.checked_sub(FOOTER_BYTES).ok_or(PartError::Foreign)?;
         let index_at = end.checked_sub(field(index)).ok_or(PartError::Foreign)?;
         let head_at = index_at.checked_sub(field(head)).filter(|at| *at >= HEADER_BYTES).ok_or(PartError::Foreign)?;
@@ -232,6 +241,7 @@ impl PartIndex {
         if crc32c::crc32c(head) != footer.head_crc32c {
             return Err(PartError::Checksum(PartSection::Head));
         }
+
         let blocks =
             take_blocks(index, footer.head.start).map_err(|damaged| PartError::Body(PartSection::Index, damaged))?;
         let raw = decompress(head, footer.head_raw).map_err(|damaged| PartError::Body(PartSection::Head, damaged))?;
@@ -275,7 +285,7 @@ pub fn check_order(number: usize, last: Option<&SnapshotPage>, pages: &[Snapshot
 /// Reads the head and the index of a whole part.
 ///
 /// # Errors
-/// They are damaged.
+/// The part is damaged, or was written by a newer release.
 pub fn read_index(bytes: &[u8]) -> Result<PartIndex, PartError> {
     check_start(bytes)?;
     let footer = bytes.last_chunk::<{ FOOTER_BYTES as usize }>().ok_or(PartError::Foreign)?;
@@ -316,8 +326,10 @@ fn take_blocks(index: &[u8], end: u64) -> Result<Vec<PartBlock>, CorruptState> {
             return Err(CorruptState("its blocks are not sorted, empty or too large"));
         }
         let crc32c = u32::from_le_bytes(input.array()?);
-        blocks.push(PartBlock { first, stored: std::mem::replace(&mut at, next)..next, raw, pages, crc32c });
+        blocks.push(PartBlock { first, stored: at..next, raw, pages, crc32c });
+        at = next;
     }
+
     expect_end(&input)?;
     if at == end { Ok(blocks) } else { Err(CorruptState("the size of its blocks does not match")) }
 }

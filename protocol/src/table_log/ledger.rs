@@ -1,4 +1,8 @@
-//! What a loader remembers of its loads and of the files of its table. Segments have it from format level 4 on.
+//! The ledger: what a table's loader remembers about its loads and source files, so that it can detect what changed.
+//! From format level 4 on, the ledger is stored in each segment of the table log.
+//!
+//! In a dated table (one with a `timestamp`), each row is a version that applies from its time on. A version can be
+//! withdrawn when its file no longer contains it.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +14,26 @@ use crate::time::Timestamp;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableLedger {
-    /// Of the last load that has read something new.
+    /// The report of the last load that read new data.
     pub report: Option<LoadReport>,
-    /// The rows that the table has and its files no longer have.
+    /// The number of rows that are still in the table but no longer in its files.
     pub stale_rows: u64,
-    /// About rejected rows and ties.
+    /// Warnings about rejected rows and about ties between files.
     pub warnings: Vec<String>,
     /// Set in the segments that were written for a backfill.
     pub stage: Option<StagedLoad>,
     pub files: BTreeMap<PathHash, LoadedFile>,
-    /// During a stage, `files` as they were before it.
+    /// During a staged load, the value that `files` had before it.
     pub served_files: BTreeMap<PathHash, LoadedFile>,
     pub versions: LoggedVersions,
-    /// The latest one in the plan of the loader.
+    /// The latest erasure in the loader's plan.
     pub last_erasure: ControlIndex,
-    /// Those that were not in force when the segment was written.
+    /// The erasures that were prepared but not yet in force when the segment was written.
     pub prepared_erasures: Vec<PreparedErasure>,
 }
 
 impl TableLedger {
-    /// It names no file, because a path may contain a key.
+    /// A warning if newer files have brought erased keys back. Names no file, because a path may contain a key.
     #[must_use]
     pub fn erasure_warning(&self) -> Option<String> {
         let rows: u64 = self.files.values().map(|file| file.facts.returned_rows).sum();
@@ -41,11 +45,11 @@ impl TableLedger {
 /// An erasure for which rows of a source with `row_key` were deleted (PROTOCOLS X R7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedErasure {
-    /// That of its request.
+    /// The time of the erasure's request.
     pub time: Timestamp,
     /// The offset of the first deletion.
     pub first: Offset,
-    /// When that was written.
+    /// When the first deletion was written.
     pub began: Timestamp,
 }
 
@@ -53,14 +57,14 @@ pub struct PreparedErasure {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadReport {
     pub time: Timestamp,
-    /// Read from the source, and usable.
+    /// Usable rows that were read from the source.
     pub loaded: u64,
-    /// New in the table, or different.
+    /// Rows that were new or different.
     pub changed: u64,
-    /// Deleted or withdrawn.
+    /// Rows that were deleted or withdrawn.
     pub deleted: u64,
     pub rejected: u64,
-    /// Without a declared column.
+    /// Rows that lacked a declared column.
     pub incomplete: u64,
 }
 
@@ -69,11 +73,11 @@ pub struct LoadReport {
 pub struct StagedLoad {
     /// The entry that began the backfill.
     pub index: ControlIndex,
-    /// The offset after it; `None` until it has ended.
+    /// The offset after the staged load; `None` until the load has ended.
     pub end: Option<Offset>,
 }
 
-/// Stands for a file or a folder below the path of a table.
+/// The hash that identifies a file or a folder below the path of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PathHash(u64);
 
@@ -86,65 +90,67 @@ impl PathHash {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadedFile {
-    /// `None` directly below the path of the table.
+    /// The file's folder; `None` if the file is directly below the path of the table.
     pub folder: Option<PathHash>,
-    /// A hash of what a listing shows of it; `None` if it must be compared with the table again.
+    /// A hash of the file's metadata in a listing; `None` if the file must be compared with the table again.
     pub version: Option<u64>,
     pub is_gone: bool,
-    /// The end of the table log when it got these rows, or when it was gone.
+    /// The end of the table log when the file got its current rows, or when it disappeared.
     pub since: Offset,
     pub facts: FileFacts,
-    /// The versions of a dated table that come from it.
+    /// The number of versions in a dated table that come from this file.
     pub versions: u64,
-    /// Those of them that stay because their new rows are rejected.
+    /// How many of `versions` are retained only because their new rows were rejected.
     pub last_good: u64,
     /// Whether `versions` may include erased ones.
     pub needs_recount: bool,
-    /// Whether one of its rows has won against a row of another file.
+    /// Whether a row of this file has taken precedence over a row of another file.
     pub hides_rows: bool,
-    /// A file with a different row that has lost to one of its own, by nothing but their order.
+    /// Another file with a conflicting row that lost to a row of this file only because of the order of the files.
     pub ties_with: Option<PathHash>,
 }
 
 /// What reading a whole file has shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileFacts {
-    /// A hash of its rows.
+    /// A hash of the file's rows.
     pub content: u64,
-    /// With the rejected and the erased ones, so that an erasure changes no verdict on the file.
+    /// The number of rows, including rejected and erased ones, so that an erasure does not affect the file's
+    /// validation.
     pub rows: u64,
     pub rejected: u64,
     /// The rows whose keys were erased before the file was written.
     pub returned_rows: u64,
-    /// When its rows come into force, in a dated table.
+    /// In a dated table, the times at which the file's rows take effect.
     pub times: TimeRange,
     /// The declared columns that none of its rows has, as indexes into `SourcePlan::columns`.
     pub lacking: Vec<u16>,
-    /// Whether it lists its columns, unlike JSON.
+    /// Whether the file declares its columns, unlike JSON.
     pub has_schema: bool,
-    /// Whether its last line has an end; `None` if it has no lines.
+    /// Whether the last line is terminated; `None` if the file has no lines.
     pub has_line_end: Option<bool>,
-    /// Whether it is CSV of Spark with backslashes that may or may not be escapes.
+    /// Whether the file is CSV from Spark with backslashes that may or may not be escapes.
     pub has_unclear_backslashes: bool,
 }
 
-/// What tells the loader of a dated table how much of its table log it must read.
+/// A summary of the versions in the table log, from which the loader of a dated table knows how much it must read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoggedVersions {
     /// For some offsets, the time of the newest version before them.
     pub newest_before: BTreeMap<Offset, Timestamp>,
-    /// An undated table has it too, unless its newest version has the time of a load.
+    /// The time of the newest version. Also set for an undated table, unless that version has the time of a load.
     pub newest: Option<Timestamp>,
     pub newest_withdrawn: Option<Timestamp>,
-    /// The versions whose file the ledger does not have: it is gone for long, or was loaded below level 4.
+    /// The number of versions whose file is not in the ledger, because it disappeared long ago or was loaded below
+    /// level 4.
     pub unlisted: u64,
-    /// Whether no such version may stay.
+    /// Whether every version must come from a listed file, so that no unlisted version may stay.
     pub are_all_listed: bool,
     /// Why a part of the log could not be read, since it was last read whole.
     pub gap: Option<String>,
 }
 
-/// Includes both bounds. The default is empty.
+/// An interval of time that includes both bounds. The default is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeRange {
     pub oldest: Timestamp,

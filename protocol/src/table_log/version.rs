@@ -1,5 +1,6 @@
-//! A version of a row of a source with `row_key`. The row view stores it, and the record that replaces it has it in a
-//! header (PROTOCOLS U R1 and R2).
+//! Stored format of one version of a row in a source with `row_key` (PROTOCOLS U R1 and R2). The hidden row view stores
+//! the current version. A record that replaces it carries the old version in a header, so that the old row can be
+//! subtracted from aggregates.
 //!
 //! ```text
 //! version   0, or 1 and the load time (signed); record
@@ -11,9 +12,9 @@ use crate::varint::{ByteReader, CorruptState, put_signed};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordVersion {
-    /// `None` if it is in the same segment as the record that replaces it.
+    /// When the version was loaded; `None` if it is in the same segment as the record that replaces it.
     pub load_time: Option<Timestamp>,
-    /// Without the headers of the loader.
+    /// The record, without the headers that the loader added.
     pub record: TableRecord,
 }
 
@@ -22,7 +23,9 @@ impl RecordVersion {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(size_of::<Self>() + self.record.bytes());
         out.push(self.load_time.is_some().into());
-        self.load_time.inspect(|time| put_signed(&mut out, time.0.into()));
+        if let Some(time) = self.load_time {
+            put_signed(&mut out, time.0.into());
+        }
         self.record.put(&mut out);
         out
     }

@@ -15,7 +15,8 @@ pub fn parse(text: &str, zone: &str) -> Option<Timestamp> {
     if text.ends_with(']') { None } else { in_zone(text.parse().ok()?, zone) }
 }
 
-/// Reads a time whose offset, `Z`, `UTC`, `GMT` or IANA zone follows a space, as BigQuery, Snowflake and Trino write it.
+/// Reads a time whose offset, `Z`, `UTC`, `GMT` or IANA zone follows a space, as BigQuery, Snowflake and Trino write
+/// it.
 #[must_use]
 pub fn parse_exported(text: &str) -> Option<Timestamp> {
     let (local, place) = text.trim().rsplit_once(' ')?;
@@ -39,18 +40,21 @@ pub fn parse_pattern(text: &str, pattern: &str, zone: Option<&str>) -> Option<Ti
         None => return in_zone(parsed.to_datetime().ok()?, zone?),
     };
     exact.ok().map(cycle::floor).or_else(|| {
+        // `jiff` cannot represent the last hours of 9999, which `cycle` handles.
         let local = parsed.to_datetime().ok().filter(|local| local.year() == cycle::LAST_YEAR)?;
-        cycle::in_zone(local, &parsed.offset().map(TimeZone::fixed).or_else(|| zone::find(parsed.iana_time_zone()?))?)
+        let written_zone = parsed.offset().map(TimeZone::fixed).or_else(|| zone::find(parsed.iana_time_zone()?))?;
+        cycle::in_zone(local, &written_zone)
     })
 }
 
-/// What the clocks of the zone show, and the years to add to that. `None` if the time cannot be written.
+/// The local date and time in `zone`, and the years to add to it (0, except at the end of 9999). `None` if the time is
+/// out of range.
 #[must_use]
 pub fn local_parts(time: Timestamp, zone: &TimeZone) -> Option<(DateTime, i16)> {
     cycle::split(time).map(|(same, years)| (zone.to_datetime(same), years))
 }
 
-/// The time at which the clocks of the zone show what those of UTC show at `time`.
+/// Reinterprets the UTC date and time of `time` as a local time in `zone`.
 #[must_use]
 pub fn as_local(time: Timestamp, zone: &str) -> Option<Timestamp> {
     let (local, years) = local_parts(time, &TimeZone::UTC)?;

@@ -1,5 +1,6 @@
-//! Reaches the end of the year 9999, which warehouses write for "no end". The calendar library stops 26 hours earlier,
-//! so such a time is computed 400 years before, when dates, weekdays and the rules of zones are the same.
+//! Extends the calendar to the end of the year 9999, which warehouses use to mean "no end". The range of `jiff` ends 26
+//! hours earlier. Such times are therefore computed one Gregorian cycle (400 years) earlier, when dates, weekdays and
+//! time zone rules are the same.
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -10,7 +11,7 @@ pub(super) const CYCLE_YEARS: i16 = 400;
 const CYCLE: Span = Span::seconds(146_097 * 86_400);
 pub(super) const LAST_YEAR: i16 = 9999;
 
-/// The same time in the library, and the years to add to its date. `None` if it cannot be written.
+/// Converts to a `jiff` timestamp and the years to add to its date (0 or 400). `None` if the time is out of range.
 pub(super) fn split(time: Timestamp) -> Option<(jiff::Timestamp, i16)> {
     match jiff::Timestamp::from_microsecond(time.0) {
         Ok(same) => Some((same, 0)),
@@ -19,7 +20,7 @@ pub(super) fn split(time: Timestamp) -> Option<(jiff::Timestamp, i16)> {
     }
 }
 
-/// The time one cycle after `earlier`. West of Greenwich, the last hours of 9999 are its last microsecond.
+/// The time one cycle after `earlier`, clamped to the end of 9999 in UTC, which zones west of Greenwich would exceed.
 pub(super) fn later(earlier: jiff::Timestamp) -> Timestamp {
     (floor(earlier) + CYCLE).min(Timestamp::LATEST)
 }

@@ -7,7 +7,8 @@ use crate::number;
 
 /// 1980-01-01. An earlier event time almost always is a number that was read in too small a unit.
 pub const PLAUSIBLE_FROM: Timestamp = Timestamp(315_532_800_000_000);
-/// 2070-01-01. A later one almost always is a date in digits, or a day of a spreadsheet from the year 2000 on.
+/// 2070-01-01. A later event time is almost always a misread date in digits, or a spreadsheet's day number from the
+/// year 2000 on.
 pub const PLAUSIBLE_UNTIL: Timestamp = Timestamp(3_155_760_000_000_000);
 /// From 1899-12-30 to 1970-01-01.
 const EXCEL_EPOCH_DAYS: i64 = 25_569;
@@ -90,6 +91,7 @@ pub fn parse(text: &str, unit: Option<TimeUnit>) -> Option<Timestamp> {
         let time = parse(text, Some(TimeUnit::Days))? - Span::seconds(EXCEL_EPOCH_DAYS * 86_400);
         return Timestamp::from_micros((time + Span(500)).floor(Span::millis(1)).0);
     }
+
     let text = number::shortest(text)?;
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, "0"));
     let whole: i128 = whole.parse().ok()?;
@@ -106,15 +108,17 @@ pub fn implausibility(time: Timestamp) -> Option<&'static str> {
     if time < PLAUSIBLE_FROM { Some("before 1980") } else { (time >= PLAUSIBLE_UNTIL).then_some("after 2069") }
 }
 
-/// The settings of a field with which the number is a plausible time.
+/// Suggests field settings, a date pattern or a unit, with which `count` would be read as a plausible time.
 #[must_use]
 pub fn plausible_settings(count: i64) -> Option<String> {
     let is_plausible = |time: Option<Timestamp>| time.is_some_and(|time| implausibility(time).is_none());
     let digits = count.to_string();
+    // The pattern for a date with 8, 12 or 14 digits is two characters shorter than the date.
     let pattern = "%Y%m%d%H%M%S".get(..digits.len().saturating_sub(2)).filter(|_| matches!(digits.len(), 8 | 12 | 14));
     if let Some(pattern) = pattern.filter(|pattern| is_plausible(civil::parse_pattern(&digits, pattern, Some("UTC")))) {
         return Some(format!("pattern: \"{pattern}\", zone: UTC"));
     }
+
     let unit = TimeUnit::ALL.into_iter().find(|unit| is_plausible(unit.timestamp(count)))?;
     Some(format!("type: timestamp({})", unit.name()))
 }

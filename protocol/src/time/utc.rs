@@ -7,16 +7,20 @@ use super::Timestamp;
 /// From 0000-03-01 to 1970-01-01.
 const EPOCH_DAYS: u32 = 719_468;
 
-/// `None` for any other text, including valid ones such as leap seconds and the ends of the supported years.
+/// Parses the usual spelling. Returns `None` for any other text, including valid ones such as leap seconds and the ends
+/// of the supported years.
 #[inline]
 pub(super) fn parse(text: &[u8]) -> Option<Timestamp> {
     let (head, rest) = text.split_first_chunk::<19>()?;
     let [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', _, _] = head else { return None };
     let pair = |at: usize| digits(&head[at..at + 2]);
+
     let year = digits(&head[..4]).filter(|year| (1..9999).contains(year))?;
     let month = pair(5)?;
     let day = pair(8)?;
+    // Only validates the date.
     Date::new(year as i16, month as i8, day as i8).ok()?;
+
     let hour = pair(11).filter(|hour| *hour < 24)?;
     let minute = pair(14).filter(|minute| *minute < 60)?;
     let second = pair(17).filter(|second| *second < 60)?;
@@ -27,6 +31,7 @@ pub(super) fn parse(text: &[u8]) -> Option<Timestamp> {
         }
         _ => return None,
     };
+
     let seconds = days(year, month, day) * 86_400 + i64::from(hour * 3600 + minute * 60 + second);
     Some(Timestamp(seconds * 1_000_000 + i64::from(micros)))
 }

@@ -17,6 +17,7 @@ use super::{CompactValue, FeatureReading, Value, ValueStatus};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PackedReadings {
     items: Vec<PackedReading>,
+    /// The values that do not fit into a word. Items refer to them by index.
     large: Vec<Value>,
     large_bytes: usize,
 }
@@ -54,7 +55,7 @@ impl PackedReadings {
         self.items.is_empty()
     }
 
-    /// Keeps the capacity.
+    /// Removes all readings and keeps the capacity.
     pub fn clear(&mut self) {
         self.items.clear();
         self.large.clear();
@@ -86,7 +87,7 @@ impl PackedReadings {
         self.items.push(packed.with_status(status).with_flags(inexact_input, partial_coverage, rounded));
     }
 
-    /// Its kind must not be [`PackedKind::Large`].
+    /// Appends a packed reading, whose kind must not be [`PackedKind::Large`].
     #[inline(always)]
     pub fn push_small(&mut self, reading: PackedReading) {
         debug_assert_ne!(reading.kind(), PackedKind::Large, "a large value belongs to its own list");
@@ -96,9 +97,12 @@ impl PackedReadings {
     /// Appends readings of another list.
     #[inline]
     pub fn extend_from(&mut self, other: PackedSlice<'_>) {
-        match other.all.large.is_empty() {
-            true => self.items.extend_from_slice(other.items),
-            false => other.iter().for_each(|reading| self.push(reading.to_reading())),
+        if other.all.large.is_empty() {
+            self.items.extend_from_slice(other.items);
+        } else {
+            for reading in other.iter() {
+                self.push(reading.to_reading());
+            }
         }
     }
 

@@ -1,7 +1,8 @@
 //! The fields of one record of a sequence, packed into a text so that rows and tiles store it like any other.
 //!
-//! Each field begins with a character whose number is 0 for null, and otherwise one more than the bytes that follow.
-//! These are a text, or the digits of an unscaled number, of microseconds, or of 0 or 1. The format is stored.
+//! Each field begins with a length character: code point 0 for null, and otherwise the number of following bytes plus
+//! one. The bytes are a text, or the decimal digits of an unscaled number, a timestamp in microseconds, or a boolean (0
+//! or 1). This is a stored format.
 
 use super::Value;
 use crate::expression::ValueType;

@@ -1,7 +1,7 @@
 //! The codec of all gRPC services: Protobuf, through plain slices.
 //!
-//! A reply of features consists of varints. tonic's own codec passes each of their bytes through its buffer types, which
-//! costs more than one copy of the whole message.
+//! A reply of features consists of varints. tonic's own codec passes each of their bytes through its buffer types,
+//! which costs more than one copy of the whole message.
 
 use std::any::TypeId;
 use std::marker::PhantomData;
@@ -54,6 +54,8 @@ impl<Sent, Received: Message + Default + 'static> Decoder for SliceCodec<Sent, R
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Received>, Status> {
         // Shares the buffer's memory.
         let bytes = buffer.copy_to_bytes(buffer.remaining());
+
+        // Reject pushes with too many parts before decoding allocates memory for them.
         if TypeId::of::<Received>() == TypeId::of::<v1::PushRequest>()
             && let Some(why) = request_size::refusal(&bytes, false)
         {
@@ -64,6 +66,7 @@ impl<Sent, Received: Message + Default + 'static> Decoder for SliceCodec<Sent, R
         {
             return Err(Status::invalid_argument(why));
         }
+
         Received::decode(&bytes[..]).map(Some).map_err(super::malformed)
     }
 }

@@ -61,7 +61,8 @@ impl Values {
     }
 }
 
-/// `None` if a value is neither null nor converted. Unlike `collect` into an `Option`, this allocates once.
+/// Converts all values, with the default for nulls. Returns `None` if `convert` fails. Unlike `collect` into an
+/// `Option`, this allocates once.
 fn packed<'v, T: Default>(
     values: impl Iterator<Item = CompactValue<'v>>,
     convert: impl Fn(CompactValue<'v>) -> Option<T>,
@@ -165,7 +166,7 @@ impl FeatureColumn {
             Some(Values::Vectors(v1::Vectors { values, dimension })) => {
                 values.chunks((*dimension).max(1) as usize).nth(entity).map(|numbers| Value::Vector(numbers.into()))
             }
-            Some(Values::Mixed(mixed)) => mixed.values.get(entity).and_then(known),
+            Some(Values::Mixed(mixed)) => mixed.values.get(entity).and_then(decode_value),
         };
         value.map_or(Value::Null, |value| typed(value, of))
     }
@@ -194,7 +195,7 @@ fn typed(value: Value, of: v1::DataType) -> Value {
     }
 }
 
-/// One item for each entity, or one for all.
+/// The item of `entity` in a list that has either one item per entity, or a single item for all.
 fn item<T: Copy>(items: &[T], entity: usize) -> Option<T> {
     match items {
         [all] => Some(*all),
@@ -213,9 +214,9 @@ fn decode_kind(kind: &Kind) -> Option<Value> {
         }
         Kind::Bool(truth) => Some(Value::Bool(*truth)),
         Kind::Text(text) => Some(Value::Text(text.as_str().into())),
-        Kind::List(list) => list.values.iter().map(known).collect::<Option<_>>().map(Value::List),
+        Kind::List(list) => list.values.iter().map(decode_value).collect::<Option<_>>().map(Value::List),
         Kind::Counts(v1::Counts { values, counts, other }) => {
-            let values = values.iter().zip(counts).map(|(value, count)| Some((known(value)?, *count)));
+            let values = values.iter().zip(counts).map(|(value, count)| Some((decode_value(value)?, *count)));
             let counts = ValueCounts { values: values.collect::<Option<_>>()?, other: *other };
             Some(Value::Counts(counts.into()))
         }
@@ -223,7 +224,7 @@ fn decode_kind(kind: &Kind) -> Option<Value> {
 }
 
 /// `None` if this release cannot decode the value.
-fn known(value: &v1::Value) -> Option<Value> {
+fn decode_value(value: &v1::Value) -> Option<Value> {
     value.kind.as_ref().map_or(Some(Value::Null), decode_kind)
 }
 

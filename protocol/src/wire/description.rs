@@ -36,7 +36,7 @@ impl From<&DeclaredMetadata> for Metadata {
 
 fn describe_named(plan: &Plan, kind: ObjectKind) -> Vec<NamedMetadata> {
     let objects = plan.metadata.of_kind(kind).iter();
-    objects.map(|(name, it)| NamedMetadata { name: name.clone(), metadata: Some((&it.own).into()) }).collect()
+    objects.map(|(name, object)| NamedMetadata { name: name.clone(), metadata: Some((&object.own).into()) }).collect()
 }
 
 fn result_metadata(plan: &Plan, view: &str, result: &str) -> Option<Metadata> {
@@ -49,8 +49,9 @@ fn result_metadata(plan: &Plan, view: &str, result: &str) -> Option<Metadata> {
 
 fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescription {
     let derived = source.derived.as_ref();
-    let looked_up = derived.iter().flat_map(|it| &it.inputs).map(|input| &source.fields[input.slot]);
-    let lookups = derived.iter().filter(|_| !source.past.is_pending).flat_map(|it| &it.lookups);
+    let looked_up = derived.iter().flat_map(|derived| &derived.inputs).map(|input| &source.fields[input.slot]);
+    let lookups = derived.iter().filter(|_| !source.past.is_pending).flat_map(|derived| &derived.lookups);
+
     SourceDescription {
         id,
         name: source.name.clone(),
@@ -60,8 +61,10 @@ fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescripti
         is_table: source.table.is_some() && source.row_key().is_none(),
         row_key: source.row_key().iter().flat_map(|key| &key.parts).map(|(name, _)| name.clone()).collect(),
         metadata: plan.metadata.of(ObjectKind::Source, &source.name).map(Into::into),
-        parent: derived.map(|it| it.parent_name.clone()).unwrap_or_default(),
-        lookups: lookups.map(|it| LookupDescription { name: it.name.clone(), view: it.view.clone() }).collect(),
+        parent: derived.map(|derived| derived.parent_name.clone()).unwrap_or_default(),
+        lookups: lookups
+            .map(|lookup| LookupDescription { name: lookup.name.clone(), view: lookup.view.clone() })
+            .collect(),
     }
 }
 

@@ -1,4 +1,7 @@
 //! Reads the values of a reply in place, whether it is packed or has a column for each feature.
+//!
+//! A packed reply has one buffer per type (integers, floats, booleans). Each buffer holds the values of all entities
+//! for one feature of that type, then for the next.
 
 use std::sync::Arc;
 
@@ -10,14 +13,14 @@ use crate::value::Value;
 /// The names and types of the features of a packed reply. A node sends them only to a client that lacks them.
 #[derive(Clone, Debug, Default)]
 pub struct KnownLayout {
-    /// For `GetFeaturesRequest.known_layout`.
+    /// The id to send as `GetFeaturesRequest.known_layout`.
     pub id: u64,
     columns: Arc<[FeatureColumn]>,
 }
 
 /// The values of features by entity. Features and entities are numbered in the order of the request.
 ///
-/// Its methods panic if there is no such feature or entity.
+/// The accessors panic if there is no such feature or entity.
 #[derive(Clone, Debug)]
 pub struct FeatureMatrix {
     reply: GetFeaturesResponse,
@@ -38,7 +41,7 @@ impl FeatureMatrix {
         Some(Self { ranks: packed.ranks(&layout.columns)?, reply, layout })
     }
 
-    /// For its `views`, `tokens` and `control_index`.
+    /// The underlying reply, for its `views`, `tokens` and `control_index`.
     #[must_use]
     pub fn reply(&self) -> &GetFeaturesResponse {
         &self.reply
@@ -76,6 +79,7 @@ impl FeatureMatrix {
         if self.flags(feature, entity) & FeatureColumn::NO_VALUE != 0 {
             return Value::Null;
         }
+
         let rank = self.ranks[feature];
         let at = rank * packed.entities as usize + entity;
         let int = || i64::from_le_bytes(packed.ints.as_chunks().0[at]);
@@ -97,13 +101,15 @@ impl FeatureMatrix {
 }
 
 impl PackedFeatures {
+    /// The status (low four bits) and flags (high four bits) of a value. A single byte applies to all values.
     #[inline]
     fn state(&self, feature: usize, entity: usize) -> u8 {
         assert!(feature < self.kinds.len() && entity < self.entities as usize, "the reply has this value");
         self.states[if self.states.len() == 1 { 0 } else { feature * self.entities as usize + entity }]
     }
 
-    /// `None` if a kind is unknown, or a buffer has the wrong size.
+    /// Computes each feature's position within its buffer. Returns `None` if a kind is unknown or a buffer has the
+    /// wrong size.
     fn ranks(&self, columns: &[FeatureColumn]) -> Option<Vec<usize>> {
         let entities = self.entities as usize;
         let [mut absent, mut ints, mut floats, mut bools, mut vectors, mut others] = [0; 6];
@@ -122,6 +128,7 @@ impl PackedFeatures {
             ranks.push(*count);
             *count += 1;
         }
+
         let sizes = [&self.kinds, &self.scales, &self.ints, &self.floats, &self.bools].map(Vec::len);
         let is_whole = sizes
             == [columns.len(), columns.len(), 8 * ints * entities, 8 * floats * entities, bools * entities]

@@ -9,9 +9,9 @@ use super::fields::{EncodedField, fields};
 use super::request_size::{self, ENTITIES, KEYS};
 use super::v1;
 
-/// The fields `views`, `service` and `features`.
+/// The Protobuf field numbers of `views`, `service` and `features`.
 const NAMES: [u32; 3] = [2, 3, 9];
-/// In `EntityKey`.
+/// The field number of `parts` in `EntityKey`.
 const PARTS: u32 = 1;
 
 #[derive(Debug, Default)]
@@ -37,12 +37,16 @@ impl<'a> BorrowedRequest<'a> {
         if let Some(why) = request_size::refusal(message, true) {
             return Err(Status::invalid_argument(why));
         }
+
         let mut request = Self { names: Vec::with_capacity(message.len()), ..Self::default() };
-        fields(message).try_for_each(|field| request.add(field?)).map_err(super::malformed)?;
+        for field in fields(message) {
+            let field = field.map_err(super::malformed)?;
+            request.add(field).map_err(super::malformed)?;
+        }
         Ok(request)
     }
 
-    /// Whether the keys of a message have more than `bytes`. It decodes none of them.
+    /// Whether the encoded keys of a message take more than `bytes`. Does not decode them.
     #[must_use]
     pub fn keys_exceed(message: &[u8], bytes: usize) -> bool {
         let mut keys = fields(message).map_while(Result::ok).filter(|field| [ENTITIES, KEYS].contains(&field.tag));

@@ -38,6 +38,7 @@ impl RequestColumn {
         if items.max(self.lengths.len()) > REQUEST_VALUES_MAX {
             return Err(RequestValueError::TooManyItems);
         }
+
         let mut values: Vec<RawRequestValue<'_>> = match &self.values {
             None if self.lengths.is_empty() => vec![RawRequestValue::Null; entities],
             None => vec![RawRequestValue::Null; self.null_items.len().min(items)],
@@ -57,6 +58,8 @@ impl RequestColumn {
                 at.values.iter().map(|micros| RawRequestValue::Timestamp(Timestamp(*micros))).collect()
             }
         };
+
+        // For a column of lists, the values so far are the items of all lists. Group them by `lengths`.
         if !self.lengths.is_empty() {
             if values.len() != items {
                 return Err(malformed("`lengths` must add up to the number of values"));
@@ -72,6 +75,7 @@ impl RequestColumn {
                 .map(|length| RawRequestValue::List(items.by_ref().take(*length as usize).collect()))
                 .collect();
         }
+
         for place in &self.nulls {
             let value = usize::try_from(*place).ok().and_then(|place| values.get_mut(place));
             *value.ok_or(malformed("nulls name an entity that has no value anyway"))? = RawRequestValue::Null;

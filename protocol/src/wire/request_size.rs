@@ -1,22 +1,24 @@
-//! Counts the parts of a read before it is decoded. An empty entity has 2 bytes on the wire, and 40 in memory.
+//! Counts the parts of a request before it is decoded, to bound the memory that decoding takes. For example, an empty
+//! entity takes 2 bytes on the wire but 40 in memory.
 
 use super::fields::fields;
 use crate::limits::{PUSHED_EVENTS_MAX, READ_ENTITIES_MAX, REQUEST_PARTS_MAX};
 
-/// A smaller request takes little memory whatever it holds, and its handler gives a more precise message.
+/// Smaller requests are not counted: they take little memory, and their handler gives a more precise message.
 const COUNTED_BYTES_MIN: usize = 256 << 10;
-// The numbers of fields in `GetFeaturesRequest`. That of request values is the same in `PushRequest`.
+// Field numbers in `GetFeaturesRequest`. `REQUEST_VALUES` has the same number in `PushRequest`.
 pub(super) const ENTITIES: u32 = 1;
 const REQUEST_VALUES: u32 = 6;
 pub(super) const KEYS: u32 = 8;
-/// In `PushManyRequest`.
+/// The field number of the events in `PushManyRequest`.
 const EVENTS: u32 = 2;
 
-/// Why a `GetFeaturesRequest`, or else a `PushRequest`, is refused.
+/// The reason to refuse an encoded `GetFeaturesRequest` (if `is_read`) or `PushRequest`, if there is one.
 pub(super) fn refusal(request: &[u8], is_read: bool) -> Option<String> {
     if request.len() < COUNTED_BYTES_MIN {
         return None;
     }
+
     let mut entities = 0;
     let mut parts = 0;
     for (tag, content) in delimited(request) {
@@ -27,6 +29,7 @@ pub(super) fn refusal(request: &[u8], is_read: bool) -> Option<String> {
             _ => 0,
         };
     }
+
     if entities > READ_ENTITIES_MAX {
         return Some(format!("the request has {entities} entities; the limit is {READ_ENTITIES_MAX}: split it"));
     }
@@ -36,20 +39,21 @@ pub(super) fn refusal(request: &[u8], is_read: bool) -> Option<String> {
     })
 }
 
-/// Why a `PushManyRequest` is refused.
+/// The reason to refuse an encoded `PushManyRequest`, if there is one.
 pub(super) fn batch_refusal(request: &[u8]) -> Option<String> {
     let each_event = || delimited(request).filter(|(tag, _)| *tag == EVENTS);
     let events = each_event().count();
     if events > PUSHED_EVENTS_MAX {
         return Some(format!("the request has {events} events; the limit is {PUSHED_EVENTS_MAX}: split it"));
     }
+
     let parts: usize = each_event().map(|(_, event)| delimited(event).count()).sum();
     (parts > REQUEST_PARTS_MAX).then(|| {
         format!("the request has {parts} payloads, keys and headers; the limit is {REQUEST_PARTS_MAX}: split it")
     })
 }
 
-/// The fields with a length, up to the first error, which decoding will report.
+/// The number and payload of each length-delimited field, up to the first error, which decoding will report.
 fn delimited(message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     fields(message).map_while(Result::ok).filter_map(|field| Some((field.tag, field.content?)))
 }

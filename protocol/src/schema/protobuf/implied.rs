@@ -1,4 +1,4 @@
-//! The files that Confluent's registry takes for granted. Its serializers register no references for them.
+//! The `.proto` files that are built into Confluent's registry. Schemas import them without registering references.
 
 /// The text of a file, without its `syntax`.
 pub(super) fn implied(name: &str) -> Option<&'static str> {

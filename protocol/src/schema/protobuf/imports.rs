@@ -15,14 +15,14 @@ const NO_EDITIONS: &str = "Protobuf editions are not supported; write the schema
 
 pub(super) struct CompiledFile {
     pub(super) file: FileDescriptor,
-    /// Otherwise the schema is an encoded descriptor.
+    /// Whether the schema is `.proto` text rather than an encoded descriptor.
     pub(super) is_text: bool,
     /// Whether a file of [`implied_from_level_three`] was needed.
     pub(super) has_new_import: bool,
 }
 
 pub(super) fn compile(document: &SchemaDocument) -> Result<CompiledFile, String> {
-    // The compiler trusts descriptors more than a registry deserves.
+    // The compiler can panic on a malformed descriptor, and the registry's data is not trusted.
     let file = std::panic::catch_unwind(|| {
         let mut compiler = Compiler::with_file_resolver(DocumentFiles(document.clone()));
         // Only the debug form has line and column.
@@ -31,6 +31,7 @@ pub(super) fn compile(document: &SchemaDocument) -> Result<CompiledFile, String>
     });
     let file = file.unwrap_or_else(|_| Err("it is not a valid descriptor".to_owned()))?;
     let file = file.filter(|file| file.messages().len() > 0).ok_or("it has no message")?;
+
     let is_referenced = |name: &str| document.references.iter().any(|(reference, _)| reference == name);
     let is_new = |name: &str| implied_from_level_three(name).is_some() && !is_referenced(name);
     let has_new_import = file.parent_pool().files().any(|file| is_new(file.name()));
@@ -38,7 +39,7 @@ pub(super) fn compile(document: &SchemaDocument) -> Result<CompiledFile, String>
     Ok(CompiledFile { file, is_text, has_new_import })
 }
 
-/// The parser is recursive, and has no limit of its own.
+/// Limits the nesting of brackets outside comments and strings, because the recursive parser has no limit of its own.
 fn check_depth(text: &str) -> Result<(), Error> {
     let mut depth = 0_usize;
     let mut rest = text;
@@ -94,7 +95,7 @@ fn from_text(name: &str, content: &[u8]) -> Result<File, Error> {
     let text = String::from_utf8_lossy(content);
     check_depth(&text)?;
     let is_edition =
-        |line: &str| line.trim_start().strip_prefix("edition").is_some_and(|it| it.trim_start().starts_with('='));
+        |line: &str| line.trim_start().strip_prefix("edition").is_some_and(|rest| rest.trim_start().starts_with('='));
     File::from_source(name, &text)
         .map_err(|error| if text.lines().any(is_edition) { Error::new(NO_EDITIONS) } else { error })
 }

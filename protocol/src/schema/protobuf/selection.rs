@@ -6,7 +6,7 @@ use super::ProtobufSchema;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageChoice {
     One(usize),
-    /// Two of the messages that it may mean.
+    /// The record matches several messages; these are two of them.
     Ambiguous(usize, usize),
 }
 
@@ -16,10 +16,16 @@ impl MessageChoice {
         if let Self::One(message) = self { Some(message) } else { None }
     }
 
-    /// `declared` is the message of the definitions, which settles an ambiguity.
+    /// Chooses among the matching messages. `declared`, the message that the definitions name, resolves an ambiguity.
     fn among(mut candidates: impl Iterator<Item = usize> + Clone, declared: Option<usize>) -> Option<Self> {
-        let first = candidates.clone().find(|it| Some(*it) == declared).or(candidates.clone().next())?;
-        let other = candidates.find(|other| *other != first).filter(|_| Some(first) != declared);
+        if let Some(declared) = declared
+            && candidates.clone().any(|candidate| candidate == declared)
+        {
+            return Some(Self::One(declared));
+        }
+
+        let first = candidates.next()?;
+        let other = candidates.find(|other| *other != first);
         Some(other.map_or(Self::One(first), |other| Self::Ambiguous(first, other)))
     }
 }
@@ -41,6 +47,7 @@ impl ProtobufSchema {
                 |parent: usize, at: &usize| self.messages[parent].nested.iter().filter(is_counted).nth(*at).copied();
             inner.iter().try_fold(*self.top_level.get(*outermost)?, step).filter(|found| !self.is_map_entry(*found))
         };
+
         MessageChoice::among([follow(false), follow(true)].into_iter().flatten(), declared)
     }
 

@@ -31,7 +31,7 @@ pub struct PackedReading {
 }
 
 impl PackedReading {
-    /// It has the status [`ValueStatus::NullValue`]. Those of the other constructors are present.
+    /// A null with the status [`ValueStatus::NullValue`]. The other constructors set the status `Present`.
     pub const NULL: Self = Self::new(PackedKind::Null, 0).with_status(ValueStatus::NullValue);
 
     #[inline(always)]
@@ -73,7 +73,7 @@ impl PackedReading {
         Self { word: self.word, tag: self.tag & !STATUS | status as u32 }
     }
 
-    /// Keeps the flags that it has.
+    /// Adds flags. Flags that are already set stay set.
     #[inline(always)]
     #[must_use]
     pub fn with_flags(self, inexact_input: bool, partial_coverage: bool, rounded: bool) -> Self {
@@ -100,7 +100,7 @@ impl PackedReading {
         }
     }
 
-    /// 0 unless it is a decimal.
+    /// The scale of a decimal; 0 for other kinds.
     #[inline(always)]
     #[must_use]
     pub fn scale(self) -> u8 {
@@ -128,7 +128,7 @@ impl PackedReading {
     }
 
     /// # Panics
-    /// If it is large, and `large` is not the list of its index.
+    /// If the reading is large and its index is out of bounds for `large`.
     #[inline(always)]
     #[must_use]
     pub fn unpack(self, large: &[Value]) -> CompactReading<'_> {
@@ -150,7 +150,7 @@ impl PackedReading {
         }
     }
 
-    /// Whether it can be unpacked with this many large values.
+    /// Whether the tag is valid, and any index fits a list of `large` values.
     pub(super) fn is_valid(self, large: usize) -> bool {
         ((self.tag & STATUS) as usize) < ValueStatus::ALL.len()
             && (self.tag >> KIND_SHIFT) as u8 <= PackedKind::Large as u8

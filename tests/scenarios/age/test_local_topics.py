@@ -107,6 +107,18 @@ def test_apply_names_the_table_that_loses_shared_records(servers, moved):
     assert "table `b` loses the records that it has shared with `a`" in done.stderr
 
 
+@pytest.mark.parametrize("others", [{"b": table("x")}, {}], ids=["in force", "removed"])
+def test_rename_warns_if_it_gets_the_records_of_another_table_and_can_be_undone(servers, others):
+    node = start_node(servers, text(a=table("x"), b=table("y")), *TRIMMING).ready()
+    push_until_deleted(node, "a")
+    push(node, "b", 777)
+    assert apply(servers, node, a=table("x"), b=table("x")).returncode == 0
+
+    assert "pushed to `b`, and not those of `a`" in apply(servers, node, c=table("x"), **others).stderr
+    assert apply(servers, node, a=table("x"), **others).returncode == 0
+    assert node.json("get", "a", "user=u1")[0]["features"] == {"amount": 3}
+
+
 def test_table_can_join_the_compacted_topic_of_a_source_with_the_same_key(servers):
     rows = source("rows", row_key=["user"])
     node = start_node(servers, text(rows=rows), *TRIMMING).ready()

@@ -93,6 +93,7 @@ impl LocalChange<'_> {
     fn losses(&self, tables: &[&ViewPlan]) -> Vec<String> {
         let mut losses = Vec::from_iter(&self.topics.unshared(&self.target) - &self.topics.unshared(self.served));
         for table in tables {
+            losses.extend(self.unread_records(table));
             let Some(former) = self.former_holder(table).filter(|holder| self.topics.has_records(*holder)) else {
                 continue;
             };
@@ -103,6 +104,26 @@ impl LocalChange<'_> {
             ));
         }
         losses
+    }
+
+    /// Warns if a table joins a topic on which a removed table, such as its former self, has separate records.
+    fn unread_records(&self, table: &ViewPlan) -> Option<String> {
+        let topic = &self.target.source_of(table).topic;
+        if self.served.table_of(table.source).is_some_and(|before| self.served.source_of(before).topic == *topic) {
+            return None;
+        }
+
+        let holder = self.holder(table);
+        let (_, removed) = (0..).map(SourceId).zip(&self.target.sources).find(|(id, source)| {
+            let is_removed = self.target.is_table(*id) && self.target.table_of(*id).is_none();
+            is_removed && source.topic == *topic && *id != holder && self.topics.has_records(*id)
+        })?;
+        Some(format!(
+            "without Kafka, {} gets the records that were pushed to `{}`, and not those of `{}`, although both have the topic `{topic}`; use the name `{2}` for those, or push them again after this change",
+            self.describe(table),
+            self.target.sources[usize::from(holder.0)].name,
+            removed.name
+        ))
     }
 
     fn check_untrimmed(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {
@@ -128,7 +149,7 @@ impl LocalChange<'_> {
                 "--log-keep keeps only the last record for each key of the earlier tables of its topic, whose key has another path, type, format, `reading` or `nulls`".to_owned()
             } else if let rows @ 1.. = self.count_rejected_rows(table)? {
                 format!(
-                    "it rejects the last record of at least {rows} of them, and --log-keep deletes the earlier ones"
+                    "it rejects the last record of at least {rows} of them, and --log-keep may have deleted the earlier ones"
                 )
             } else {
                 continue;
@@ -145,16 +166,19 @@ impl LocalChange<'_> {
     /// preserves only the rows of the tables in force at its time.
     fn has_unprotected_key(&self, table: &ViewPlan) -> bool {
         let holder = self.holder(table);
-        let protects =
-            |plan: &Plan| self.readers(plan, holder).iter().any(|reader| self.has_same_key(table, plan, *reader));
-        let may_have_compacted = |plan: &Plan| {
+        let protects = |plan: &Plan| {
+            let readers = self.readers(plan, holder);
+            if !readers.is_empty() {
+                return readers.iter().any(|reader| self.has_same_key(table, plan, *reader));
+            }
+            // Holders are computed from today's log, so any table of the topic may have read these records then.
             let topic = plan.source(holder).map(|source| &source.topic);
-            plan.tables().any(|other| Some(&plan.source_of(other).topic) == topic)
+            let mut of_topic = plan.tables().filter(|other| Some(&plan.source_of(other).topic) == topic);
+            of_topic.all(|other| self.has_same_key(table, plan, other.source))
         };
 
         let history = self.services.plans.history();
-        !self.was_checked(table)
-            && history.iter().any(|activation| may_have_compacted(&activation.plan) && !protects(&activation.plan))
+        !self.was_checked(table) && !history.iter().all(|activation| protects(&activation.plan))
     }
 
     /// Whether this table already reads the same rows. Another table with its key proves nothing, because that one may

@@ -116,12 +116,7 @@ impl ChangePlanner {
         change: &ChangeRequest,
     ) -> Result<PlannedChange, ClassifiedError> {
         let target = change.definitions.plan_from_now(&served, self.services.plans.format_level())?;
-        // Release 0.3.0 accepted this conflict with `--from-now`, so a script only gets a warning.
-        let conflict = self.find_schema_conflict(&served, &target).await?;
-        let mut planned = PlannedChange::immediate(served, target, change.definitions.text());
-        if let Some(conflict) = conflict {
-            planned.losses.push(format!("updates and deletions may give wrong values: {conflict}"));
-        }
+        let planned = PlannedChange::immediate(served, target, change.definitions.text());
         self.check_local_topics(planned, change).await
     }
 

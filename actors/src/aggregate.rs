@@ -1,5 +1,8 @@
 //! Accumulators: the aggregated state of one tile, and the feature values computed from it.
 //!
+//! A *tile* is the aggregate of one time slice of an entity. A tile has one *column* per measure, which is a filter and
+//! an input value. Rows have a *total order*: by event time, then by their position in the source.
+//!
 //! Invariant: an accumulator is a function of the multiset of its inputs. All state is integral; a mean or variance is
 //! rounded once, at read time.
 //!

@@ -1,8 +1,9 @@
 //! Deduplication: the recent event ids of a range. `list` stores those of one partition and view.
 //!
-//! Per view, key and partition, the first offset of an id counts. The id is retained until the partition's maximum
-//! event time exceeds the id's [anchor](IdAnchor) by more than the source's `id_retention`, and for at most [`ID_OFFSETS_MAX`]
-//! offsets, which bounds memory if event time does not advance. So duplicates are a function of the partition's prefix.
+//! Per view, key and partition, only the first occurrence of an id is applied. The id is retained until the partition's
+//! maximum event time exceeds the id's [anchor](IdAnchor) by more than the source's `id_retention`, and for at most
+//! [`ID_OFFSETS_MAX`] offsets, which bounds memory if event time does not advance. So whether an event is a duplicate
+//! depends only on the earlier records of its partition.
 //!
 //! Ids are stored outside the pages for two reasons. A duplicate applies to all ladders of a view, which are added and
 //! removed independently. And the ids of an idle key must expire as its partition advances. An id takes 48 to 100 bytes
@@ -69,6 +70,7 @@ impl KnownIds {
         if mutations::enabled(Mutation::IdKeptByArrival) {
             horizon.offset = 0;
         }
+
         let ts = match rules.anchor {
             IdAnchor::Arrival => row.head.ts.max(id.max_before),
             IdAnchor::ArrivalIfExpired if row.head.ts < horizon.ts => id.max_before,
@@ -79,6 +81,7 @@ impl KnownIds {
         if list.is_some_and(|list| list.contains(&known, horizon)) {
             return false;
         }
+
         // Below format level 3, an admitted event may be outside the horizon already.
         if horizon.contains(&known) {
             self.insert(partition, view, known);
@@ -94,8 +97,8 @@ impl KnownIds {
         id: &KnownId,
         horizon: DedupHorizon,
     ) -> bool {
-        let counts = |known: &KnownId| known.place < id.place && horizon.contains(known);
-        self.lists.get(&(partition, view)).is_some_and(|list| list.contains_where(id, counts))
+        let is_earlier = |known: &KnownId| known.place < id.place && horizon.contains(known);
+        self.lists.get(&(partition, view)).is_some_and(|list| list.contains_where(id, is_earlier))
     }
 
     pub(crate) fn insert(&mut self, partition: PartitionId, view: ViewId, known: KnownId) {
@@ -108,22 +111,24 @@ impl KnownIds {
         self.bytes += list.bytes() - before;
     }
 
-    /// Removes a partition's ids outside the `horizon` of their view. An expired id queued behind a newer one may stay in memory, but
-    /// lookups ignore it.
+    /// Removes a partition's ids outside the `horizon` of their view. An expired id queued behind a newer one may stay
+    /// in memory, but lookups ignore it.
     pub(crate) fn expire(&mut self, partition: PartitionId, horizon: impl Fn(ViewId) -> DedupHorizon) {
         let mut empty = Vec::new();
         let all = (partition, ViewId(u64::MIN))..=(partition, ViewId(u64::MAX));
-        for (place, list) in self.lists.range_mut(all) {
+        for (key, list) in self.lists.range_mut(all) {
             let before = list.bytes();
-            if list.expire(horizon(place.1)) {
+            let has_removed_ids = list.expire(horizon(key.1));
+            if has_removed_ids {
                 self.bytes -= before - list.bytes();
             }
             if list.is_empty() {
-                empty.push(*place);
+                empty.push(*key);
             }
         }
-        for place in empty {
-            if let Some(list) = self.lists.remove(&place) {
+
+        for key in empty {
+            if let Some(list) = self.lists.remove(&key) {
                 self.bytes -= list.bytes() + EventIdList::EMPTY_BYTES;
             }
         }
@@ -141,7 +146,7 @@ impl KnownIds {
     }
 
     pub(crate) fn remove_view(&mut self, view: ViewId) {
-        for (_, list) in self.lists.extract_if(.., |(_, of), _| *of == view) {
+        for (_, list) in self.lists.extract_if(.., |(_, list_view), _| *list_view == view) {
             self.bytes -= list.bytes() + EventIdList::EMPTY_BYTES;
         }
     }

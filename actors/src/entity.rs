@@ -1,6 +1,9 @@
 //! The state of an entity: one page per view and ladder. An entity is identified by its view and canonical key bytes,
 //! independently of node and range.
 //!
+//! A *tile* is the aggregate of one time slice, and a *ladder* is a series of tiles, from fine and recent to coarse and
+//! old. A *page* holds one entity's ladder. *Folding* merges aged tiles into coarser ones and drops expired ones.
+//!
 //! [`EntityPage::apply_row`] applies one row without consulting a clock, an index or another entity. The physical state
 //! of a page (untiled rows, unfolded tiles, cell width) is not observable: every read and encoding first folds the page
 //! to T(v), the maximum event time at offsets v.

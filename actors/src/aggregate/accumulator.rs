@@ -9,17 +9,17 @@ use super::squares::SumOfSquares;
 /// A column's aggregate of a multiset of rows. Fields that the column does not track keep their default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MeasureAccumulator {
-    /// Rows with a finite number; all rows where the measure has no value.
+    /// The number of rows with a valid number, or of all rows if the measure has no input value.
     pub n: u64,
-    /// Rows whose number is outside the domain.
+    /// The number of rows whose number is outside the measure's numeric domain.
     pub bad: u64,
     /// Exact sum of the unscaled numbers.
     pub sum: i128,
-    /// Exact sum of their squares.
+    /// Exact sum of the squares of the unscaled numbers.
     pub squares: SumOfSquares,
-    /// The smallest; [`i64::MAX`] while `n` is 0.
+    /// The smallest number, or [`i64::MAX`] while `n` is 0.
     pub min: i64,
-    /// The largest; [`i64::MIN`] while `n` is 0.
+    /// The largest number, or [`i64::MIN`] while `n` is 0.
     pub max: i64,
     /// Time of the first row counted in `n`; [`Timestamp::MAX`] while `n` is 0.
     pub first: Timestamp,
@@ -33,7 +33,7 @@ pub struct MeasureAccumulator {
     pub weights: I256,
     /// Weighted sum of the numbers.
     pub weighted: I256,
-    /// Weighted sum of their squares.
+    /// Weighted sum of the squares of the numbers.
     pub weighted_squares: U256,
 }
 
@@ -48,7 +48,8 @@ pub(crate) struct BasicStatistics {
 }
 
 impl MeasureAccumulator {
-    /// The counts and sums of its rows apart from some; `None` if it cannot have those.
+    /// Subtracts the counts and sums of `part`, and resets all other fields. Returns `None` if a subtraction overflows,
+    /// which means that `part` is not a subset of these rows.
     pub(crate) fn without(&self, part: &Self) -> Option<Self> {
         Some(Self {
             n: self.n.checked_sub(part.n)?,

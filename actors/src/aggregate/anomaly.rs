@@ -21,21 +21,21 @@ pub(super) fn count(numbers: &QuantileSketch, baseline: &WeightedMoments, sigmas
 
 struct AnomalyThreshold<'m> {
     baseline: &'m WeightedMoments,
-    /// The square of the distance times `W` and [`SigmaThreshold::ONE`].
+    /// The right side of the inequality, `k^2 (W Q - S^2)`, with `k` scaled by [`SigmaThreshold::ONE`].
     square: WideUint,
 }
 
 impl<'m> AnomalyThreshold<'m> {
     fn new(baseline: &'m WeightedMoments, sigmas: SigmaThreshold) -> Option<Self> {
         let spread = baseline.spread();
-        // Below 2^392 and 2^47.
+        // The factors are below 2^392 and 2^47, so the product fits into 512 bits.
         let square = spread.times(u64::from(sigmas.parts()).pow(2));
         (baseline.rows > 1 && !spread.is_zero()).then_some(Self { baseline, square })
     }
 
     /// The side of the mean on which `number` is an anomaly; `Equal` if it is not an anomaly.
     fn side(&self, number: i64) -> Ordering {
-        // Below 2^136 x 2^63; below 2^214 after subtracting the sum and scaling.
+        // The product is below 2^136 x 2^63. After subtracting the sum and scaling, the magnitude is below 2^214.
         let distance = self.baseline.weight.as_i256() * I256::from(number) - self.baseline.sum;
         let magnitude = distance.unsigned_abs() * U256::from(SigmaThreshold::ONE);
         match WideUint::product(magnitude, magnitude) > self.square {

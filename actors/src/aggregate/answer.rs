@@ -17,15 +17,15 @@ use super::{BasicStatistics, CollectionKind, MeasureAccumulator, ValueCollection
 #[derive(Clone, Debug, PartialEq)]
 pub struct AnswerSpec {
     pub operator: Operator,
-    /// The type of the measure's values; integers if it has no value.
+    /// The type of the measure's values. A measure without an input value uses the integer type.
     pub items: MeasureType,
-    /// The window length, if it has one.
+    /// The length of the window, if the window has one.
     pub span: Option<Span>,
     pub decay: Option<ExponentialDecay>,
     /// Replaces a null result.
     pub default: Option<Value>,
     pub limits: ExactLimits,
-    /// What it takes from the records of a sequence.
+    /// For a sequence feature, the field to extract from each record.
     pub field: Option<SequenceField>,
 }
 
@@ -41,7 +41,7 @@ impl AnswerSpec {
             span: feature.window.span(),
             decay: feature.operator.decay(feature.window),
             default: match (feature.operator.result_type(items), &feature.default) {
-                (ResultType::Scalar(of), Some(constant)) => Some(default(of, constant)),
+                (ResultType::Scalar(value_type), Some(constant)) => Some(default(value_type, constant)),
                 _ => None,
             },
         }
@@ -69,35 +69,37 @@ impl AnswerSpec {
 /// or max is null.
 #[must_use]
 pub(crate) fn answer(
-    answer: &AnswerSpec,
+    spec: &AnswerSpec,
     rows: &MeasureAccumulator,
     collected: Option<&ValueCollection>,
     evaluation_time: Timestamp,
 ) -> FeatureReading {
-    let Some(collected) = collected else { return read(answer, value(answer, rows, evaluation_time), rows.bad > 0) };
-    match collected::value(answer, rows.n, collected) {
-        Ok(value) => read(answer, value, rows.bad > 0),
+    let Some(collected) = collected else { return read(spec, value(spec, rows, evaluation_time), rows.bad > 0) };
+    match collected::value(spec, rows.n, collected) {
+        Ok(value) => read(spec, value, rows.bad > 0),
         Err(ValueOverflow(known)) => FeatureReading { value: known, ..absent(ValueStatus::Overflow, rows.bad > 0) },
     }
 }
 
-/// Like [`answer`] without flags, for operators with [`super::BasicSlots`]. `None` if the value is a default, or does
-/// not fit into a word.
+/// A fast path of [`answer`] that sets no flags, for operators with [`super::BasicSlots`]. Returns `None` if the result
+/// is the feature's default or does not fit into a word.
 #[inline(always)]
-pub(crate) fn basic_answer(answer: &AnswerSpec, rows: BasicStatistics) -> Option<PackedReading> {
-    let number = |unscaled| match answer.items.domain() {
+pub(crate) fn basic_answer(spec: &AnswerSpec, rows: BasicStatistics) -> Option<PackedReading> {
+    let number = |unscaled| match spec.items.domain() {
         NumericDomain::Int => PackedReading::int(unscaled),
         NumericDomain::Decimal(scale) => PackedReading::decimal(unscaled, scale),
     };
-    let extreme = match answer.operator {
+
+    let extreme = match spec.operator {
         Operator::Count => return rows.n.try_into().ok().map(PackedReading::int),
         Operator::Sum => return rows.sum.try_into().ok().map(number),
-        _ if rows.n == 0 => return answer.default.is_none().then_some(PackedReading::NULL),
-        Operator::Mean => return Some(PackedReading::float(mean(rows.sum, rows.n, answer.items.domain()))),
+        _ if rows.n == 0 => return spec.default.is_none().then_some(PackedReading::NULL),
+        Operator::Mean => return Some(PackedReading::float(mean(rows.sum, rows.n, spec.items.domain()))),
         Operator::Min | Operator::All => rows.min,
         _ => rows.max,
     };
-    match answer.items {
+
+    match spec.items {
         MeasureType::Numbers(_) => Some(number(extreme)),
         MeasureType::Bools => Some(PackedReading::bool(extreme != 0)),
         MeasureType::Texts | MeasureType::WideDecimals(_) | MeasureType::Records => None,
@@ -118,23 +120,23 @@ fn basic_value(operator: Operator, items: MeasureType, rows: BasicStatistics) ->
 /// Computes an anomaly feature by comparing the collected `rows` with `baseline`.
 #[must_use]
 pub(crate) fn compare_with_baseline(
-    answer: &AnswerSpec,
+    spec: &AnswerSpec,
     rows: &MeasureAccumulator,
     collected: &ValueCollection,
     baseline: &MeasureAccumulator,
 ) -> FeatureReading {
-    let moments =
-        if answer.decay.is_some() { WeightedMoments::decayed(baseline) } else { WeightedMoments::of(baseline) };
-    let value = collected::anomalies(answer.operator, rows.n, collected, &moments);
-    read(answer, value, rows.bad > 0 || baseline.bad > 0)
+    let moments = if spec.decay.is_some() { WeightedMoments::decayed(baseline) } else { WeightedMoments::of(baseline) };
+    let value = collected::anomalies(spec.operator, rows.n, collected, &moments);
+    read(spec, value, rows.bad > 0 || baseline.bad > 0)
 }
 
+/// Wraps `value` in a reading with the matching status. The feature's default, if any, replaces a null.
 #[inline(always)]
-fn read(answer: &AnswerSpec, value: Value, inexact_input: bool) -> FeatureReading {
+fn read(spec: &AnswerSpec, value: Value, inexact_input: bool) -> FeatureReading {
     if !matches!(value, Value::Null) {
         return FeatureReading { value, ..absent(ValueStatus::Present, inexact_input) };
     }
-    match &answer.default {
+    match &spec.default {
         Some(default) => FeatureReading { value: default.clone(), ..absent(ValueStatus::Defaulted, inexact_input) },
         None => absent(ValueStatus::NullValue, inexact_input),
     }
@@ -196,6 +198,7 @@ fn variance(rows: &MeasureAccumulator, spread: VarianceKind, domain: NumericDoma
     (divisor > 0).then(|| moments::variance(rows, divisor, domain.scale()))
 }
 
+/// A reading with a null value.
 #[inline]
 fn absent(status: ValueStatus, inexact_input: bool) -> FeatureReading {
     FeatureReading { value: Value::Null, status, inexact_input, partial_coverage: false, rounded: false }
@@ -232,7 +235,7 @@ pub fn default(of: ValueType, constant: &ConstantValue) -> Value {
     }
 }
 
-/// The scale is part of the exact ratio, so that there is one rounding and not two.
+/// The mean of `n` numbers. The decimal scale is part of the exact ratio, so the result is rounded only once.
 fn mean(sum: i128, n: u64, domain: NumericDomain) -> f64 {
     ratio::nearest(sum, u128::from(n) * 10u128.pow(u32::from(domain.scale())))
 }

@@ -1,5 +1,8 @@
-//! The cells of one tile, packed into words in narrow or wide form. `layout` assigns the words, `count` adds rows,
-//! `merge` combines tiles and `basic` reads a single statistic.
+//! Packs the fixed-size statistics of a tile (the aggregate of one time slice) into 64-bit words.
+//!
+//! A *cell* holds the statistics of one column. The narrow form saves memory, and the wide form is for counts and sums
+//! that could overflow it. `layout` assigns the words, `count` adds rows, `merge` combines tiles and `basic` reads a
+//! single statistic.
 //!
 //! Words with the same merge operation are adjacent, so a merge is a few simple loops over two tiles:
 //!
@@ -44,7 +47,7 @@ pub(crate) enum CellForm {
 /// The statistics that a column tracks for its measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CellSpec {
-    /// Whether the measure has a value, which may be bad.
+    /// Whether the measure has an input value. If so, the cell also counts the rows with an invalid one (`bad`).
     pub(crate) has_value: bool,
     pub(crate) keeps: AccumulatorSet,
 }
@@ -122,28 +125,30 @@ impl CellShape {
     pub(crate) fn load(&self, cells: &[u64], form: CellForm, column: usize) -> MeasureAccumulator {
         let place = &self.layout(form).places[column];
         let BasicStatistics { n, bad, sum, min, max } = self.load_basic(cells, form, column);
-        let mut read = MeasureAccumulator { n, bad, sum, min, max, ..MeasureAccumulator::default() };
+        let mut accumulator = MeasureAccumulator { n, bad, sum, min, max, ..MeasureAccumulator::default() };
         if n == 0 {
-            return read;
+            return accumulator;
         }
+
         let pair = |at: usize| u128::from(cells[at + 1]) << 64 | u128::from(cells[at]);
         if let Some(at) = place.squares {
-            read.squares =
+            accumulator.squares =
                 SumOfSquares { high: if form == CellForm::Narrow { 0 } else { cells[at + 2] }, low: pair(at) };
         }
         if let Some(at) = place.first {
-            read.first = Timestamp(unmirror(cells[at]));
+            accumulator.first = Timestamp(unmirror(cells[at]));
         }
         if let Some(at) = place.last {
-            read.last = Timestamp(unbias(cells[at]));
+            accumulator.last = Timestamp(unbias(cells[at]));
         }
-        read.first_row = place.first_row.map(|at| decode_row(&cells[at..], true));
-        read.last_row = place.last_row.map(|at| decode_row(&cells[at..], false));
-        let weighed = |at: usize| I256::from_words(pair(at + 2) as i128, pair(at) as i128);
-        read.weights = place.weights.map_or(I256::ZERO, weighed);
-        read.weighted = place.weighted.map_or(I256::ZERO, weighed);
-        read.weighted_squares = place.weighted_squares.map_or(U256::ZERO, |at| weighed(at).as_u256());
-        read
+        accumulator.first_row = place.first_row.map(|at| decode_row(&cells[at..], true));
+        accumulator.last_row = place.last_row.map(|at| decode_row(&cells[at..], false));
+
+        let weighted_sum = |at: usize| I256::from_words(pair(at + 2) as i128, pair(at) as i128);
+        accumulator.weights = place.weights.map_or(I256::ZERO, weighted_sum);
+        accumulator.weighted = place.weighted.map_or(I256::ZERO, weighted_sum);
+        accumulator.weighted_squares = place.weighted_squares.map_or(U256::ZERO, |at| weighted_sum(at).as_u256());
+        accumulator
     }
 
     /// Writes the fields of `value` that the column tracks. In narrow form the caller guarantees that counts and sums
@@ -154,6 +159,7 @@ impl CellShape {
         if let Some(bad) = place.bad {
             bad.write(cells, value.bad);
         }
+
         let is_empty = value.n == 0;
         if let Some(at) = place.sum {
             cells[at] = value.sum as u64;
@@ -170,15 +176,17 @@ impl CellShape {
                 CellForm::Wide => cells[at + 2] = value.squares.high,
             }
         }
-        let mut extreme = |at: Option<usize>, word: u64| {
+
+        let mut store_extreme = |at: Option<usize>, word: u64| {
             if let Some(at) = at {
                 cells[at] = if is_empty { 0 } else { word };
             }
         };
-        extreme(place.min, mirror(value.min));
-        extreme(place.max, bias(value.max));
-        extreme(place.first, mirror(value.first.0));
-        extreme(place.last, bias(value.last.0));
+        store_extreme(place.min, mirror(value.min));
+        store_extreme(place.max, bias(value.max));
+        store_extreme(place.first, mirror(value.first.0));
+        store_extreme(place.last, bias(value.last.0));
+
         let rows = [(place.first_row, value.first_row, true), (place.last_row, value.last_row, false)];
         for (at, row, is_first) in rows {
             if let Some(at) = at {
@@ -186,6 +194,7 @@ impl CellShape {
                 cells[at..at + ROW_WORDS].copy_from_slice(&words);
             }
         }
+
         let squares = value.weighted_squares.as_i256();
         for (at, sum) in
             [(place.weights, value.weights), (place.weighted, value.weighted), (place.weighted_squares, squares)]
@@ -211,7 +220,7 @@ impl CellShape {
 /// A column's bytes per tile in narrow form.
 #[must_use]
 pub fn narrow_bytes(has_value: bool, keeps: AccumulatorSet) -> usize {
-    // A count is half a word: two equal columns fill whole ones.
+    // A count takes half a word, so measure two equal columns, which fill whole words, and halve the result.
     let two = CellShape::new(vec![CellSpec { has_value, keeps }; 2]);
     two.words(CellForm::Narrow) * size_of::<u64>() / 2
 }
@@ -223,7 +232,7 @@ const ROW_WORDS: usize = 4;
 /// are at most 2^64 rows.
 const WEIGHT_WORDS: usize = 4;
 
-/// Least significant word first.
+/// Splits a weighted sum into words, least significant first.
 #[inline]
 fn weight_words(sum: I256) -> [u64; WEIGHT_WORDS] {
     let (high, low) = sum.into_words();

@@ -1,4 +1,5 @@
-//! Computes a feature's value from a collection.
+//! Computes a feature's value from a collection: the variable-size state of a window, such as a list of rows or a
+//! sketch.
 
 use ethnum::U256;
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -23,23 +24,24 @@ pub(super) fn value(
     n: u64,
     collected: &ValueCollection,
 ) -> Result<Value, ValueOverflow> {
-    let of = |word, text: &Option<Box<str>>| match text {
+    let decode = |word, text: &Option<Box<str>>| match text {
         Some(text) => Value::Text(text.clone()),
         None => item(word, items),
     };
+
     match collected {
         ValueCollection::Rows(rows) => {
             let mut values = rows.in_order().map(|CollectedRow { ts, word, text, .. }| match (field, text) {
                 (Some(field), Some(record)) => field_value(field, record, *ts),
                 (None, Some(label)) if operator.is_ranked() => labelled(label, items),
-                _ => of(*word, text),
+                _ => decode(*word, text),
             });
             Ok(match operator.list_length() {
                 None => values.next().unwrap_or(Value::Null),
-                Some(most) if enabled(Mutation::Q1NullLosesPlace) => {
-                    Value::List(values.take(most.into()).filter(|value| *value != Value::Null).collect())
+                Some(length) if enabled(Mutation::Q1NullLosesPlace) => {
+                    Value::List(values.take(length.into()).filter(|value| *value != Value::Null).collect())
                 }
-                Some(most) => Value::List(values.take(most.into()).collect()),
+                Some(length) => Value::List(values.take(length.into()).collect()),
             })
         }
         ValueCollection::WideTotals(totals) => wide(operator, items.domain().scale(), n, totals),
@@ -49,16 +51,18 @@ pub(super) fn value(
             Ok(quantiles.at_rank(percent.rank(n)).filter(|_| n > 0).map_or(Value::Null, |number| item(number, items)))
         }
         ValueCollection::Categories(categories) => {
-            categorical(operator, n, categories, |category| of(category.word, &category.text))
+            categorical(operator, n, categories, |category| decode(category.word, &category.text))
         }
     }
 }
 
+/// Extracts one field from a packed sequence record. A field that is not stored in the record is the event time.
 #[inline]
 fn field_value(field: &SequenceField, packed: &str, event_time: Timestamp) -> Value {
     field.place.map_or(Value::Timestamp(event_time), |place| record::field(packed, place, field.of))
 }
 
+/// Applies the operator to the totals of `n` wide decimals.
 fn wide(operator: Operator, scale: u8, n: u64, totals: &WideTotals) -> Result<Value, ValueOverflow> {
     let magnitude = totals.sum.unsigned_abs();
     Ok(match operator {
@@ -83,20 +87,26 @@ pub(crate) fn row_value(
 ) -> Option<Value> {
     let has_value =
         |at: &usize| (row.head.present & !row.head.bad) >> at & 1 == 1 && view.measures[*at].value.is_some();
-    let before = (0..measure).filter(has_value);
-    let own = Some(&view.measures[measure]).filter(|_| has_value(&measure))?;
-    if !own.has_text() {
-        return Some(item(*row.numbers.get(before.count())?, own.items()));
+    let measure_plan = &view.measures[measure];
+    if !has_value(&measure) {
+        return None;
     }
+
+    // A row stores only valid values, so a value's index is the number of earlier measures that have one.
+    let before = (0..measure).filter(has_value);
+    if !measure_plan.has_text() {
+        return Some(item(*row.numbers.get(before.count())?, measure_plan.items()));
+    }
+
     let text = row.texts.clone().nth(before.filter(|at| view.measures[*at].has_text()).count())?;
-    match own.items() {
+    match measure_plan.items() {
         MeasureType::WideDecimals(scale) => Some(Value::Decimal { unscaled: text.parse().ok()?, scale }),
         MeasureType::Records => Some(field_value(field?, text, row.head.ts)),
         items => Some(labelled(text, items)),
     }
 }
 
-/// Decodes the label of a ranked row.
+/// Decodes the label of a ranked row: the value that `min_by` or `max_by` returns, which is stored as text.
 fn labelled(label: &str, items: MeasureType) -> Value {
     match items {
         MeasureType::Texts | MeasureType::Records => Value::Text(label.into()),
@@ -122,30 +132,32 @@ fn categorical(
     operator: Operator,
     n: u64,
     categories: &CategorySketch,
-    of: impl Fn(&CategoryCount) -> Value,
+    decode: impl Fn(&CategoryCount) -> Value,
 ) -> Result<Value, ValueOverflow> {
     let by_frequency = categories.by_frequency();
     if operator == Operator::Histogram {
-        let values = by_frequency.into_iter().map(|category| (of(category), category.n)).collect();
+        let values = by_frequency.into_iter().map(|category| (decode(category), category.n)).collect();
         let counts = Value::Counts(Box::new(ValueCounts { values, other: categories.other }));
         return if categories.other > 0 { Err(ValueOverflow(counts)) } else { Ok(counts) };
     }
+
     if categories.other > 0 {
         return Err(ValueOverflow(Value::Null));
     }
     let share = |category: &&CategoryCount| Value::Float(fraction(category.n, n));
     let first = by_frequency.first();
     Ok(match operator {
-        Operator::Mode => first.map_or(Value::Null, |category| of(category)),
+        Operator::Mode => first.map_or(Value::Null, |category| decode(category)),
         Operator::ModeShare => first.map_or(Value::Null, share),
-        Operator::TopK(most) => Value::List(by_frequency.into_iter().take(most.into()).map(of).collect()),
-        Operator::TopKShare(most) => Value::List(by_frequency.iter().take(most.into()).map(share).collect()),
+        Operator::TopK(length) => Value::List(by_frequency.into_iter().take(length.into()).map(decode).collect()),
+        Operator::TopKShare(length) => Value::List(by_frequency.iter().take(length.into()).map(share).collect()),
         Operator::Entropy if n > 0 => Value::Float(entropy(categories, n)),
         _ => Value::Null,
     })
 }
 
-/// Requires at least one row. Terms are summed in hash order, so that all nodes get the same float.
+/// The Shannon entropy, in nats. Requires at least one row. Terms are summed in hash order, so that all nodes get the
+/// same float.
 fn entropy(categories: &CategorySketch, n: u64) -> f64 {
     let surprise = |category: &CategoryCount| {
         let fraction = fraction(category.n, n);

@@ -125,7 +125,9 @@ impl std::ops::DerefMut for TileCollections {
 
 /// Adds the items of one tile's collections to those of another.
 pub(crate) fn merge(collections: &mut [ValueCollection], other: &[ValueCollection]) {
-    collections.iter_mut().zip(other).for_each(|(collection, other)| collection.merge(other));
+    for (collection, other) in collections.iter_mut().zip(other) {
+        collection.merge(other);
+    }
 }
 
 /// A bounded summary of one column's items.
@@ -191,7 +193,7 @@ impl ValueCollection {
         }
     }
 
-    /// Appends its canonical bytes.
+    /// Appends the canonical encoding to `out`.
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         match self {
             Self::Rows(rows) => rows.put(out),
@@ -223,8 +225,9 @@ fn merge_sorted<T, K: Ord + Copy, V>(
     new: impl Fn(K, V) -> T,
     add: impl Fn(&mut T, V),
 ) {
-    /// A short run skips most items.
+    /// The step of the coarse search. A short run skips most items, so the search first advances in strides.
     const STRIDE: usize = 8;
+
     let known = items.len();
     let mut at = 0;
     for (wanted, value) in run {
@@ -234,12 +237,14 @@ fn merge_sorted<T, K: Ord + Copy, V>(
         while at < known && key(&items[at]) < wanted {
             at += 1;
         }
+
         let (old, appended) = items.split_at_mut(known);
         match old.get_mut(at).into_iter().chain(appended.last_mut()).find(|item| key(item) == wanted) {
             Some(item) => add(item, value),
             None => items.push(new(wanted, value)),
         }
     }
+
     if known > 0 && items.len() > known {
         // The stable sort finds the two runs and merges them.
         items.sort_by_key(key);

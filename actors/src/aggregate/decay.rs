@@ -2,6 +2,9 @@
 //!
 //! All arithmetic is integral up to one final division. A row's weight depends only on its own time, so cells can be
 //! added in any order. Weights are halved only per whole half-life, and exactly, by scaling to the oldest retained one.
+//!
+//! Time is divided into periods of one half-life. Within a period, the weight grows from 1 to 2. A read adds the sums
+//! of the periods, doubling them for each newer period, and divides by the weight of the evaluation time.
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::limits::DECAY_PERIODS_MAX;
@@ -87,6 +90,7 @@ pub(crate) fn add(total: &mut MeasureAccumulator, cell: &MeasureAccumulator, hal
     if cell.n == 0 {
         return;
     }
+
     total.weights += cell.weights << (HALVINGS - halvings);
     total.weighted += cell.weighted << (HALVINGS - halvings);
     let fits = cell.weighted_squares.leading_zeros() >= HALVINGS - halvings;
@@ -118,6 +122,7 @@ fn ten_to(scale: u8) -> U256 {
     U256::from(10u128.pow(scale.into()))
 }
 
+/// The correctly rounded ratio for a signed numerator.
 fn signed(numerator: I256, denominator: U256) -> f64 {
     let magnitude = ratio::wide(numerator.unsigned_abs(), denominator);
     if numerator < 0 { -magnitude } else { magnitude }

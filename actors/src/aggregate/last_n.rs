@@ -18,6 +18,7 @@ pub(crate) fn last_n(
     let mut rows = MeasureAccumulator { bad, ..MeasureAccumulator::default() };
     let mut collection = requested.map(CollectionKind::empty);
     let Some(ValueCollection::Rows(retained)) = collected else { return (rows, collection) };
+
     for item in retained.latest(n.into()).iter().map(|row| row.item()) {
         let placed = PositionedNumber { ts: item.ts, position: item.position, number: item.word };
         rows.n += 1;

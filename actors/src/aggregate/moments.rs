@@ -5,8 +5,8 @@ use ethnum::{I256, U256};
 use super::wide::WideUint;
 use super::{MeasureAccumulator, ratio};
 
-/// `(n x squares - sum^2) / (n x divisor) / 10^(2 scale)`, the nearest f64, ties to even; the divisor is n for a
-/// population, n - 1 for a sample, and not 0.
+/// Computes `(n x squares - sum^2) / (n x divisor) / 10^(2 scale)`, rounded to the nearest f64 with ties to even.
+/// `divisor` is n for a population or n - 1 for a sample, and must not be 0.
 #[must_use]
 pub(crate) fn variance(rows: &MeasureAccumulator, divisor: u64, scale: u8) -> f64 {
     // With n < 2^64 and magnitudes below 2^63, both products stay below 2^254. The difference is never negative
@@ -14,7 +14,8 @@ pub(crate) fn variance(rows: &MeasureAccumulator, divisor: u64, scale: u8) -> f6
     let squares = U256::from_words(rows.squares.high.into(), rows.squares.low) * U256::from(rows.n);
     let sum = U256::from(rows.sum.unsigned_abs());
     let numerator = squares.saturating_sub(sum * sum);
-    // Below 2^128 x 2^120: 10^36 is below 2^120.
+
+    // The denominator is below 2^128 x 2^120, because 10^36 is below 2^120.
     let denominator = U256::from(rows.n) * U256::from(divisor) * U256::from(10u128.pow(scale.into())).pow(2);
     ratio::wide(numerator, denominator)
 }
@@ -29,13 +30,13 @@ pub(crate) struct WeightedMoments {
 }
 
 impl WeightedMoments {
-    /// Every row has weight 1.
+    /// The moments of rows that all have weight 1.
     pub(crate) fn of(rows: &MeasureAccumulator) -> Self {
         let squares = U256::from_words(rows.squares.high.into(), rows.squares.low);
         Self { rows: rows.n, weight: rows.n.into(), sum: rows.sum.into(), squares }
     }
 
-    /// From the decayed total over all half-lives.
+    /// The moments of a decayed total over all half-lives.
     pub(crate) fn decayed(total: &MeasureAccumulator) -> Self {
         let weight = total.weights.unsigned_abs();
         Self { rows: total.n, weight, sum: total.weighted, squares: total.weighted_squares }
@@ -50,7 +51,7 @@ impl WeightedMoments {
 
     /// The population variance of numbers with `scale` decimal places. Requires at least one row.
     pub(crate) fn variance(self, scale: u8) -> f64 {
-        // Below 2^136 x 2^60.
+        // The divisor is below 2^136 x 2^60.
         let divisor = self.weight * U256::from(10u128.pow(scale.into()));
         ratio::widest(self.spread(), WideUint::product(divisor, divisor))
     }

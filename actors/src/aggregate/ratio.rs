@@ -40,6 +40,7 @@ fn divide_words(numerator: u128, denominator: u64) -> f64 {
     let wanted = QUOTIENT_BITS + 1 + (u64::BITS - denominator.leading_zeros());
     let shift = wanted.saturating_sub(u128::BITS - numerator.leading_zeros());
     let numerator = numerator << shift;
+
     let quotient = numerator / u128::from(denominator);
     let has_rest = quotient * u128::from(denominator) != numerator;
     scale((quotient | u128::from(has_rest)) as f64, -(shift as i32))
@@ -105,13 +106,23 @@ fn divide<M: Magnitude>(numerator: M, denominator: M) -> f64 {
     if numerator.is_zero() {
         return 0.0;
     }
+
     // Align both operands, so that the first or second quotient bit is set.
-    let long = numerator.bits();
-    let short = denominator.bits();
-    let (mut rest, denominator, mut exponent) = match long >= short {
-        true => (numerator, denominator.shifted(long - short), (long - short) as i32),
-        false => (numerator.shifted(short - long), denominator, -((short - long) as i32)),
+    let numerator_bits = numerator.bits();
+    let denominator_bits = denominator.bits();
+    let (mut rest, denominator, mut exponent) = match numerator_bits >= denominator_bits {
+        true => (
+            numerator,
+            denominator.shifted(numerator_bits - denominator_bits),
+            (numerator_bits - denominator_bits) as i32,
+        ),
+        false => (
+            numerator.shifted(denominator_bits - numerator_bits),
+            denominator,
+            -((denominator_bits - numerator_bits) as i32),
+        ),
     };
+
     let mut quotient = 0u64;
     loop {
         let bit = rest >= denominator;
@@ -143,6 +154,7 @@ fn round(quotient: u64, has_more: bool, exponent: i32) -> f64 {
 
 /// `value x 2^exponent`, exactly; |exponent| stays below 512.
 fn scale(value: f64, exponent: i32) -> f64 {
+    // Build 2^|exponent| from its bits: an f64 has an exponent bias of 1023, and 52 fraction bits.
     let power = f64::from_bits(((1023 + i64::from(exponent.unsigned_abs())) as u64) << 52);
     match exponent.cmp(&0) {
         Ordering::Less => value / power,

@@ -19,6 +19,7 @@ impl SumOfSquares {
         Self { high: 0, low: magnitude * magnitude }
     }
 
+    /// Multiplies a single square by `count`.
     #[must_use]
     pub fn times(self, count: u64) -> Self {
         debug_assert!(self.high == 0, "a square has two words");
@@ -43,6 +44,7 @@ impl SumOfSquares {
         Self { high: self.high.wrapping_add(other.high).wrapping_add(u64::from(carry)), low }
     }
 
+    /// Returns the difference, or `None` if `other` is larger.
     pub(crate) fn minus(self, other: Self) -> Option<Self> {
         let (low, borrow) = self.low.overflowing_sub(other.low);
         Some(Self { high: self.high.checked_sub(other.high)?.checked_sub(borrow.into())?, low })

@@ -12,18 +12,20 @@ pub(crate) struct WideUint {
 impl WideUint {
     pub(crate) const BITS: u32 = 512;
 
+    /// The full product, by long multiplication of the 128-bit halves.
     pub(crate) fn product(left: U256, right: U256) -> Self {
         let parts = |number: U256| (U256::from(*number.high()), U256::from(*number.low()));
         let (left_high, left_low) = parts(left);
         let (right_high, right_low) = parts(right);
-        let (middle, above) = (left_low * right_high).overflowing_add(left_high * right_low);
+
+        let (middle, middle_carry) = (left_low * right_high).overflowing_add(left_high * right_low);
         let (low, carry) = (left_low * right_low).overflowing_add(middle << 128);
-        let above = if above { U256::ONE << 128 } else { U256::ZERO };
+        let middle_carry = if middle_carry { U256::ONE << 128 } else { U256::ZERO };
         let carry = if carry { U256::ONE } else { U256::ZERO };
-        Self { high: left_high * right_high + (middle >> 128) + above + carry, low }
+        Self { high: left_high * right_high + (middle >> 128) + middle_carry + carry, low }
     }
 
-    /// Requires `self < 2^448`.
+    /// Multiplies by `factor`. Requires `self < 2^448`.
     pub(crate) fn times(self, factor: u64) -> Self {
         let Self { high, low } = Self::product(self.low, factor.into());
         Self { high: high + self.high * U256::from(factor), low }

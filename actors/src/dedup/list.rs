@@ -31,12 +31,12 @@ impl EventIdList {
         self.contains_where(id, |known| horizon.contains(known))
     }
 
-    pub(super) fn contains_where(&self, id: &KnownId, counts: impl Fn(&KnownId) -> bool) -> bool {
-        let is_it = |number: &u32| {
+    pub(super) fn contains_where(&self, id: &KnownId, predicate: impl Fn(&KnownId) -> bool) -> bool {
+        let is_match = |number: &u32| {
             let known = &self.known[number.wrapping_sub(self.first) as usize];
-            known.hash == id.hash && known.key == id.key && counts(known)
+            known.hash == id.hash && known.key == id.key && predicate(known)
         };
-        self.index.find(index_hash(id), is_it).is_some()
+        self.index.find(index_hash(id), is_match).is_some()
     }
 
     pub(super) fn push(&mut self, id: KnownId) {
@@ -58,6 +58,7 @@ impl EventIdList {
             self.known.pop_front();
             self.first = self.first.wrapping_add(1);
         }
+
         let len = self.known.len();
         if len < before && self.known.capacity() > SHRINK_THRESHOLD.max(len * 4) {
             self.known.shrink_to(len * 2);

@@ -1,4 +1,5 @@
-//! The rows that a range has dropped as duplicates. A sink asks afterwards, when their ids may have expired.
+//! Remembers the rows that a range has recently dropped as duplicates. A sink must not send records for them, but
+//! checks only later, when their event ids may have expired.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,7 +10,7 @@ const DUPLICATES_MAX: usize = 1024;
 
 type DroppedRow = (PartitionId, ViewId, RowPlace);
 
-/// Not part of the canonical state.
+/// A bounded set of the most recent duplicates. The set is not part of snapshots or digests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecentDuplicates {
     rows: BTreeSet<DroppedRow>,

@@ -1,4 +1,5 @@
-//! Adds all rows of one page to another page of the same ladder and key. The result is that of applying the rows.
+//! Merges two pages of the same entity and layout. A page is an entity's aggregated state: tiles for past time slices,
+//! and its newest rows unaggregated (raw). The result is the same as applying the rows of both pages to one.
 
 use featuregrid_protocol::time::Timestamp;
 
@@ -9,26 +10,30 @@ use crate::aggregate::{CellForm, merge};
 use crate::window::LadderBounds;
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// Neither page may have been folded beyond `bounds`.
+    /// Adds all rows of `other` to this page. Neither page may have been folded (coarsened) beyond `bounds`. `leaving`
+    /// is a scratch buffer.
     pub(crate) fn absorb<N: PageMemory>(
         &mut self,
         other: &mut EntityPage<'_, N>,
         bounds: &LadderBounds,
         leaving: &mut Vec<u64>,
     ) {
-        // Tiles of the same time then have the same level and start.
+        // After folding to the same bounds, tiles of the same time have the same level and start.
         self.fold(bounds, leaving);
         other.fold(bounds, leaving);
+
         self.add_weight_of(other);
         if !self.fits_narrow() || self.form() != other.form() {
             self.make_wide();
             other.make_wide();
         }
+
         self.set_newest_tiled(self.newest_tiled().max(other.newest_tiled()));
         let positions = other.memory.words()[other.positions_at()..].as_chunks::<POSITION_WORDS>().0;
         for [partition, place, newest] in &positions[..other.positions_len()] {
             self.record_position(*partition as u32, *place, Timestamp(*newest as i64));
         }
+
         self.absorb_tiles(other);
         for index in 0..other.raw_len() {
             let row = other.raw(index);
@@ -50,31 +55,37 @@ impl<M: PageMemory> EntityPage<'_, M> {
     fn absorb_tiles<N: PageMemory>(&mut self, other: &EntityPage<'_, N>) {
         let shape = self.shape;
         let form = self.form();
-        let gathers = !shape.collection_specs.is_empty();
-        let gathered = other.memory.heap();
+        let has_collections = !shape.collection_specs.is_empty();
+        let other_heap = other.memory.heap();
         if self.memory.heap().has_cache() {
             self.memory.heap_mut().drop_cache();
         }
+
         if shape.lifetime {
             shape.cells.merge(self.lifetime_mut(), form, other.lifetime());
-            if gathers {
-                self.memory.heap_mut().add_to_lifetime(|own| merge(own, gathered.lifetime()));
+            if has_collections {
+                self.memory.heap_mut().add_to_lifetime(|collections| merge(collections, other_heap.lifetime()));
             }
         }
+
         for level in (0..shape.levels.len()).rev() {
             for from in other.level_start(level)..other.level_start(level) + other.level_len(level) {
                 let (start, cells) = other.tile(from);
                 let to = self.find_or_insert(level, start);
                 shape.cells.merge(self.tile_mut(to), form, cells);
-                if gathers {
-                    self.memory.heap_mut().add_to_tile(to, |own| merge(own, gathered.tile(from)));
+                if has_collections {
+                    self.memory.heap_mut().add_to_tile(to, |collections| merge(collections, other_heap.tile(from)));
                 }
                 if !shape.exact {
                     continue;
                 }
                 let heap = self.memory.heap_mut();
-                match gathered.rows(from).stored(shape) {
-                    Some(rows) => rows.for_each(|(row, texts)| heap.add_row(to, shape, row, texts)),
+                match other_heap.rows(from).stored(shape) {
+                    Some(rows) => {
+                        for (row, texts) in rows {
+                            heap.add_row(to, shape, row, texts);
+                        }
+                    }
                     None => heap.set_rows(to, TileRows::TooMany),
                 }
             }

@@ -1,5 +1,7 @@
-//! The fast path of an update: a row that is the newest of its page, and changes nothing but its header, is written
-//! straight into the page's words. [`super::apply_row`] handles all others, and gives the same page for these.
+//! The fast path for adding a row to a page (the state of one entity).
+//!
+//! If the row is the page's newest and nothing has to move or grow, the row is written straight into the page's free
+//! words. [`super::apply_row`] handles all other cases, and would produce the same page for this one.
 
 use super::apply_row::RAW_FLUSH_THRESHOLD;
 use super::page::{COUNTS, END, POSITION_WORDS, WEIGHT, advance_position, positions_at};
@@ -11,20 +13,26 @@ use crate::window::LadderShape;
 #[inline]
 pub(crate) fn append_row(shape: &LadderShape, words: &mut [u64], arrival: IncomingRow<'_>) -> bool {
     let IncomingRow { partition, row, .. } = arrival;
+    // Bits 0..16 hold the number of raw rows, and bits 32..48 the number of positions.
     let counts = words[COUNTS];
     let raw_len = usize::from(counts as u16);
     let row_words = shape.row_words();
     let raw_at = words.len() - raw_len * row_words;
     let (weight, end) = with_row(words, raw::magnitude(shape, row));
+
+    // The high half of `end` is where the tiles end, and the low half is the bit length of the largest number.
     let has_room = raw_len < RAW_FLUSH_THRESHOLD && (end >> 32) as usize + row_words <= raw_at;
     let is_newest = words.get(raw_at).is_none_or(|newest| (*newest as i64) < row.head.ts.0);
     if !has_room || !is_newest || shape.text_columns > 0 || shape.table.is_some() || !fits(weight, end as u32) {
         return false;
     }
+
+    // The page must already have a position for the row's partition.
     let at = positions_at(shape, counts);
     let positions = words[at..].as_chunks_mut::<POSITION_WORDS>().0.iter_mut();
     let mut positions = positions.take(usize::from((counts >> 32) as u16));
-    let Some(position) = positions.find(|[of, ..]| *of == u64::from(partition.0)) else { return false };
+    let Some(position) = positions.find(|[id, ..]| *id == u64::from(partition.0)) else { return false };
+
     advance_position(position, row.head.place.word(), row.head.ts);
     words[COUNTS] = counts + 1;
     words[WEIGHT] = weight;

@@ -1,4 +1,7 @@
 //! Applies a row to a page: stores it as a raw row and periodically aggregates the oldest raw rows into tiles.
+//!
+//! A page is the state of one entity, and a tile is the aggregate of one time slice. Level 0 has the finest and newest
+//! tiles. `LadderBounds` has the times at which the raw rows and each level begin, for a maximum event time T.
 
 use featuregrid_protocol::limits::RAW_ROWS_MAX;
 use featuregrid_protocol::mutations;
@@ -22,21 +25,24 @@ struct TargetTile {
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// Applies one row. `bounds` are those of T after the frame: any row that they tile is also tiled in the canonical
-    /// page.
+    /// Applies one row. `bounds` are computed from T after the row's frame, so any row that they move into a tile is
+    /// also tiled in the canonical page. `leaving` is a scratch buffer.
     pub(crate) fn apply_row(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>, arrival: IncomingRow<'_>) {
         let IncomingRow { partition, row, .. } = arrival;
         if let Some(table) = &self.shape.table {
             self.add_version(row);
             return self.fold_versions(table, bounds.raw);
         }
-        if !self.add_weight(raw::magnitude(self.shape, row)) {
+
+        let fits_narrow = self.add_weight(raw::magnitude(self.shape, row));
+        if !fits_narrow {
             self.recount_or_widen();
         }
         self.record_position(partition.0, row.head.place.word(), row.head.ts);
         if self.raw_len() >= RAW_FLUSH_THRESHOLD {
             self.flush_raw_rows(bounds, leaving);
         }
+
         let shape = self.shape;
         let (words, index) = self.insert_raw(raw::order(partition, row));
         raw::write(shape, arrival, words);
@@ -55,6 +61,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let len = self.raw_len();
         let at = self.raw_at();
         self.set_raw_len(len + 1);
+
         let all = self.memory.words_mut();
         let is_newer = |row: &RawRow<'_>| row.order() > order && !mutations::enabled(Mutation::RawByArrival);
         let count = RawRows::new(shape, &all[at..], len).iter().take_while(is_newer).count();
@@ -66,23 +73,26 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// Moves raw rows into tiles: those before the raw edge, and the oldest beyond the row limit.
     pub(super) fn flush_raw_rows(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>) {
         let len = self.raw_len();
-        let before = (0..len).position(|index| self.raw(index).ts() >= bounds.raw).unwrap_or(len);
-        let leave = before.max(len.saturating_sub(RAW_ROWS_MAX));
-        if leave == 0 {
+        let old_count = (0..len).position(|index| self.raw(index).ts() >= bounds.raw).unwrap_or(len);
+        let flush_count = old_count.max(len.saturating_sub(RAW_ROWS_MAX));
+        if flush_count == 0 {
             return;
         }
+
         let words = self.shape.row_words();
         let at = self.raw_at();
         let end = self.memory.words().len();
-        let first = end - leave * words;
+        let first = end - flush_count * words;
         let all = self.memory.words_mut();
         leaving.clear();
         leaving.extend_from_slice(&all[first..]);
-        all.copy_within(at..first, at + leave * words);
-        self.set_raw_len(len - leave);
-        let texts = if self.shape.text_columns > 0 { self.memory.heap_mut().take_texts(leave) } else { Vec::new() };
+        all.copy_within(at..first, at + flush_count * words);
+        self.set_raw_len(len - flush_count);
+        let texts =
+            if self.shape.text_columns > 0 { self.memory.heap_mut().take_texts(flush_count) } else { Vec::new() };
+
         // The oldest row is last. Levels above 0 must be folded before rows are added to them.
-        let rows = RawRows::new(self.shape, leaving, leave);
+        let rows = RawRows::new(self.shape, leaving, flush_count);
         let times = rows.iter().map(RawRow::ts);
         let newest = times.clone().fold(self.newest_tiled(), Ord::max);
         let oldest = times.clone().next_back();
@@ -101,11 +111,11 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let mut left = rows;
         let mut done = 0;
         while let Some(oldest) = left.iter().next_back() {
-            let (open, end) = self.tile_of(bounds, oldest.ts());
+            let (target, end) = self.tile_of(bounds, oldest.ts());
             // Always include the oldest row, since `end` may have saturated.
             let batch_len = 1 + left.iter().rev().skip(1).take_while(|row| row.ts() < end).count();
             let (newer, rows) = left.split_at(left.iter().len() - batch_len);
-            self.add_to_tile(open, rows, texts.get(done..done + batch_len).unwrap_or_default());
+            self.add_to_tile(target, rows, texts.get(done..done + batch_len).unwrap_or_default());
             (left, done) = (newer, done + batch_len);
         }
     }
@@ -121,36 +131,43 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Adds rows to a tile and, unless it is in level 0, to the lifetime aggregate. `texts` are in reverse order.
-    fn add_to_tile(&mut self, open: Option<TargetTile>, rows: RawRows<'_>, texts: &[RowTexts]) {
+    fn add_to_tile(&mut self, target: Option<TargetTile>, rows: RawRows<'_>, texts: &[RowTexts]) {
         let shape = self.shape;
         let form = self.form();
         let with_texts =
             || rows.iter().rev().enumerate().map(|(at, row)| (row, texts.get(at).map_or(&[][..], |texts| texts)));
         let gather = |collections: &mut [ValueCollection]| {
-            with_texts().for_each(|(row, texts)| row.gather(shape, texts, collections));
+            for (row, texts) in with_texts() {
+                row.gather(shape, texts, collections);
+            }
         };
-        let gathers = !shape.collection_specs.is_empty();
-        if shape.lifetime && open.is_none_or(|open| open.level > 0) {
+        let has_collections = !shape.collection_specs.is_empty();
+
+        if shape.lifetime && target.is_none_or(|target| target.level > 0) {
             rows.add_to(form, self.lifetime_mut());
-            if gathers {
+            if has_collections {
                 self.memory.heap_mut().add_to_lifetime(gather);
             }
         }
-        let Some(TargetTile { index, .. }) = open else { return };
+
+        let Some(TargetTile { index, .. }) = target else { return };
         rows.add_to(form, self.tile_mut(index));
         if self.memory.heap().has_cache() {
             let start = self.tile(index).0;
             self.memory.heap_mut().cache.invalidate(start);
         }
-        if gathers {
+        if has_collections {
             self.memory.heap_mut().add_to_tile(index, gather);
         }
         if shape.exact {
-            with_texts().for_each(|(row, texts)| self.memory.heap_mut().add_row(index, shape, row, texts));
+            for (row, texts) in with_texts() {
+                self.memory.heap_mut().add_row(index, shape, row, texts);
+            }
         }
     }
 
-    /// Index of the tile of `level` at `start`. Rows are tiled in order, so it is usually the newest.
+    /// Returns the index of the tile of `level` at `start`, which is inserted if absent. Rows are tiled in order, so
+    /// the newest tile is checked before the binary search.
     pub(super) fn find_or_insert(&mut self, level: usize, start: Timestamp) -> usize {
         let first = self.level_start(level);
         let len = self.level_len(level);
@@ -165,6 +182,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 low = high;
             }
         }
+
         while low < high {
             let middle = low.midpoint(high);
             match self.tile(middle).0.cmp(&start) {

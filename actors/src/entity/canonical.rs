@@ -1,5 +1,7 @@
-//! The canonical encoding of a page folded to T(v). It is equal for equal control index and offsets, however the state
-//! was reached. It contains neither the key nor T.
+//! The canonical encoding of a page (the state of one entity), as used in snapshots and digests.
+//!
+//! The page must first be folded to T(v), the maximum event time at the offsets v. The bytes are then the same for the
+//! same control index and offsets, however the state was reached. The encoding contains neither the key nor T.
 //!
 //! ```text
 //! version          1
@@ -7,11 +9,12 @@
 //! positions        count, then partition, last offset, newest event time (signed)
 //! reserved         0
 //! lifetime         only if the ladder keeps it: cells
-//! levels           coarsest first: count, then tiles: start / hop (signed; later ones as distance), cells, and rows where
-//!                  windows are cut inside of tiles: as many as the tile has, none where they are more than are kept
+//! levels           coarsest first: count, then tiles: start / hop (signed; later ones as distance), cells, and for
+//!                  exact windows all rows of the tile, or none if there are too many to store
 //! raw rows         count, then rows
 //! rows             ts (signed; later ones as distance), partition, offset, present, bad, numbers (signed), texts
-//! cells            per column n; with a value also bad; then what the column keeps ([`super::cell`]); then what is collected
+//! cells            per column n; with a value also bad; then what the column keeps ([`super::cell`]); then what is
+//! collected
 //! ```
 //!
 //! Integers are written by value ([`featuregrid_protocol::varint`]), so that narrow and wide pages are equal.
@@ -38,6 +41,7 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
     if shape.table.is_some() {
         return page.put_versions(out);
     }
+
     out.push(VERSION);
     match page.newest_tiled() {
         Timestamp::MIN => out.push(0),
@@ -46,6 +50,7 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
             put_signed(out, newest.0.into());
         }
     }
+
     let words = page.memory.words();
     put(out, page.positions_len() as u128);
     for entry in words[page.positions_at()..].chunks_exact(POSITION_WORDS).take(page.positions_len()) {
@@ -54,10 +59,12 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
         put_signed(out, (entry[2] as i64).into());
     }
     put(out, 0);
-    let gathered = page.memory.heap();
+
+    let heap = page.memory.heap();
     if shape.lifetime {
-        put_cells(shape, page.form(), page.lifetime(), gathered.lifetime(), out);
+        put_cells(shape, page.form(), page.lifetime(), heap.lifetime(), out);
     }
+
     let mut index = 0;
     for level in (0..shape.levels.len()).rev() {
         let hop = shape.levels[level].hop.0;
@@ -70,17 +77,20 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
                 None => put_signed(out, start.into()),
                 Some(last) => put(out, start.wrapping_sub(last) as u128),
             }
-            let collections = if shape.collection_specs.is_empty() { &[] } else { gathered.tile(index) };
+            let collections = if shape.collection_specs.is_empty() { &[] } else { heap.tile(index) };
             put_cells(shape, page.form(), cells, collections, out);
-            if let Some(rows) = shape.exact.then(|| gathered.rows(index).stored(shape)).flatten() {
+            if shape.exact
+                && let Some(rows) = heap.rows(index).stored(shape)
+            {
                 put_rows(shape, rows, out);
             }
             last = Some(start);
             index += 1;
         }
     }
+
     put(out, page.raw_len() as u128);
-    put_rows(shape, (0..page.raw_len()).map(|index| (page.raw(index), gathered.texts(index))), out);
+    put_rows(shape, (0..page.raw_len()).map(|index| (page.raw(index), heap.texts(index))), out);
 }
 
 /// Appends rows in the total order, each with its texts.
@@ -106,7 +116,9 @@ fn put_rows<'a>(
                 put_signed(out, row.number(value).into());
             }
         }
-        texts.iter().flatten().for_each(|text| put_text(text, out));
+        for text in texts.iter().flatten() {
+            put_text(text, out);
+        }
     }
 }
 
@@ -120,7 +132,9 @@ fn put_cells(shape: &LadderShape, form: CellForm, cells: &[u64], collections: &[
     for column in 0..shape.cells.columns() {
         cell::put_cell(shape.cells.cell_spec(column), &shape.cells.load(cells, form, column), out);
     }
-    collections.iter().for_each(|collection| collection.put(out));
+    for collection in collections {
+        collection.put(out);
+    }
 }
 
 /// Decodes canonical bytes into a standalone page.
@@ -137,6 +151,7 @@ pub(crate) fn decode(shape: &LadderShape, key: &[u8], bytes: &[u8]) -> Result<St
     if let Some(table) = &shape.table {
         return page.take_versions(table, input).map(|()| memory);
     }
+
     if input.take(1)? != [VERSION] {
         return Err(CorruptState("a page has an unknown version"));
     }
@@ -146,6 +161,7 @@ pub(crate) fn decode(shape: &LadderShape, key: &[u8], bytes: &[u8]) -> Result<St
         _ => return Err(CorruptState("a flag is not 0 or 1")),
     };
     page.set_newest_tiled(newest);
+
     let mut before = None;
     for _ in 0..input.count()? {
         let partition: u32 = input.small()?;
@@ -158,12 +174,14 @@ pub(crate) fn decode(shape: &LadderShape, key: &[u8], bytes: &[u8]) -> Result<St
     if input.unsigned()? != 0 {
         return Err(CorruptState("a page has data of a newer release; upgrade first"));
     }
+
     let mut total = PageWeight::default();
     if shape.lifetime {
         take_cells(&mut input, &mut page, &mut total, None)?;
     }
     take_levels(&mut input, &mut page, &mut total)?;
     take_raw(&mut input, &mut page, &mut total)?;
+
     if !input.0.is_empty() {
         return Err(CorruptState("a page has trailing bytes"));
     }
@@ -204,6 +222,7 @@ fn take_levels(
         if count > usize::from(u16::MAX) {
             return Err(CorruptState("a level has too many tiles"));
         }
+
         for _ in 0..count {
             let start = match last {
                 None => Some(input.word()?),
@@ -216,6 +235,7 @@ fn take_levels(
                 return Err(CorruptState("tiles are not sorted"));
             }
             newest = Some(start);
+
             let index = page.tiles_len();
             page.insert_tile(level, index, Timestamp(start));
             let count = take_cells(input, page, total, Some(index))?;
@@ -244,12 +264,14 @@ fn take_cells(
         if !shape.collection_specs.is_empty() {
             counts.push(cell.n);
         }
+        // Column 0 counts all rows, so it bounds the other columns.
         if column == 0 {
             rows = cell.n;
         }
         if cell.n.checked_add(cell.bad).is_none_or(|n| n > rows) || (tile.is_some() && rows == 0) {
             return Err(CorruptState("the counts of a cell do not match"));
         }
+
         total.magnitude |= cell::magnitude(spec.keeps, &cell);
         total.weight = total.weight.saturating_add(if column == 0 { rows } else { 0 });
         let counts_fit = u32::try_from(cell.n.max(cell.bad)).is_ok();
@@ -257,6 +279,7 @@ fn take_cells(
         if !fits && page.form() == CellForm::Narrow {
             page.widen();
         }
+
         let form = page.form();
         let cells = match tile {
             Some(tile) => page.tile_mut(tile),
@@ -264,12 +287,13 @@ fn take_cells(
         };
         shape.cells.store(cells, form, column, &cell);
     }
+
     if !shape.collection_specs.is_empty() {
         let collections = take_collections(shape, input, &counts)?;
-        let gathered = page.memory.heap_mut();
+        let heap = page.memory.heap_mut();
         match tile {
-            Some(tile) => gathered.set_tile(tile, collections),
-            None => gathered.set_lifetime(collections),
+            Some(tile) => heap.set_tile(tile, collections),
+            None => heap.set_lifetime(collections),
         }
     }
     Ok(rows)
@@ -303,6 +327,7 @@ fn take_tile_rows(
     if count > EXACT_ROWS_MAX as u64 {
         return Ok(TileRows::TooMany);
     }
+
     let mut rows = TileRows::default();
     let mut last = None;
     let mut words = vec![0; shape.row_words()];
@@ -327,6 +352,7 @@ fn take_raw(
     if count > RAW_ROWS_MAX {
         return Err(CorruptState("a page has too many raw rows"));
     }
+
     let mut last = None;
     let mut words = vec![0; shape.row_words()];
     for _ in 0..count {
@@ -357,6 +383,7 @@ fn take_row(
     };
     let position = Position { partition: PartitionId(input.small()?), offset: input.small()? };
     let head = RawHead { order: (Timestamp(ts), position), present: input.small()?, bad: input.small()? };
+
     let columns = u64::MAX >> (64 - shape.inputs.len());
     let has_value = |(column, input): (usize, &ColumnInput)| u64::from(input.value.is_some()) << column;
     let with_value = shape.inputs.iter().enumerate().map(has_value).fold(0, |bits, bit| bits | bit);
@@ -366,6 +393,7 @@ fn take_row(
     if head.present & !columns != 0 || head.bad & !(head.present & with_value) != 0 || head.present & 1 == 0 {
         return Err(CorruptState("a row has a value in a column that does not accept it"));
     }
+
     *last = Some(head.order);
     head.write(shape, words);
     for (value, bit) in values(shape) {
@@ -373,6 +401,7 @@ fn take_row(
         words[shape.row_head_words() + value] = number as u64;
     }
     let texts = take_row_texts(shape, input, head.present & !head.bad, words)?;
+
     // A tile's rows are summed individually when a window edge cuts the tile.
     let summed = shape.inputs.iter().filter(|input| shape.summed_measures >> input.measure & 1 == 1);
     for value in summed.filter_map(|input| input.value) {
@@ -389,10 +418,10 @@ fn take_row_texts(
     words: &mut [u64],
 ) -> Result<RowTexts, CorruptState> {
     let mut texts = Vec::with_capacity(shape.text_columns);
-    for (column, of) in shape.inputs.iter().enumerate() {
-        let (Some(_), Some(value)) = (of.text, of.value) else { continue };
+    for (column, column_input) in shape.inputs.iter().enumerate() {
+        let (Some(_), Some(value)) = (column_input.text, column_input.value) else { continue };
         let text = if taken >> column & 1 == 1 { Some(take_text(input)?) } else { None };
-        if !of.is_ranked {
+        if !column_input.is_ranked {
             words[shape.row_head_words() + value] = text.map_or(0, text_word) as u64;
         }
         texts.push(text.map(Into::into));

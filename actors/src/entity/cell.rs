@@ -1,14 +1,14 @@
-//! The canonical encoding of one cell.
+//! The canonical encoding of a cell: the fixed-size statistics of one column over one time slice. Only the statistics
+//! that the column tracks are written.
 //!
 //! ```text
 //! n                (nothing follows where the measure has no value and n is 0)
 //! bad              only if the measure has a value
-//! n = 1            the number, if any accumulator of numbers is kept; the time, if any of times is; partition and offset,
-//!                  if any of rows is
-//! n > 1            sum (signed), squares (high, low), min, max, first, last (signed), first row, last row: those that are
-//!                  kept; a row is its time, partition, offset and number
-//! n > 0            behind all that, of what decays: weights, weighted (high, signed, and low 128 bits), weighted squares
-//!                  (high and low 128 bits), if kept
+//! n = 1            the number, the time, and partition and offset: each only if a tracked statistic needs it
+//! n > 1            sum (signed), squares (high, low), min, max, first, last (signed), first row, last row;
+//!                  a row is its time, partition, offset and number
+//! n > 0            finally the decayed sums: weights, weighted (signed high and low 128 bits), weighted squares
+//!                  (high and low 128 bits)
 //! ```
 
 use ethnum::{I256, U256};
@@ -34,6 +34,7 @@ pub(super) fn put_cell(tracked: CellSpec, cell: &MeasureAccumulator, out: &mut V
     if tracked.has_value {
         put(out, cell.bad.into());
     }
+
     match cell.n {
         0 => {}
         1 => {
@@ -76,6 +77,7 @@ fn put_many(keeps: AccumulatorSet, cell: &MeasureAccumulator, out: &mut Vec<u8>)
         put(out, cell.squares.high.into());
         put(out, cell.squares.low);
     }
+
     let words = [
         (AccumulatorSet::MIN, cell.min),
         (AccumulatorSet::MAX, cell.max),
@@ -129,6 +131,7 @@ pub(super) fn take_cell(
     if has_value {
         cell.bad = input.small()?;
     }
+
     match cell.n {
         0 => {}
         1 => take_one(keeps, input, &mut cell)?,
@@ -147,7 +150,8 @@ pub(super) fn is_possible(spec: CellSpec, cell: &MeasureAccumulator, buffer: &mu
     take_cell(spec, &mut ByteReader(buffer)).is_ok_and(|restored| restored == *cell)
 }
 
-/// Rejects weights that are impossible for the row count.
+/// Reads the decayed sums, and rejects those that are impossible for the row count. A row's weight lies in
+/// `2^24..2^25`, the magnitude of its number is at most 2^63, and its square at most 2^126.
 fn take_weights(
     keeps: AccumulatorSet,
     input: &mut ByteReader<'_>,
@@ -200,6 +204,7 @@ fn take_one(
             cell.max = number;
         }
     }
+
     if keeps.intersection(TIMES) != AccumulatorSet::NOTHING {
         let time = Timestamp(input.word()?);
         row.ts = time;
@@ -210,6 +215,7 @@ fn take_one(
             cell.last = time;
         }
     }
+
     if keeps.intersection(ROWS) != AccumulatorSet::NOTHING {
         row.position = take_position(input)?;
     }
@@ -241,6 +247,7 @@ fn take_many(
     if keeps.has(AccumulatorSet::LAST) {
         cell.last = Timestamp(input.word()?);
     }
+
     let mut row = |what| match keeps.has(what) {
         false => Ok(None),
         true => {
@@ -263,6 +270,7 @@ fn check(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Result<(), Corrupt
     if low > high || are_rows_swapped || (keeps.has(AccumulatorSet::TIMES) && cell.first > cell.last) {
         return Err(CorruptState("a minimum is larger than the maximum"));
     }
+
     if keeps.has(AccumulatorSet::SUM) && !(i128::from(low) * n..=i128::from(high) * n).contains(&cell.sum) {
         return Err(CorruptState("a sum does not match minimum and maximum"));
     }
@@ -289,6 +297,7 @@ pub(super) fn magnitude(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> u64
     if keeps.has(AccumulatorSet::MIN.and(AccumulatorSet::MAX)) {
         return cell.min.unsigned_abs() | cell.max.unsigned_abs();
     }
+
     let of_sum = cell.sum.unsigned_abs().div_ceil(cell.n.into());
     let of_squares = match cell.squares.high {
         0 => cell.squares.low.div_ceil(cell.n.into()).isqrt() + 1,

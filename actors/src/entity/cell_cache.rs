@@ -1,7 +1,8 @@
-//! Caches the merged cells of closed tiles, for the windows whose reads pass many of them: sessions, half-lives, and those
-//! of a ladder with collections.
+//! Caches summaries of an entity's closed tiles (past time slices), for windows whose reads visit many tiles: sessions,
+//! half-lives, and the windows of a ladder with collections.
 //!
-//! Invariant: a run summarizes exactly the tiles whose starts it spans. A change of that set of rows drops the run.
+//! A *run* is a cached summary of consecutive tiles. Invariant: a run summarizes exactly the tiles whose start times it
+//! spans. Any change to the rows of these tiles drops the run.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -20,7 +21,8 @@ struct CellRun {
 
 #[derive(Debug)]
 enum RunSummary {
-    /// A segment without its oldest √n tiles, which therefore outlasts as many hops.
+    /// The merged cells of a window's n tiles, except the oldest √n. The run thus stays valid while the window advances
+    /// by that many hops.
     Merged { id: SegmentId, form: CellForm, cells: Vec<u64> },
     /// The half-lives before the current one, each weighted by its age.
     Decayed { group: usize, totals: Vec<DecayedColumn> },
@@ -44,7 +46,7 @@ impl CellCache {
         self.0.capacity() * size_of::<CellRun>() + self.0.iter().map(bytes).sum::<usize>()
     }
 
-    /// Merges the tiles in `range`, which are more than one, into `running`.
+    /// Merges the tiles in `range` into `running`. The range must contain more than one tile.
     pub(super) fn merge_into(
         &mut self,
         running: &mut [u64],
@@ -54,9 +56,10 @@ impl CellCache {
         tiles: TileSlice<'_>,
         range: Range<usize>,
     ) {
-        let (known, mut cells) = match self.take(|it| matches!(it, RunSummary::Merged { id: own, .. } if *own == id)) {
-            Some(CellRun { starts, summary: RunSummary::Merged { form: own, cells, .. } })
-                if own == form
+        let run = self.take(|summary| matches!(summary, RunSummary::Merged { id: cached, .. } if *cached == id));
+        let (known, mut cells) = match run {
+            Some(CellRun { starts, summary: RunSummary::Merged { form: cached_form, cells, .. } })
+                if cached_form == form
                     && let Some(known) = tiles.spanned_within(&starts, &range) =>
             {
                 (known, cells)
@@ -66,13 +69,15 @@ impl CellCache {
                 (first..first, vec![0; shape.words(form)])
             }
         };
+
+        // Extend the run by the newer tiles. The older tiles go only into the result.
         shape.merge_tiles(&mut cells, form, tiles.words(known.end..range.end));
         shape.merge(running, form, &cells);
         shape.merge_tiles(running, form, tiles.words(range.start..known.start));
         self.put(tiles.starts(&(known.start..range.end)), RunSummary::Merged { id, form, cells });
     }
 
-    /// Sets the empty `totals` to those of the tiles that start in `starts`. `add` computes them.
+    /// Fills the zeroed `totals` for the tiles that start in `starts`. On a cache miss, `add` computes the totals.
     pub(super) fn load_decayed(
         &mut self,
         totals: &mut Vec<DecayedColumn>,
@@ -80,9 +85,12 @@ impl CellCache {
         starts: RangeInclusive<Timestamp>,
         add: impl FnOnce(&mut [DecayedColumn]),
     ) {
-        let known = self.take(|it| matches!(it, RunSummary::Decayed { group: own, .. } if *own == group));
+        let known =
+            self.take(|summary| matches!(summary, RunSummary::Decayed { group: cached, .. } if *cached == group));
         let cached = match known {
-            Some(CellRun { starts: own, summary: RunSummary::Decayed { totals: cached, .. } }) if own == starts => {
+            Some(CellRun { starts: cached_starts, summary: RunSummary::Decayed { totals: cached, .. } })
+                if cached_starts == starts =>
+            {
                 totals.clone_from(&cached);
                 cached
             }
@@ -94,7 +102,8 @@ impl CellCache {
         self.put(starts, RunSummary::Decayed { group, totals: cached });
     }
 
-    /// Calls `find` with tiles in `range` that are known to be of one session, and remembers those that it leaves there.
+    /// Calls `find` with the tiles in `range` that are known to belong to one session. `find` may change that range,
+    /// which is then cached for the next read.
     pub(super) fn with_unbroken<T>(
         &mut self,
         group: usize,
@@ -103,11 +112,14 @@ impl CellCache {
         range: Range<usize>,
         find: impl FnOnce(&mut Range<usize>) -> T,
     ) -> T {
-        let known = self.take(|it| matches!(it, RunSummary::Unbroken { group: own, .. } if *own == group));
-        let known = known.filter(|run| matches!(run.summary, RunSummary::Unbroken { gap: own, .. } if own == gap));
+        let known =
+            self.take(|summary| matches!(summary, RunSummary::Unbroken { group: cached, .. } if *cached == group));
+        let known =
+            known.filter(|run| matches!(run.summary, RunSummary::Unbroken { gap: cached, .. } if cached == gap));
         let mut unbroken = known.and_then(|run| tiles.spanned_within(&run.starts, &range)).unwrap_or_default();
         let found = find(&mut unbroken);
-        // The oldest tiles will expire first.
+
+        // Leave out the oldest tiles, which will expire first.
         let lasting = unbroken.start + unbroken.len().isqrt()..unbroken.end.min(range.end);
         if !lasting.is_empty() {
             self.put(tiles.starts(&lasting), RunSummary::Unbroken { group, gap });
@@ -125,7 +137,8 @@ impl CellCache {
     }
 
     fn take(&mut self, is_wanted: impl Fn(&RunSummary) -> bool) -> Option<CellRun> {
-        self.0.iter().position(|run| is_wanted(&run.summary)).map(|at| self.0.swap_remove(at))
+        let at = self.0.iter().position(|run| is_wanted(&run.summary))?;
+        Some(self.0.swap_remove(at))
     }
 
     fn put(&mut self, starts: RangeInclusive<Timestamp>, summary: RunSummary) {

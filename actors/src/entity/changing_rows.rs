@@ -1,7 +1,8 @@
 //! Adds and retracts the rows of a source with `row_key` (PROTOCOLS U R4).
 //!
-//! Such a page has no raw rows: which of them are tiled depends on when a replica has folded, and a retraction would
-//! make that visible (trace U5).
+//! When a row changes, its old version is *retracted*: subtracted from the tile (time slice) that it was added to.
+//! Unlike other pages, these put every row into a tile immediately and buffer no raw rows. Which buffered rows are
+//! already tiled would differ between replicas, and a retraction would make that visible (trace U5).
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::time::Timestamp;
@@ -20,7 +21,7 @@ type WideCells = SmallVec<[u64; 32]>;
 pub(crate) struct UnmatchedRetraction;
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// `words` is a buffer.
+    /// Applies an addition or a retraction. `words` is a scratch buffer.
     pub(crate) fn apply_change(
         &mut self,
         bounds: &LadderBounds,
@@ -28,13 +29,15 @@ impl<M: PageMemory> EntityPage<'_, M> {
         arrival: IncomingRow<'_>,
     ) -> Result<(), UnmatchedRetraction> {
         let head = arrival.row.head;
-        // Large numbers may cancel in a sum, so it does not bound those that remain (trace U7).
+        // Always use wide cells. Large numbers may cancel in a sum, which could then overflow after a retraction (trace
+        // U7).
         self.make_wide();
         if !enabled(Mutation::U5UnfoldedTile) {
             self.fold_tiles(bounds);
         }
         self.record_position(arrival.partition.0, head.place.word(), head.ts);
         self.set_newest_tiled(self.newest_tiled().max(head.ts));
+
         words.resize(self.shape.row_words(), 0);
         raw::write(self.shape, arrival, words);
         let row = RawRows::new(self.shape, words, 1);
@@ -42,18 +45,22 @@ impl<M: PageMemory> EntityPage<'_, M> {
             self.tile_rows(bounds, row, &[]);
             return Ok(());
         }
+
         let mut retracted: WideCells = smallvec![0; self.shape.cells.words(CellForm::Wide)];
         row.add_to(CellForm::Wide, &mut retracted);
         self.retract(bounds, head.ts, &retracted).ok_or(UnmatchedRetraction)
     }
 
+    /// Subtracts the cells of one row. Returns `None`, and changes nothing, if the page cannot contain that row.
     fn retract(&mut self, bounds: &LadderBounds, time: Timestamp, row: &[u64]) -> Option<()> {
         let shape = self.shape;
         let place = bounds.place(shape, time);
+        // The lifetime aggregate includes only the rows that have left level 0.
         let lifetime = match shape.lifetime && place.is_none_or(|(level, _)| level > 0) {
             true => Some(subtract(&shape.cells, self.lifetime(), row)?),
             false => None,
         };
+
         if let Some((level, start)) = place {
             let tiles = self.level_start(level)..self.level_start(level) + self.level_len(level);
             let index = self.tiles().first_from(start, tiles.clone());
@@ -67,11 +74,14 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 _ => self.tile_mut(index).copy_from_slice(&rest),
             }
         }
-        lifetime.inspect(|rest| self.lifetime_mut().copy_from_slice(rest));
+
+        if let Some(rest) = lifetime {
+            self.lifetime_mut().copy_from_slice(&rest);
+        }
         Some(())
     }
 
-    /// Tiles of changing rows have nothing on the heap.
+    /// Removes a tile's words. Tiles of changing rows have no heap data to remove.
     fn remove_tile(&mut self, level: usize, index: usize) {
         let words = self.tile_words();
         let at = self.tiles_at() + index * words;
@@ -82,7 +92,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 }
 
-/// `None` if no set of rows has the difference, which would make a snapshot unreadable.
+/// Returns `cells` minus `row`, or `None` if no set of rows could produce the result, which would make a snapshot
+/// unreadable.
 fn subtract(shape: &CellShape, cells: &[u64], row: &[u64]) -> Option<WideCells> {
     let mut rest: WideCells = smallvec![0; cells.len()];
     let mut buffer = Vec::with_capacity(size_of_val(cells));
@@ -90,8 +101,8 @@ fn subtract(shape: &CellShape, cells: &[u64], row: &[u64]) -> Option<WideCells> 
         let [all, part] = [cells, row].map(|cells| shape.load(cells, CellForm::Wide, column));
         let left = all.without(&part)?;
         shape.store(&mut rest, CellForm::Wide, column, &left);
-        let has_rows = left.n + left.bad <= shape.n(&rest, CellForm::Wide, 0);
-        if !has_rows || !cell::is_possible(shape.cell_spec(column), &left, &mut buffer) {
+        let is_within_row_count = left.n + left.bad <= shape.n(&rest, CellForm::Wide, 0);
+        if !is_within_row_count || !cell::is_possible(shape.cell_spec(column), &left, &mut buffer) {
             return None;
         }
     }

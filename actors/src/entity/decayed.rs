@@ -1,4 +1,7 @@
-//! Reads the half-lives of a folded page. Only those with events cost anything, and the past ones are cached.
+//! Computes exponentially decayed totals from a folded page (the state of one entity).
+//!
+//! Time is divided into periods of one half-life. The tiles and raw rows of each period are summed, and the sum is
+//! weighted by the period's age. Periods without events cost nothing, and the totals of past periods are cached.
 
 use std::ops::Range;
 
@@ -11,6 +14,7 @@ use crate::aggregate::decay::{self, DecayedColumn};
 use crate::window::{WindowPass, WindowResults};
 
 impl<M: PageMemory> EntityPage<'_, M> {
+    /// Stores the totals of all columns with this `half_life`, evaluated at `at`, in `out.decayed`.
     pub(super) fn read_decayed(
         &self,
         group: usize,
@@ -26,13 +30,18 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let decays = |column: &usize| shape.cell_spec(*column).keeps.decay() == Some(ExponentialDecay { half_life });
         totals.clear();
         totals.extend((0..shape.columns()).filter(decays).map(DecayedColumn::empty));
+
         let mut pass = WindowPass::start(out, self.shape, &self.shape.groups[group], form, at, |_| false);
         let oldest = pass.edge();
         let current = at.floor(half_life);
         let cells = pass.running();
+
+        // Adds the cells of the period at `start` to the totals, and clears the cells for the next period.
         let end_period = |start: Timestamp, cells: &mut [u64], totals: &mut [DecayedColumn]| {
             let halvings = ((current - start).0 / half_life.0) as u32;
-            totals.iter_mut().for_each(|it| decay::add(&mut it.total, &shape.load(cells, form, it.column), halvings));
+            for decayed in totals {
+                decay::add(&mut decayed.total, &shape.load(cells, form, decayed.column), halvings);
+            }
             cells.fill(0);
         };
         let mut add_tiles = |mut range: Range<usize>, totals: &mut [DecayedColumn]| {
@@ -52,6 +61,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
             None => add_past(&mut totals),
         }
         add_tiles(past.end..self.tiles_before(at), &mut totals);
+
+        // Add the raw rows before `at`, one period at a time, newest first.
         let rows = self.raw_rows();
         let (_, mut left) = rows.split_at(rows.iter().take_while(|row| row.ts() >= at).count());
         while let Some(newest) = left.iter().next().filter(|row| row.ts() >= oldest) {

@@ -1,5 +1,7 @@
-//! Folds a page to T: old tiles move to the next coarser level and are pruned from the last. Folding never changes the
-//! result of a valid read.
+//! Folds a page (the state of one entity) to the maximum event time T.
+//!
+//! A page stores tiles, which are aggregates of time slices, in levels from fine (level 0) to coarse. Folding moves old
+//! tiles to a coarser level, and prunes them from the last one. Folding never changes the result of a valid read.
 
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -9,11 +11,12 @@ use super::page::{EntityPage, PageMemory};
 use crate::window::{LadderBounds, LadderShape};
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// Brings the page to its canonical form at T.
+    /// Brings the page to its canonical form at T. `leaving` is a scratch buffer.
     pub(crate) fn fold(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>) {
         if let Some(table) = &self.shape.table {
             return self.fold_versions(table, bounds.raw);
         }
+
         self.flush_raw_rows(bounds, leaving);
         self.fold_tiles(bounds);
         if !self.shape.lifetime {
@@ -41,11 +44,14 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// Whether any level has a tile that is too old for it.
     fn is_due(&self, bounds: &LadderBounds) -> bool {
         let mut first = 0;
-        (0..self.shape.levels.len()).rev().any(|level| {
-            let at = first;
-            first += self.level_len(level);
-            first > at && self.tile(at).0 < bounds.levels[level]
-        })
+        for level in (0..self.shape.levels.len()).rev() {
+            let len = self.level_len(level);
+            if len > 0 && self.tile(first).0 < bounds.levels[level] {
+                return true;
+            }
+            first += len;
+        }
+        false
     }
 
     /// Moves every tile to the level it belongs to, in one pass from the oldest. Starts stay ascending: all starts of a
@@ -54,13 +60,16 @@ impl<M: PageMemory> EntityPage<'_, M> {
         if !self.is_due(bounds) {
             return;
         }
+
         let shape: &LadderShape = self.shape;
         let form = self.form();
         let words = self.tile_words();
         let at = self.tiles_at();
         let has_heap = !shape.collection_specs.is_empty() || shape.exact;
         let has_cache = self.memory.heap().has_cache();
-        // (level, start) of the tile written last, and how many were written.
+
+        // The tiles are compacted in place, from index `read` to index `written`. `last` is the level and start of the
+        // tile written last.
         let mut last: Option<(usize, Timestamp)> = None;
         let mut written = 0;
         let mut read = 0;
@@ -75,18 +84,20 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 if start >= bounds.levels[from] {
                     break;
                 }
+
                 let place = target_tile(shape, bounds, from, start);
                 if shape.lifetime && from == 0 {
                     self.merge_into_lifetime(source + 1);
                 }
                 if has_cache {
-                    self.memory.heap_mut().move_cached(heap_at, start, place.map(|it| it.1));
+                    self.memory.heap_mut().move_cached(heap_at, start, place.map(|(_, new_start)| new_start));
                 }
                 if has_heap {
                     self.fold_heap(heap_at, from, place.map(|_| (written, last == place)));
                 }
                 read += 1;
                 heap_at += 1;
+
                 let Some(place) = place else { continue };
                 let target = at + written * words;
                 if last == Some(place) {
@@ -104,7 +115,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
             if has_heap && written < heap_at {
                 self.memory.heap_mut().remove_tiles(written..heap_at);
             }
-            // The others stay in their level, and move as one block.
+
+            // The remaining tiles stay in their level, and move as one block.
             if written < read {
                 self.memory.words_mut().copy_within(at + read * words..at + end * words, at + written * words);
             }
@@ -115,14 +127,16 @@ impl<M: PageMemory> EntityPage<'_, M> {
             }
             read = end;
         }
+
         self.set_tiles_end(at + written * words);
         for (level, len) in lens.iter().enumerate().take(shape.levels.len()) {
             self.set_level_len(level, *len);
         }
     }
 
-    /// Does with the heap data at `index` what the fold does with the cells of a tile that leaves its level. `target` has
-    /// the number of tiles written so far, and whether it joins the last of them.
+    /// Moves or merges the heap data at `index` along with a tile that leaves its level. `target` is `None` for a
+    /// pruned tile. Otherwise it holds the number of tiles written so far, and whether this tile merges into the last
+    /// of them.
     fn fold_heap(&mut self, index: usize, level: usize, target: Option<(usize, bool)>) {
         let heap = self.memory.heap_mut();
         if self.shape.lifetime && level == 0 {

@@ -1,5 +1,5 @@
-//! The variable-size data of a page, stored outside its words: collections, the rows of tiles and the texts of raw
-//! rows.
+//! The variable-size data of a page (the state of one entity): collections such as sketches, the individual rows of
+//! tiles, and the texts of raw rows. The entries parallel the tiles and raw rows in the page's flat words.
 
 use std::ops::Range;
 
@@ -62,7 +62,7 @@ impl PageHeap {
         self.cache.follow(from, to, self.tiles.get(index).map_or(&[], |tile| tile));
     }
 
-    /// Returns the bytes that this frees.
+    /// Drops the merge cache, and returns the number of bytes freed.
     pub(crate) fn drop_cache(&mut self) -> usize {
         std::mem::take(&mut self.cache).bytes()
     }
@@ -150,7 +150,7 @@ impl PageHeap {
         }
     }
 
-    /// Adds the data of the tile `later` to that of the tile `into`. It is to be removed afterwards.
+    /// Adds the data of the tile `later` to the tile `into`. The caller must remove `later` afterwards.
     pub(super) fn merge_tiles(&mut self, shape: &LadderShape, into: usize, later: usize) {
         if let Ok([into, later]) = self.tiles.get_disjoint_mut([into, later]) {
             change(into, &mut self.bytes, |into| merge(into, later));
@@ -170,8 +170,9 @@ impl PageHeap {
     }
 
     pub(super) fn remove_tiles(&mut self, range: Range<usize>) {
-        self.bytes -= remove(&mut self.tiles, range.clone(), TileCollections::bytes);
-        self.bytes -= remove(&mut self.rows, range, TileRows::bytes);
+        let collection_bytes = remove(&mut self.tiles, range.clone(), TileCollections::bytes);
+        let row_bytes = remove(&mut self.rows, range, TileRows::bytes);
+        self.bytes -= collection_bytes + row_bytes;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Diagnostic information about the structure of a page. It contains no feature values.
+//! Diagnostic information about the structure of a page (the state of one entity), without any feature values.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::row::{Position, RowPlace};
@@ -26,14 +26,14 @@ pub struct LastApplied {
     pub newest: Timestamp,
 }
 
-/// One page, folded to T.
+/// The structure of one page, after folding it to the maximum event time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageFacts {
     /// Memory use.
     pub bytes: usize,
     /// Rows that are not in tiles yet, or the versions of a table's row.
     pub raw_rows: usize,
-    /// Finest first.
+    /// The levels of tiles, finest first.
     pub levels: Vec<LevelFacts>,
     /// Whether tiles that leave the finest level are also merged into a lifetime aggregate.
     pub lifetime: bool,
@@ -44,7 +44,7 @@ pub struct PageFacts {
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// The page must be folded.
+    /// Describes the page, which must be folded.
     pub(crate) fn inspect(&self) -> PageFacts {
         let levels = self.shape.levels.iter().enumerate().filter(|_| self.shape.table.is_none());
         let entries = self.memory.words()[self.positions_at()..].chunks_exact(POSITION_WORDS);
@@ -55,6 +55,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             },
             newest: Timestamp(entry[2] as i64),
         };
+
         PageFacts {
             bytes: size_of_val(self.memory.words()) + self.memory.heap().bytes(),
             raw_rows: self.raw_len() + self.versions().count(),

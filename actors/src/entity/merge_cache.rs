@@ -1,8 +1,11 @@
 //! Caches the merged collections of closed tiles, so that the reads of a busy entity do not merge them again.
 //!
-//! A sketch cannot be subtracted from, and a window loses its oldest tile at each hop. So a segment has two runs: the
-//! whole, which serves reads until the next hop, and a core without the oldest √n tiles. The core outlasts as many
-//! hops, and grows at its new end. A hop thus costs about √n merges instead of n.
+//! A tile is the aggregate of one time slice, and is closed when a newer one exists. A *segment* is the n consecutive
+//! tiles that a read merges for one window, and a *run* is a cached merge of consecutive tiles.
+//!
+//! A window loses its oldest tile each time it advances (a hop), but a sketch does not support subtraction. So each
+//! segment has two runs. The *whole* serves reads until the next hop. The *core* omits the oldest √n tiles, so it stays
+//! valid for that many hops, and grows at its new end. A hop thus costs about √n merges instead of n.
 //!
 //! Invariant: a run equals the merge of the tiles whose starts it spans. A new row in one of them drops the run, and so
 //! does a tile that leaves. A fold within the span changes nothing.
@@ -16,10 +19,11 @@ use super::cell_cache::CellCache;
 use super::tiles::TileSlice;
 use crate::aggregate::{TileCollections, ValueCollection, merge};
 
-/// Fewer tiles are not worth the memory of two more.
+/// The fewest tiles that are worth caching, since the two runs take as much memory as two more tiles.
 pub(super) const CACHED_TILES_MIN: usize = 8;
 
-/// Names the tiles of the finest level, or of all others, that a pass adds before it closes a window. The plan thus bounds their number.
+/// Identifies a segment: the tiles of the finest level, or of all other levels, that a read adds before it closes a
+/// window. The plan thus bounds the number of segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentId {
     pub(super) group: usize,
@@ -69,6 +73,7 @@ impl MergeCache {
             self.segments.push(CachedSegment { id, whole: None, core: None });
             self.segments.len() - 1
         });
+
         let segment = &mut self.segments[at];
         let mut merged = 0;
         if segment.whole.as_ref().is_none_or(|whole| whole.starts != tiles.starts(&range)) {
@@ -76,7 +81,10 @@ impl MergeCache {
             merged = segment.update(tiles, collections, range);
             self.bytes += segment.bytes();
         }
-        segment.whole.iter().for_each(|whole| merge(running, &whole.collections));
+
+        if let Some(whole) = &segment.whole {
+            merge(running, &whole.collections);
+        }
         merged
     }
 
@@ -85,12 +93,13 @@ impl MergeCache {
         self.drop_runs(|starts| starts.contains(&start));
     }
 
-    /// Follows a tile that a fold moves to the start `to`, or prunes.
+    /// Updates the runs when a fold moves a tile from the start `from` to `to`, or prunes it (`to` is `None`).
     pub(super) fn follow(&mut self, from: Timestamp, to: Option<Timestamp>, collections: &[ValueCollection]) {
         let has_target = |starts: &RangeInclusive<Timestamp>| to.is_some_and(|to| starts.contains(&to));
         let enters = |starts: &RangeInclusive<Timestamp>| has_target(starts) && !starts.contains(&from);
         self.drop_runs(|starts| starts.contains(&from) && !has_target(starts));
         self.cells.invalidate(enters);
+
         let runs = self.segments.iter_mut().flat_map(|segment| segment.whole.iter_mut().chain(&mut segment.core));
         for run in runs.filter(|run| enters(&run.starts)) {
             self.bytes -= run.collections.bytes();
@@ -103,13 +112,17 @@ impl MergeCache {
         if enabled(Mutation::StaleMergeCache) {
             return;
         }
+
         self.cells.invalidate(&is_outdated);
-        self.segments.retain_mut(|segment| {
+        for segment in &mut self.segments {
             for run in [&mut segment.whole, &mut segment.core] {
-                self.bytes -= run.take_if(|run| is_outdated(&run.starts)).map_or(0, |run| run.collections.bytes());
+                if let Some(dropped) = run.take_if(|run| is_outdated(&run.starts)) {
+                    self.bytes -= dropped.collections.bytes();
+                }
             }
-            segment.whole.is_some() || segment.core.is_some()
-        });
+        }
+
+        self.segments.retain(|segment| segment.whole.is_some() || segment.core.is_some());
         if self.segments.is_empty() {
             self.segments = Vec::new();
         }
@@ -121,12 +134,13 @@ impl CachedSegment {
         self.whole.iter().chain(&self.core).map(|run| run.collections.bytes()).sum()
     }
 
-    /// Makes `range` the whole. Returns the number of tiles that it had to merge.
+    /// Rebuilds the whole run for `range`. Returns the number of tiles that had to be merged or cloned.
     fn update(&mut self, tiles: TileSlice<'_>, collections: &[TileCollections], range: Range<usize>) -> usize {
         let reuse = |run: Option<MergedRun>| {
             run.and_then(|run| Some((tiles.spanned_within(&run.starts, &range)?, run.collections)))
         };
         let [mut merged, mut cloned] = [0, 0];
+        // Extends `run`, which covers the tiles in `known`, to cover `first..range.end`.
         let mut complete = |first: usize, known: Range<usize>, mut run: TileCollections| {
             for tile in collections[first..known.start].iter().chain(&collections[known.end..range.end]) {
                 merge(&mut run, tile);
@@ -134,13 +148,16 @@ impl CachedSegment {
             }
             MergedRun { starts: tiles.starts(&(first..range.end)), collections: run }
         };
+
+        // Start from the old whole if it is still inside the range, or else from the core, or else from one tile.
         let (known, whole) = reuse(self.whole.take()).unwrap_or_else(|| {
             let first = range.start + range.len().isqrt();
             let (known, core) = reuse(self.core.take()).unwrap_or_else(|| {
                 cloned = 1;
                 (first..first + 1, collections[first].clone())
             });
-            (known.start..range.end, self.core.insert(complete(known.start, known, core)).collections.clone())
+            let core = self.core.insert(complete(known.start, known, core));
+            (known.start..range.end, core.collections.clone())
         });
         self.whole = Some(complete(range.start, known, whole));
         merged + cloned

@@ -1,6 +1,9 @@
 //! A page: the state of one entity for one ladder. It consists of flat words in borrowed memory, plus variable-size
 //! data in [`PageHeap`].
 //!
+//! A ladder is a series of tiles (aggregates of time slices) in levels from fine to coarse. Each tile has one cell of
+//! statistics per column. The newest rows are stored individually, as raw rows.
+//!
 //! ```text
 //! word 0        newest tiled event time (i64::MIN: none)
 //! word 1        raw rows u16 | key bytes u16 | positions u16 | flags u16
@@ -15,7 +18,7 @@
 //! ... end       raw rows, newest first, so that the newest is written where the free words end
 //! ```
 //!
-//! Weight and magnitude are of [`super::weight`].
+//! [`super::weight`] explains how weight and magnitude prevent overflow.
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::time::Timestamp;
@@ -73,6 +76,7 @@ impl PageMemory for StandalonePage {
     }
 }
 
+// The word indexes and masks of the layout above.
 const NEWEST_TILED: usize = 0;
 pub(super) const COUNTS: usize = 1;
 pub(super) const WEIGHT: usize = 2;
@@ -137,7 +141,7 @@ pub(super) fn advance_position([_, last_place, newest]: &mut [u64; POSITION_WORD
 #[inline]
 fn pack(chunk: &[u8]) -> u64 {
     match (chunk.first_chunk(), chunk.last_chunk()) {
-        // Where the two overlap, they agree.
+        // Read the first and the last four bytes. If they overlap, the shared bytes are equal, so OR is safe.
         (Some(first), Some(last)) => {
             u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*last)) << (8 * (chunk.len() - 4))
         }
@@ -157,10 +161,12 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         words[..LEVELS + shape.level_words()].fill(0);
         words[NEWEST_TILED] = Timestamp::MIN.0 as u64;
         words[COUNTS] = (key.len() as u64) << 16;
+
         let at = LEVELS + shape.level_words();
         for (chunk, word) in key.chunks(8).zip(&mut words[at..]) {
             *word = pack(chunk);
         }
+
         let lifetime = at + key.len().div_ceil(8);
         let end = lifetime + if shape.lifetime { shape.cells.words(CellForm::Narrow) } else { 0 };
         words[lifetime..end].fill(0);
@@ -197,7 +203,8 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
     /// Whether the page holds no data that a read could observe.
     pub(crate) fn is_empty(&self) -> bool {
         let has_lifetime_rows = self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
-        // It must replace its earlier state in the snapshot, until that has expired too (trace U6).
+        // A page that retractions have emptied must still replace its earlier state in the snapshot, until that has
+        // expired too (trace U6).
         let was_emptied =
             self.shape.has_retractions && self.positions_len() > 0 && !enabled(Mutation::U6DropsEmptyPage);
         self.raw_len() == 0 && self.tiles_end() == self.tiles_at() && !has_lifetime_rows && !was_emptied
@@ -348,6 +355,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         all[at + 1..at + words].fill(0);
         self.set_tiles_end(end + words);
         self.set_level_len(level, self.level_len(level) + 1);
+
         if !self.shape.collection_specs.is_empty() {
             self.memory.heap_mut().insert_tile(index, self.shape.empty_collections());
         }
@@ -422,12 +430,14 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         let list = &mut self.memory.words_mut()[at..at + len * POSITION_WORDS];
         let mut before = 0;
         for entry in list.as_chunks_mut::<POSITION_WORDS>().0 {
-            let [of, ..] = *entry;
-            if of == u64::from(partition) {
+            let [entry_partition, ..] = *entry;
+            if entry_partition == u64::from(partition) {
                 return advance_position(entry, place, ts);
             }
-            before += usize::from(of < u64::from(partition));
+            before += usize::from(entry_partition < u64::from(partition));
         }
+
+        // The partition is new to this page, so insert its position in sorted order.
         self.reserve(POSITION_WORDS);
         let at = at + before * POSITION_WORDS;
         let end = self.tiles_end();

@@ -1,4 +1,5 @@
-//! Aggregates the rows and tiles of a page over intervals of time, for explanations.
+//! Breaks a page (the state of one entity) down into *parts*, the aggregates of time intervals, so that `explain` can
+//! show how a feature's value is made up.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +12,7 @@ use super::raw::{RawRow, RawRows};
 use crate::aggregate::{MeasureAccumulator, TileCollections, ValueCollection, merge};
 use crate::window::LadderBounds;
 
-/// What the state has for an interval.
+/// How the page stores the events of an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartKind {
     Lifetime,
@@ -32,9 +33,10 @@ pub(crate) struct PagePart {
 #[derive(Clone, Copy)]
 pub(crate) struct PartView {
     pub(crate) column: usize,
-    /// The lifetime aggregate replaces the tiles that have left level 0.
+    /// Whether to use the lifetime aggregate in place of the tiles that have left level 0.
     pub(crate) is_lifetime: bool,
-    /// A tile lies in the session of its first event, wherever it starts.
+    /// Whether the window is a session. A tile then belongs to the session of its first event, wherever the tile
+    /// starts.
     pub(crate) is_session: bool,
 }
 
@@ -44,8 +46,10 @@ enum PagePiece<'p> {
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// Oldest first. `interval` gets the time of each row or tile and the interval of its tile, and returns the interval
-    /// in which it counts. The page must be folded.
+    /// Returns the parts, oldest first. The page must be folded.
+    ///
+    /// `interval` receives the time of each row or tile and the interval in which it is stored. The callback returns
+    /// the interval of the part to add it to, or `None` to skip it.
     pub(crate) fn parts(
         &self,
         bounds: &LadderBounds,
@@ -55,10 +59,11 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let shape = self.shape;
         let form = self.form();
         let heap = self.memory.heap();
-        let gathers = !shape.collection_specs.is_empty();
+        let has_collections = !shape.collection_specs.is_empty();
+
         let mut sums = BTreeMap::new();
-        let mut add = |time, home, kind, piece: PagePiece<'_>| {
-            let Some(times) = interval(time, home) else { return };
+        let mut add = |time, stored_interval, kind, piece: PagePiece<'_>| {
+            let Some(times) = interval(time, stored_interval) else { return };
             let empty = || (times.clone(), kind, vec![0; shape.cells.words(form)], shape.empty_collections());
             let (_, _, cells, collections) = sums.entry(times.start).or_insert_with(empty);
             match piece {
@@ -72,35 +77,42 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 }
             }
         };
+
         if view.is_lifetime && shape.cells.n(self.lifetime(), form, 0) > 0 {
-            let piece = PagePiece::Cells(self.lifetime(), if gathers { heap.lifetime() } else { &[] });
+            let piece = PagePiece::Cells(self.lifetime(), if has_collections { heap.lifetime() } else { &[] });
             add(Timestamp::MIN, Timestamp::MIN..bounds.levels[0], PartKind::Lifetime, piece);
         }
+
         let mut newest_tile = Timestamp::MIN..Timestamp::MIN;
-        for level in (0..if view.is_lifetime { 1 } else { shape.levels.len() }).rev() {
+        let level_count = if view.is_lifetime { 1 } else { shape.levels.len() };
+        for level in (0..level_count).rev() {
             let finer = level.checked_sub(1).map_or(Timestamp::MAX, |finer| bounds.levels[finer]);
             for index in self.level_start(level)..self.level_start(level) + self.level_len(level) {
                 let (start, cells) = self.tile(index);
                 newest_tile = start..shape.tile_end(level, start).min(finer);
-                if let Some(rows) = shape.exact.then(|| heap.rows(index).stored(shape)).flatten() {
-                    rows.for_each(|(row, texts)| {
-                        add(row.ts(), newest_tile.clone(), PartKind::Tile, PagePiece::Row(row, texts))
-                    });
+                if shape.exact
+                    && let Some(rows) = heap.rows(index).stored(shape)
+                {
+                    for (row, texts) in rows {
+                        add(row.ts(), newest_tile.clone(), PartKind::Tile, PagePiece::Row(row, texts));
+                    }
                     continue;
                 }
                 let time = if view.is_session { shape.cells.load(cells, form, 0).first } else { start };
-                let piece = PagePiece::Cells(cells, if gathers { heap.tile(index) } else { &[] });
+                let piece = PagePiece::Cells(cells, if has_collections { heap.tile(index) } else { &[] });
                 add(time, newest_tile.clone(), PartKind::Tile, piece);
             }
         }
+
         for index in 0..self.raw_len() {
             let row = self.raw(index);
-            let piece = PagePiece::Row(row, if gathers { heap.texts(index) } else { &[] });
+            let piece = PagePiece::Row(row, if has_collections { heap.texts(index) } else { &[] });
             match newest_tile.contains(&row.ts()) {
                 true => add(row.ts(), newest_tile.clone(), PartKind::Tile, piece),
                 false => add(row.ts(), row.ts()..row.ts() + Span::TICK, PartKind::Event, piece),
             }
         }
+
         let part = |(times, kind, cells, collections): (_, _, Vec<u64>, _)| PagePart {
             times,
             kind,

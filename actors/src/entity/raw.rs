@@ -1,7 +1,12 @@
 //! Raw rows: rows that a page stores individually before they are aggregated into tiles.
 //!
-//! Layout: ts, offset, then either one word of partition (high half), bad bits and presence bits by column, or three
-//! words of them; then one number for each column that has a value, 0 where the row has none.
+//! A row is a sequence of 64-bit words. `present` and `bad` have one bit per column, so the packed header fits at most
+//! 16 columns. Each column with a value has one number, which is 0 if the row lacks that value.
+//!
+//! ```text
+//! packed      ts, offset, partition << 32 | bad << 16 | present, numbers...
+//! unpacked    ts, offset, partition, present, bad, numbers...
+//! ```
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::row::{Position, Row};
@@ -79,7 +84,7 @@ impl<'a> RawRow<'a> {
 pub(crate) struct RawRows<'a> {
     shape: &'a LadderShape,
     words: &'a [u64],
-    /// Kept here, because a division would cost more than most loops over the rows.
+    /// The number of rows, stored because a division would cost more than most loops over the rows.
     len: usize,
 }
 
@@ -105,7 +110,7 @@ impl<'a> RawRows<'a> {
 
     /// Adds the rows to the cells of the columns that count them.
     pub(crate) fn add_to(self, form: CellForm, cells: &mut [u64]) {
-        // With a constant, the tests of the layout disappear from the loops.
+        // The const parameter removes the layout checks from the inner loops.
         if self.shape.is_packed() { self.add_as::<true>(form, cells) } else { self.add_as::<false>(form, cells) }
     }
 
@@ -141,7 +146,7 @@ pub(crate) struct RawHead {
 }
 
 impl RawHead {
-    /// Writes it to the first words of a row.
+    /// Writes the header to the first words of a row.
     #[inline]
     pub(crate) fn write(self, shape: &LadderShape, words: &mut [u64]) {
         let (ts, position) = self.order;
@@ -169,6 +174,7 @@ pub(crate) struct IncomingRow<'a> {
 #[inline]
 pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }: IncomingRow<'_>, words: &mut [u64]) {
     let head = row.head;
+    // Converts a mask with one bit per measure of the view into one with a bit per column.
     let by_column = |bits: u64| {
         let taken = if shape.is_identity_mapping {
             bits & (u64::MAX >> (64 - shape.inputs.len()))
@@ -181,6 +187,8 @@ pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }
     // A row can be bad only for measures that have a value.
     let present = by_column(head.present);
     let bad = by_column(head.present & head.bad & shape.value_measures);
+
+    // An incoming row contains only its valid numbers, so a number's index is the count of lower bits in this mask.
     let with_number = head.present & !head.bad & shape.value_measures;
     let numbers = shape.row_head_words();
     let mut in_order = row.numbers.iter();
@@ -199,13 +207,13 @@ pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }
 /// The row's texts, one per text column of `shape`.
 pub(crate) fn texts(shape: &LadderShape, IncomingRow { row, columns, .. }: IncomingRow<'_>) -> RowTexts {
     let with_text = row.head.present & !row.head.bad & shape.text_measures;
-    let of = |(column, input): (usize, &ColumnInput)| {
+    let column_text = |(column, input): (usize, &ColumnInput)| {
         input.text?;
         let is_taken = columns >> column & with_text >> input.measure & 1 == 1;
         let rank = (with_text & ((1 << input.measure) - 1)).count_ones() as usize;
         Some(is_taken.then(|| row.texts.clone().nth(rank).unwrap_or_default().into()))
     };
-    shape.inputs.iter().enumerate().filter_map(of).collect()
+    shape.inputs.iter().enumerate().filter_map(column_text).collect()
 }
 
 #[inline]
@@ -217,15 +225,20 @@ pub(crate) fn order(partition: PartitionId, row: &Row<'_>) -> RowOrder {
 #[inline]
 pub(crate) fn magnitude(shape: &LadderShape, row: &Row<'_>) -> u64 {
     let with_number = row.head.present & !row.head.bad & shape.value_measures;
-    let all = |bits: u64, number: &i64| bits | number.unsigned_abs();
+    let include = |bits: u64, number: &i64| bits | number.unsigned_abs();
     if with_number & !shape.summed_measures == 0 {
-        return row.numbers.iter().fold(0, all);
+        return row.numbers.iter().fold(0, include);
     }
-    let mut left = with_number;
-    let summed = row.numbers.iter().filter(|_| {
-        let measure = left & left.wrapping_neg();
-        left ^= measure;
-        measure & shape.summed_measures != 0
-    });
-    summed.fold(0, all)
+
+    // Each number belongs to the next lowest bit of `with_number`.
+    let mut remaining = with_number;
+    let mut bits = 0;
+    for number in row.numbers {
+        let measure_bit = remaining & remaining.wrapping_neg();
+        remaining ^= measure_bit;
+        if measure_bit & shape.summed_measures != 0 {
+            bits = include(bits, number);
+        }
+    }
+    bits
 }

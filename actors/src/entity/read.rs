@@ -1,4 +1,8 @@
-//! Reads a folded page by feeding a window pass from the newest row to the oldest tile.
+//! Evaluates windows over a folded page (the state of one entity).
+//!
+//! A `WindowPass` evaluates a group of nested windows in one sweep, from the newest raw row to the oldest tile. The
+//! pass keeps running totals, and records a window's result when the sweep crosses that window's edge. Fixed-size
+//! statistics (cells) and variable-size ones (collections) are merged and cached separately.
 
 use std::ops::Range;
 
@@ -13,7 +17,7 @@ use crate::window::{
     LadderShape, PassInterval, SessionExtent, SessionPiece, WindowGroup, WindowPass, WindowResults, WindowTail,
 };
 
-/// Fewer tiles of cells are merged faster than their run is found.
+/// Cells are cached only for more tiles than this. Merging fewer is faster than a cache lookup.
 const CACHED_CELLS_MIN: usize = 32;
 
 impl<M: PageMemory> EntityPage<'_, M> {
@@ -28,7 +32,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.memory.heap_mut().cache = cache;
     }
 
-    /// The cells of plain windows merge so fast that a cache is not worth its memory.
+    /// Whether a cache would pay off. The cells of plain windows merge so fast that a cache is not worth its memory.
     #[inline]
     fn gains_by_cache(&self, WindowGroup { anchor, .. }: &WindowGroup) -> bool {
         match !self.shape.collection_specs.is_empty() || anchor.is_decaying() {
@@ -37,46 +41,53 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
     }
 
-    fn run_pass(&self, number: usize, at: Timestamp, mut cache: Option<&mut MergeCache>, out: &mut WindowResults) {
+    fn run_pass(&self, group_index: usize, at: Timestamp, mut cache: Option<&mut MergeCache>, out: &mut WindowResults) {
         let shape: &LadderShape = self.shape;
-        let group = &shape.groups[number];
+        let group = &shape.groups[group_index];
         if let Some(half_life) = group.anchor.half_life() {
-            return self.read_decayed(number, half_life, at, cache, out);
+            return self.read_decayed(group_index, half_life, at, cache, out);
         }
+
         let form = self.form();
-        let gathers = !shape.collection_specs.is_empty();
-        let gathered = self.memory.heap();
-        let mut pass = match self.session(number, at, cache.as_deref_mut()) {
+        let has_collections = !shape.collection_specs.is_empty();
+        let heap = self.memory.heap();
+        let mut pass = match self.session(group_index, at, cache.as_deref_mut()) {
             Some(session) => WindowPass::for_session(out, shape, group, form, session),
             None => WindowPass::start(out, shape, group, form, at, |piece| self.is_crowded(piece)),
         };
         self.read_rows(&mut pass);
+
         let tiles = self.tiles();
         let mut end = self.tiles_len();
-        // The collections of the tiles from here on are merged. They can be ahead of the cells.
+        // The collections of the tiles from this index on are already merged. Collections can be ahead of the cells.
         let mut gathered_from = end;
         // Late rows mostly change the finest level, so it has cached runs of its own.
         for (is_finest, first) in [(true, end - self.level_len(0)), (false, 0)] {
             // The newest tile is open: it still gets rows, or tiles of the finest level.
             let open = end.saturating_sub(1);
             // The lifetime aggregate needs all of level 0.
-            let is_whole = is_finest && shape.lifetime;
+            let needs_whole_level = is_finest && shape.lifetime;
             while first < end {
-                // A tile without stored rows contains no edge, because edges in crowded intervals are rounded.
-                let cut =
-                    (shape.exact && pass.cuts(tiles.start(end - 1))).then(|| gathered.rows(end - 1).stored(shape));
-                if let Some(rows) = cut.flatten() {
-                    rows.rev().for_each(|(row, texts)| feed(shape, form, row, texts, &mut pass));
+                // If a window edge cuts the tile, feed its rows individually. A tile without stored rows contains no
+                // edge, because edges in crowded intervals are rounded.
+                if shape.exact
+                    && pass.cuts(tiles.start(end - 1))
+                    && let Some(rows) = heap.rows(end - 1).stored(shape)
+                {
+                    for (row, texts) in rows.rev() {
+                        feed(shape, form, row, texts, &mut pass);
+                    }
                     end -= 1;
                     continue;
                 }
+
                 let PassInterval { is_within, down_to } = pass.advance_to(tiles.start(end - 1));
-                if pass.is_past_all() && !is_whole {
+                if pass.is_past_all() && !needs_whole_level {
                     return pass.finish();
                 }
                 let from = tiles.first_from(down_to, first..end);
                 if is_within {
-                    let id = SegmentId { group: number, window: pass.closed_windows(), is_finest };
+                    let id = SegmentId { group: group_index, window: pass.closed_windows(), is_finest };
                     let closed = end.min(open);
                     let mut uncached = from..end;
                     if let Some(cache) = cache.as_deref_mut().filter(|_| uncached.len() > CACHED_CELLS_MIN) {
@@ -84,20 +95,24 @@ impl<M: PageMemory> EntityPage<'_, M> {
                         uncached.start = closed;
                     }
                     shape.cells.merge_tiles(pass.running(), form, tiles.words(uncached));
-                    if gathers
+
+                    if has_collections
                         && end <= gathered_from
                         && let Some(edge) = pass.gathering_edge()
                     {
                         gathered_from = tiles.first_from(edge, first..end);
-                        (closed..end).for_each(|open| merge(pass.collected(), gathered.tile(open)));
+                        for index in closed..end {
+                            merge(pass.collected(), heap.tile(index));
+                        }
                         self.merge_closed(id, gathered_from..closed, cache.as_deref_mut(), &mut pass);
                     }
                 }
                 end = from;
             }
-            if is_whole {
+
+            if needs_whole_level {
                 // Tiles that left level 0 are in the lifetime cells. They precede every valid evaluation time.
-                pass.close_lifetime(shape, self.lifetime(), gathered.lifetime());
+                pass.close_lifetime(shape, self.lifetime(), heap.lifetime());
             }
         }
         pass.finish();
@@ -115,7 +130,9 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let merged = match cache.filter(|_| range.len() >= CACHED_TILES_MIN) {
             Some(cache) => cache.merge_into(pass.collected(), id, self.tiles(), collections, range),
             None => {
-                collections[range.clone()].iter().rev().for_each(|tile| merge(pass.collected(), tile));
+                for tile in collections[range.clone()].iter().rev() {
+                    merge(pass.collected(), tile);
+                }
                 range.len()
             }
         };
@@ -124,8 +141,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
     /// Feeds the raw rows, in one batch per interval between two window edges.
     fn read_rows(&self, pass: &mut WindowPass<'_>) {
-        let gathers = !self.shape.collection_specs.is_empty();
-        let gathered = self.memory.heap();
+        let has_collections = !self.shape.collection_specs.is_empty();
+        let heap = self.memory.heap();
         let mut left = self.raw_rows();
         while let Some(newest) = left.iter().next() {
             let PassInterval { is_within, down_to } = pass.advance_to(newest.ts());
@@ -133,10 +150,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
             let (rows, others) = left.split_at(batch_len);
             if is_within {
                 rows.add_to(self.form(), pass.running());
-                if gathers {
+                if has_collections {
                     let older = others.iter().len();
                     for (row, index) in rows.iter().zip((older..older + batch_len).rev()) {
-                        row.gather(self.shape, gathered.texts(index), pass.collected());
+                        row.gather(self.shape, heap.texts(index), pass.collected());
                     }
                 }
             }
@@ -167,7 +184,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let has_lifetime_rows = || self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
         (0..self.raw_len()).any(|index| times.contains(&self.raw(index).ts()))
             || self.tiles_before(times.start) < self.tiles_before(times.end)
-            // Its tile may have been merged into one that starts earlier.
+            // The newest event's tile may have been merged into one that starts earlier.
             || self.newest_tiled() > Timestamp::MIN && times.contains(&self.newest_tiled())
             || times.start == Timestamp::MIN && has_lifetime_rows()
     }
@@ -197,8 +214,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
             SessionExtent::find(session, is_last, at, tiled + self.raw_len(), piece, unbroken)
         };
         let Some(cache) = cache.filter(|_| tiled > CACHED_CELLS_MIN) else { return Some(find(&mut (0..0))) };
+
         // Late rows change the finest level, and a fold changes the newest tile of the others.
-        let closed = Some(tiled - self.level_len(0)).filter(|coarse| *coarse > CACHED_CELLS_MIN).unwrap_or(tiled) - 1;
+        let coarse = tiled - self.level_len(0);
+        let closed = if coarse > CACHED_CELLS_MIN { coarse - 1 } else { tiled - 1 };
         let range = self.tiles_before(session.lookback_start(at))..closed;
         Some(cache.cells.with_unbroken(group, session.gap, tiles, range, find))
     }

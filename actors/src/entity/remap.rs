@@ -1,5 +1,5 @@
-//! Converts a page to a new plan. Retained columns move with their collections and rows, dropped columns are discarded,
-//! and new ones start empty.
+//! Converts a page (the state of one entity) to the column layout of new definitions. Retained columns move with their
+//! collections and rows, dropped columns are discarded, and new ones start empty.
 
 use super::heap::RowTexts;
 use super::page::{EntityPage, POSITION_WORDS, PageMemory, StandalonePage, initial_words};
@@ -36,15 +36,16 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
     if form != page.form() {
         page.widen();
     }
-    let columns = |cells: &[u64], out: &mut [u64]| {
+
+    let copy_cells = |cells: &[u64], out: &mut [u64]| {
         for (column, from) in map.0.iter().enumerate() {
             if let Some(from) = from {
                 new.cells.store(out, form, column, &old.shape.cells.load(cells, form, *from));
             }
         }
     };
-    let gathered = old.memory.heap();
-    let collections = |old_collections: &[ValueCollection]| {
+    let old_heap = old.memory.heap();
+    let copy_collections = |old_collections: &[ValueCollection]| {
         let mut collections = new.empty_collections();
         for (CollectionSpec { column, collects }, collection) in new.collection_specs.iter().zip(&mut *collections) {
             let from = map.0[*column].and_then(|from| old.shape.collection_index(from, *collects));
@@ -55,33 +56,36 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
         }
         collections
     };
-    let gathers = !new.collection_specs.is_empty();
+
+    let has_collections = !new.collection_specs.is_empty();
     if new.lifetime {
-        columns(old.lifetime(), page.lifetime_mut());
-        if gathers {
-            page.memory.heap_mut().set_lifetime(collections(gathered.lifetime()));
+        copy_cells(old.lifetime(), page.lifetime_mut());
+        if has_collections {
+            page.memory.heap_mut().set_lifetime(copy_collections(old_heap.lifetime()));
         }
     }
+
     let mut index = 0;
     for level in (0..new.levels.len()).rev() {
         for _ in 0..old.level_len(level) {
             let (start, cells) = old.tile(index);
             page.insert_tile(level, index, start);
-            columns(cells, page.tile_mut(index));
-            if gathers {
-                let before = if old.shape.collection_specs.is_empty() { &[] } else { gathered.tile(index) };
-                page.memory.heap_mut().set_tile(index, collections(before));
+            copy_cells(cells, page.tile_mut(index));
+            if has_collections {
+                let before = if old.shape.collection_specs.is_empty() { &[] } else { old_heap.tile(index) };
+                page.memory.heap_mut().set_tile(index, copy_collections(before));
             }
             if new.exact {
-                page.memory.heap_mut().set_rows(index, move_rows(old.shape, new, map, gathered.rows(index)));
+                page.memory.heap_mut().set_rows(index, move_rows(old.shape, new, map, old_heap.rows(index)));
             }
             index += 1;
         }
     }
+
     let mut words = vec![0; new.row_words()];
     for index in 0..old.raw_len() {
         let row = old.raw(index);
-        let texts = move_row(old.shape, new, map, row, gathered.texts(index), &mut words);
+        let texts = move_row(old.shape, new, map, row, old_heap.texts(index), &mut words);
         let (place, at) = page.insert_raw(row.order());
         place.copy_from_slice(&words);
         if new.text_columns > 0 {
@@ -116,15 +120,17 @@ fn move_row(
         map.0.iter().enumerate().fold(0, |out, (column, from)| out | from.map_or(0, |from| bits >> from & 1) << column)
     };
     RawHead { order: row.order(), present: bits(row.present()), bad: bits(row.bad()) }.write(new, words);
+
     for (column, input) in new.inputs.iter().enumerate() {
         let Some(value) = input.value else { continue };
         let number = map.0[column].and_then(|from| old.inputs[from].value).map_or(0, |from| row.number(from));
         words[new.row_head_words() + value] = number as u64;
     }
+
     let with_texts = new.inputs.iter().enumerate().filter(|(_, input)| input.text.is_some());
-    let before = |(column, _): (usize, &ColumnInput)| {
+    let old_text = |(column, _): (usize, &ColumnInput)| {
         let from = map.0[column].and_then(|from| old.inputs[from].text)?;
         texts.get(from).cloned().flatten()
     };
-    with_texts.map(before).collect()
+    with_texts.map(old_text).collect()
 }

@@ -1,4 +1,5 @@
-//! The individual rows of a tile, for exact windows whose edge lies inside it.
+//! The individual rows of a tile (the aggregate of one time slice). An exact window needs them when its edge lies
+//! inside the tile.
 //!
 //! Invariant: a tile stores all its rows up to [`EXACT_ROWS_MAX`], and none beyond. So merged tiles store the same rows
 //! as a single tile would.
@@ -91,14 +92,15 @@ impl StoredRows {
 
     fn add(&mut self, shape: &LadderShape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         let len = self.len(shape);
-        let each = shape.row_words();
+        let row_words = shape.row_words();
         // Rows are tiled in the total order, so the new one is usually last.
         let is_newer = |other: &&[u64]| RawRow::new(shape, other).order() > row.order();
-        let at = len - self.words.rchunks_exact(each).take_while(is_newer).count();
-        grow(&mut self.words, each);
-        self.words.resize((len + 1) * each, 0);
-        self.words.copy_within(at * each..len * each, (at + 1) * each);
-        self.words[at * each..][..each].copy_from_slice(row.words());
+        let at = len - self.words.rchunks_exact(row_words).take_while(is_newer).count();
+
+        grow(&mut self.words, row_words);
+        self.words.resize((len + 1) * row_words, 0);
+        self.words.copy_within(at * row_words..len * row_words, (at + 1) * row_words);
+        self.words[at * row_words..][..row_words].copy_from_slice(row.words());
         if shape.text_columns > 0 {
             let texts = RowTexts::from(texts);
             self.text_bytes += bytes_of(&texts);

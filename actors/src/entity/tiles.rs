@@ -1,4 +1,4 @@
-//! A borrowed view of the contiguous tiles of a page, oldest first.
+//! A borrowed view of an entity's tiles (aggregates of time slices), which are stored contiguously, oldest first.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -33,7 +33,7 @@ impl<'a> TileSlice<'a> {
         &self.words[range.start * self.stride..range.end * self.stride]
     }
 
-    /// From the start of the first tile in `range` to that of the last.
+    /// The interval from the start time of the first tile in `range` to the start time of the last.
     pub(super) fn starts(self, range: &Range<usize>) -> RangeInclusive<Timestamp> {
         self.start(range.start)..=self.start(range.end - 1)
     }

@@ -1,11 +1,12 @@
-//! The page of a table, which has the versions of one row where other pages have tiles (PROTOCOLS T R7 and R8).
+//! The page of a table stores the versions of one row, in the words where other pages store tiles (PROTOCOLS T R7 and
+//! R8). A *version* is the row's values, or its deletion, with the time from which it is valid.
 //!
 //! ```text
 //! version     time, offset, number of words, then the words of the row; a deletion has none
 //! canonical   2, count, then for each version: time (signed), offset, number of words, 8 bytes for each word
 //! ```
 //!
-//! Versions are in order of time, and of equal times only the last is retained.
+//! Versions are sorted by time. Among versions with the same time, only the one with the highest offset is retained.
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::ROW_VERSIONS_MAX;
@@ -29,7 +30,8 @@ pub(crate) struct RowVersion<'a> {
 }
 
 impl RowVersion<'_> {
-    /// The version itself, or the earlier one that stands in the place of a withdrawn one.
+    /// If this version restores an earlier row in place of a withdrawn one, returns that row with its original time.
+    /// Otherwise returns the version itself.
     pub(crate) fn original(self) -> Self {
         match self.words {
             [RESTORED_ROW, time, words @ ..] => Self { time: Timestamp(*time as i64), words, ..self },
@@ -37,7 +39,7 @@ impl RowVersion<'_> {
         }
     }
 
-    /// Whether it is a row that has not expired at `time`.
+    /// Whether this version is a row, rather than a deletion, and has not expired at `time`.
     pub(crate) fn holds_at(&self, table: &TableShape, time: Timestamp) -> bool {
         !self.words.is_empty() && !table.has_expired(self.time, time)
     }
@@ -48,7 +50,7 @@ impl RowVersion<'_> {
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// Oldest first. Empty unless the page is that of a table.
+    /// The versions, oldest first. Empty unless the page belongs to a table.
     pub(crate) fn versions(&self) -> impl Iterator<Item = RowVersion<'_>> + Clone {
         let mut left =
             self.shape.table.as_ref().map_or(&[][..], |_| &self.memory.words()[self.tiles_at()..self.tiles_end()]);
@@ -73,6 +75,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     pub(super) fn add_version(&mut self, row: &Row<'_>) {
         let time = row.head.ts;
         let offset = row.head.place.offset();
+        // The row view of a source with `row_key` retains only the newest version.
         if self.shape.table.as_ref().is_some_and(|table| table.is_row_view) {
             self.set_tiles_end(self.tiles_at());
         }
@@ -100,17 +103,21 @@ impl<M: PageMemory> EntityPage<'_, M> {
     ) {
         let place = self.splice(start, removed, HEAD_WORDS + words.len());
         let all = head.into_iter().chain([words.len() as u64]).chain(words);
-        place.iter_mut().zip(all).for_each(|(place, word)| *place = word);
+        for (target, word) in place.iter_mut().zip(all) {
+            *target = word;
+        }
     }
 
     /// Drops the versions that no read at `from` or later needs.
     pub(super) fn fold_versions(&mut self, table: &TableShape, from: Timestamp) {
         // In a dated table, a deletion also hides the older rows that are loaded later.
-        let is_needed =
-            |it: &RowVersion<'_>| if table.is_dated { !table.has_expired(it.time, from) } else { !it.words.is_empty() };
+        let is_needed = |version: &RowVersion<'_>| {
+            if table.is_dated { !table.has_expired(version.time, from) } else { !version.words.is_empty() }
+        };
         let in_force = self.versions().take_while(|version| version.time <= from).enumerate().last();
         let past = in_force.map_or(0, |(at, version)| at + usize::from(!is_needed(&version)));
         let dropped = past.max(self.limited_versions(table, from + self.shape.slack).saturating_sub(ROW_VERSIONS_MAX));
+
         if dropped > 0 {
             self.splice(0, self.versions().take(dropped).map(|version| version.len()).sum(), 0);
             self.note_newest();
@@ -144,17 +151,20 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
     }
 
-    /// Fills an empty page.
+    /// Decodes the output of `put_versions` into an empty page.
     pub(super) fn take_versions(&mut self, table: &TableShape, mut input: ByteReader<'_>) -> Result<(), CorruptState> {
         if input.take(1)? != [ENCODING] {
             return Err(CorruptState("a page has an unknown version"));
         }
+
         let count = input.count()?;
-        for _ in 0..if table.keeps_rows_ahead { count } else { count.min(ROW_VERSIONS_MAX) } {
+        let allowed_count = if table.keeps_rows_ahead { count } else { count.min(ROW_VERSIONS_MAX) };
+        for _ in 0..allowed_count {
             let time = Timestamp(input.word()?);
             let offset = input.small()?;
             let words: Vec<u64> =
                 (0..input.count()?).map(|_| input.array().map(u64::from_le_bytes)).collect::<Result<_, _>>()?;
+
             if time <= self.newest() {
                 return Err(CorruptState("the versions of a row are not sorted"));
             }
@@ -163,9 +173,11 @@ impl<M: PageMemory> EntityPage<'_, M> {
             } else if !words.is_empty() {
                 unpack_values(&table.row, RowVersion { time, offset, words: &words }.original().words)?;
             }
+
             self.write_version(self.tiles_end() - self.tiles_at(), 0, [time.0 as u64, offset], words.into_iter());
             self.set_newest_tiled(time);
         }
+
         if count > 0 && input.0.is_empty() { Ok(()) } else { Err(CorruptState("a row has no versions, or too many")) }
     }
 }

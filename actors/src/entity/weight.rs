@@ -1,5 +1,9 @@
 //! Overflow prevention for narrow cells. A page tracks upper bounds of its row count (weight) and of its numbers
 //! (magnitude), and widens its cells before an addition can overflow. Neither bound affects values.
+//!
+//! A page is the state of one entity. Narrow cells have 32-bit counts and 64-bit sums, and wide cells double that. The
+//! weight is the page's word `WEIGHT`. The magnitude is stored as a bit length in the low half of the word `END`, whose
+//! high half (`END_BITS`) is where the tiles end.
 
 use super::page::{COUNTS, END, END_BITS, EntityPage, PageMemory, WEIGHT, WIDE};
 use crate::aggregate::CellForm;
@@ -26,10 +30,12 @@ impl<M: PageMemory> EntityPage<'_, M> {
         if self.form() == CellForm::Wide {
             return;
         }
+
         let count = |cells: &[u64]| self.shape.cells.n(cells, CellForm::Narrow, 0);
         let lifetime_rows = if self.shape.lifetime { count(self.lifetime()) } else { 0 };
         let tiled: u64 = (0..self.tiles_len()).map(|index| count(self.tile(index).1)).sum();
         let weight = lifetime_rows + tiled + self.raw_len() as u64 + 1;
+
         self.set_word(WEIGHT, weight);
         if !fits(weight.saturating_mul(2), self.word(END) as u32) {
             self.widen();
@@ -63,7 +69,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     pub(super) fn widen(&mut self) {
         debug_assert_eq!(self.form(), CellForm::Narrow, "a page is widened once");
         let cells = &self.shape.cells;
-        let mut low = self.memory.words()[..self.lifetime_at()].to_vec();
+        let mut widened = self.memory.words()[..self.lifetime_at()].to_vec();
         let end = self.tiles_end();
         let widen = |narrow: &[u64], out: &mut Vec<u64>| {
             let at = out.len();
@@ -72,18 +78,20 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 cells.store(&mut out[at..], CellForm::Wide, column, &cells.load(narrow, CellForm::Narrow, column));
             }
         };
+
         if self.shape.lifetime {
-            widen(self.lifetime(), &mut low);
+            widen(self.lifetime(), &mut widened);
         }
         for index in 0..self.tiles_len() {
             let (start, narrow) = self.tile(index);
-            low.push(start.0 as u64);
-            widen(narrow, &mut low);
+            widened.push(start.0 as u64);
+            widen(narrow, &mut widened);
         }
-        self.reserve(low.len() - end);
-        low[COUNTS] |= WIDE;
-        low[END] = low[END] & !END_BITS | (low.len() as u64) << 32;
-        self.memory.words_mut()[..low.len()].copy_from_slice(&low);
+
+        self.reserve(widened.len() - end);
+        widened[COUNTS] |= WIDE;
+        widened[END] = widened[END] & !END_BITS | (widened.len() as u64) << 32;
+        self.memory.words_mut()[..widened.len()].copy_from_slice(&widened);
     }
 }
 

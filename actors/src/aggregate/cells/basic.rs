@@ -1,4 +1,7 @@
-//! The words of the one statistic that a basic feature reads, located once for its plan.
+//! The fast read path for basic operators: count, sum, mean, min, max, any and all.
+//!
+//! Such an operator needs the row counts and at most one other statistic from a tile's packed cells. The word offsets
+//! are computed once per plan, so a read does not have to unpack the whole cell.
 
 use featuregrid_protocol::plan::Operator;
 
@@ -6,7 +9,7 @@ use super::layout::CountSlot;
 use super::{CellForm, CellShape, unbias, unmirror};
 use crate::aggregate::BasicStatistics;
 
-/// By form of the cells.
+/// The word offsets that one feature reads, indexed by `CellForm`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BasicSlots([FormSlots; 2]);
 
@@ -14,13 +17,14 @@ pub(crate) struct BasicSlots([FormSlots; 2]);
 struct FormSlots {
     n: CountSlot,
     bad: CountSlot,
-    /// The sum, the minimum or the maximum. For a count, it is any word.
+    /// The offset of the sum, the minimum or the maximum. A count ignores this word.
     value: usize,
     is_wide_sum: bool,
 }
 
 impl CellShape {
-    /// The slots in a list of cells, for the one at index `row`. `None` if the column lacks what the operator needs.
+    /// Locates the statistics of `column` in a buffer with several consecutive sets of cells, where `row` is the index
+    /// of the set. Returns `None` if the operator is not basic or the column does not track what it needs.
     pub(crate) fn basic_slots(&self, row: usize, column: usize, operator: Operator) -> Option<BasicSlots> {
         let of_form = |form| {
             let place = &self.layout(form).places[column];
@@ -39,12 +43,14 @@ impl CellShape {
                 is_wide_sum: is_sum && form == CellForm::Wide,
             })
         };
+
         Some(BasicSlots([of_form(CellForm::Narrow)?, of_form(CellForm::Wide)?]))
     }
 }
 
 impl BasicSlots {
-    /// Of `sum`, `min` and `max`, only that of the operator has a meaning.
+    /// Loads the statistics. `sum`, `min` and `max` are decoded from the same word, so only the one that the operator
+    /// uses is meaningful.
     #[inline(always)]
     pub(crate) fn load(&self, words: &[u64], form: CellForm) -> BasicStatistics {
         let FormSlots { n, bad, value, is_wide_sum } = &self.0[form as usize];

@@ -1,4 +1,5 @@
-//! Adds rows to a column's cell. One loop computes the common statistics, and each rarer one has its own.
+//! Adds rows to a cell, which is the packed statistics of one column in a tile. A single loop computes the common
+//! statistics (counts, sum, min and max), and each rarer statistic has a loop of its own.
 
 use ethnum::I256;
 use featuregrid_protocol::plan::ExponentialDecay;
@@ -14,9 +15,9 @@ use crate::aggregate::{PositionedNumber, SumOfSquares, decay};
 pub(crate) struct CellInput {
     /// Whether the row is counted.
     pub(crate) is_taken: bool,
-    /// Whether its number is outside the domain. Such a row is not counted.
+    /// Whether the row's number is outside the numeric domain. Such a row is not counted.
     pub(crate) is_bad: bool,
-    /// 0 if the row has no number or is not counted.
+    /// The row's number, or 0 if the row has none or is not counted.
     pub(crate) number: i64,
     pub(crate) ts: Timestamp,
     pub(crate) position: Position,
@@ -28,7 +29,7 @@ struct BatchTotals {
     n: u64,
     bad: u64,
     sum: i128,
-    /// Mirrored, as in a cell.
+    /// The minimum in the order-reversing encoding of a cell, so the larger word is the smaller number.
     min: u64,
     max: u64,
 }
@@ -53,6 +54,7 @@ impl CellShape {
                 numbers.add_to(place, cells, form);
             }
         }
+
         if !place.is_basic {
             add_rare_statistics(place, cells, form, rows.filter(|row| row.is_taken));
         }
@@ -74,14 +76,22 @@ fn add_rare_statistics(
             CellForm::Wide => add_words(&mut cells[at..], &[low, high, squares.high]),
         }
     }
+
     if place.first.is_some() || place.last.is_some() {
-        taken.clone().for_each(|row| take_time(place, cells, row.ts));
+        for row in taken.clone() {
+            update_first_and_last_time(place, cells, row.ts);
+        }
     }
     if place.first_row.is_some() || place.last_row.is_some() {
-        taken.clone().for_each(|row| take_row(place, cells, row));
+        for row in taken.clone() {
+            update_first_and_last_row(place, cells, row);
+        }
     }
+
     if let Some(decay) = place.decay {
-        taken.for_each(|row| add_weight(place, cells, decay, row));
+        for row in taken {
+            add_weight(place, cells, decay, row);
+        }
     }
 }
 
@@ -107,6 +117,7 @@ impl BatchTotals {
                 CellForm::Wide => add_words(&mut cells[at..], &[low, high]),
             }
         }
+
         for (at, word) in [(place.min, self.min), (place.max, self.max)] {
             if let Some(at) = at {
                 cells[at] = cells[at].max(word);
@@ -115,12 +126,12 @@ impl BatchTotals {
     }
 }
 
-/// Least significant word first.
+/// Splits a number into two words, least significant first.
 fn halves(number: u128) -> [u64; 2] {
     [number as u64, (number >> 64) as u64]
 }
 
-fn take_time(place: &ColumnOffsets, cells: &mut [u64], ts: Timestamp) {
+fn update_first_and_last_time(place: &ColumnOffsets, cells: &mut [u64], ts: Timestamp) {
     for (at, word) in [(place.first, mirror(ts.0)), (place.last, bias(ts.0))] {
         if let Some(at) = at {
             cells[at] = cells[at].max(word);
@@ -128,7 +139,11 @@ fn take_time(place: &ColumnOffsets, cells: &mut [u64], ts: Timestamp) {
     }
 }
 
-fn take_row(place: &ColumnOffsets, cells: &mut [u64], CellInput { ts, position, number, .. }: CellInput) {
+fn update_first_and_last_row(
+    place: &ColumnOffsets,
+    cells: &mut [u64],
+    CellInput { ts, position, number, .. }: CellInput,
+) {
     for (at, is_first) in [(place.first_row, true), (place.last_row, false)] {
         if let Some(at) = at {
             keep_later(&mut cells[at..], &row_words(PositionedNumber { ts, position, number }, is_first));
@@ -145,6 +160,7 @@ fn add_weight(place: &ColumnOffsets, cells: &mut [u64], decay: ExponentialDecay,
             add_words::<WEIGHT_WORDS>(&mut cells[at..], &weight_words(product(number, weight)));
         }
     };
+
     add(place.weights, |_, weight| I256::from(weight));
     add(place.weighted, |number, weight| I256::from(number * i128::from(weight)));
     add(place.weighted_squares, |number, weight| I256::from(number.pow(2)) * I256::from(weight));

@@ -1,9 +1,13 @@
 //! Assigns each accumulator of each column to words of a tile, for one cell form.
+//!
+//! The words are grouped into sections by how they are merged: counts, one-word sums, two-word sums (pairs), three-word
+//! sums (triples), decay weights, extremes, and first or last rows.
 
 use featuregrid_protocol::plan::{AccumulatorSet, ExponentialDecay};
 
 use super::{CellForm, CellSpec, ROW_WORDS, WEIGHT_WORDS};
 
+/// The statistics that are updated outside the fast path, in addition to the decay weights.
 const RARE: [AccumulatorSet; 5] = [
     AccumulatorSet::SQUARES,
     AccumulatorSet::FIRST,
@@ -14,7 +18,7 @@ const RARE: [AccumulatorSet; 5] = [
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CellLayout {
-    /// By column.
+    /// The word offsets of each column.
     pub(super) places: Vec<ColumnOffsets>,
     /// First word of the pairs. Counts and sums precede it.
     pub(super) pairs: usize,
@@ -46,7 +50,7 @@ pub(super) struct ColumnOffsets {
     pub(super) weighted: Option<usize>,
     pub(super) weighted_squares: Option<usize>,
     pub(super) decay: Option<ExponentialDecay>,
-    /// Whether it tracks nothing but counts, sum, min and max.
+    /// Whether the column tracks only counts, sum, min and max.
     pub(super) is_basic: bool,
 }
 
@@ -96,10 +100,11 @@ impl CountSlot {
 
 impl CellLayout {
     pub(super) fn new(spec: &[CellSpec], form: CellForm) -> Self {
-        let of = |what: AccumulatorSet| spec.iter().filter(|spec| spec.keeps.has(what)).count();
+        let columns_with = |what: AccumulatorSet| spec.iter().filter(|spec| spec.keeps.has(what)).count();
         let counts = spec.len() + spec.iter().filter(|spec| spec.has_value).count();
-        let sums = of(AccumulatorSet::SUM);
-        let squares = of(AccumulatorSet::SQUARES);
+        let sums = columns_with(AccumulatorSet::SUM);
+        let squares = columns_with(AccumulatorSet::SQUARES);
+
         // Section sizes, in layout order.
         let [counts, sums_words, pairs, triples] = match form {
             CellForm::Narrow => [counts.div_ceil(2), sums, 2 * squares, 0],
@@ -111,9 +116,11 @@ impl CellLayout {
         let first_weight = first_triple + triples;
         let weights = [AccumulatorSet::WEIGHTS, AccumulatorSet::WEIGHTED, AccumulatorSet::WEIGHTED_SQUARES]
             .into_iter()
-            .map(of)
+            .map(columns_with)
             .sum::<usize>();
         let extremes = first_weight + WEIGHT_WORDS * weights;
+
+        // The mutable variables hold the next free position in each section.
         let [mut sum, mut square] = match form {
             CellForm::Narrow => [first_sum, first_pair],
             CellForm::Wide => [first_pair, first_triple],
@@ -125,40 +132,43 @@ impl CellLayout {
         let rows = extremes
             + [AccumulatorSet::MIN, AccumulatorSet::MAX, AccumulatorSet::FIRST, AccumulatorSet::LAST]
                 .into_iter()
-                .map(of)
+                .map(columns_with)
                 .sum::<usize>();
         let mut count = 0;
         let mut weight = first_weight;
         let mut extreme = extremes;
         let mut row = rows;
         let mut places = Vec::with_capacity(spec.len());
-        let take = |next: &mut usize, step: usize, is_kept: bool| {
+
+        // Reserves `step` positions at `next` if the column tracks the statistic.
+        let reserve = |next: &mut usize, step: usize, is_tracked: bool| {
             let at = *next;
-            *next += if is_kept { step } else { 0 };
-            is_kept.then_some(at)
+            *next += if is_tracked { step } else { 0 };
+            is_tracked.then_some(at)
         };
         for CellSpec { has_value, keeps } in spec {
             let n = CountSlot::new(count, form);
             count += 1;
-            let bad = take(&mut count, 1, *has_value).map(|index| CountSlot::new(index, form));
+            let bad = reserve(&mut count, 1, *has_value).map(|index| CountSlot::new(index, form));
             places.push(ColumnOffsets {
                 is_basic: keeps.decay().is_none() && !RARE.into_iter().any(|what| keeps.has(what)),
                 n,
                 bad,
-                sum: take(&mut sum, sum_step, keeps.has(AccumulatorSet::SUM)),
-                squares: take(&mut square, square_step, keeps.has(AccumulatorSet::SQUARES)),
-                min: take(&mut extreme, 1, keeps.has(AccumulatorSet::MIN)),
-                max: take(&mut extreme, 1, keeps.has(AccumulatorSet::MAX)),
-                first: take(&mut extreme, 1, keeps.has(AccumulatorSet::FIRST)),
-                last: take(&mut extreme, 1, keeps.has(AccumulatorSet::LAST)),
-                first_row: take(&mut row, ROW_WORDS, keeps.has(AccumulatorSet::FIRST_ROW)),
-                last_row: take(&mut row, ROW_WORDS, keeps.has(AccumulatorSet::LAST_ROW)),
-                weights: take(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTS)),
-                weighted: take(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTED)),
-                weighted_squares: take(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTED_SQUARES)),
+                sum: reserve(&mut sum, sum_step, keeps.has(AccumulatorSet::SUM)),
+                squares: reserve(&mut square, square_step, keeps.has(AccumulatorSet::SQUARES)),
+                min: reserve(&mut extreme, 1, keeps.has(AccumulatorSet::MIN)),
+                max: reserve(&mut extreme, 1, keeps.has(AccumulatorSet::MAX)),
+                first: reserve(&mut extreme, 1, keeps.has(AccumulatorSet::FIRST)),
+                last: reserve(&mut extreme, 1, keeps.has(AccumulatorSet::LAST)),
+                first_row: reserve(&mut row, ROW_WORDS, keeps.has(AccumulatorSet::FIRST_ROW)),
+                last_row: reserve(&mut row, ROW_WORDS, keeps.has(AccumulatorSet::LAST_ROW)),
+                weights: reserve(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTS)),
+                weighted: reserve(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTED)),
+                weighted_squares: reserve(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTED_SQUARES)),
                 decay: keeps.decay(),
             });
         }
+
         Self { places, pairs: first_pair, triples: first_triple, weights: first_weight, extremes, rows, words: row }
     }
 

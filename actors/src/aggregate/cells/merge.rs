@@ -20,7 +20,7 @@ impl CellLayout {
     }
 
     fn merge_chunk(&self, cells: &mut [u64], tiles: TileChunk<'_>) {
-        // Both halves of a word of counts are added at once: none of them overflows.
+        // Two narrow counts share a word. One addition covers both, because neither half can overflow.
         tiles.add_up(cells, 0..self.pairs);
         for at in (self.pairs..self.triples).step_by(2) {
             tiles.merge(cells, at, |sum, other| add_words::<2>(sum, other));
@@ -49,7 +49,7 @@ struct TileChunk<'a> {
 }
 
 impl TileChunk<'_> {
-    /// Merges `N` words of every tile into those of the cells.
+    /// Merges the `N` words at offset `at` of every tile into the same words of `cells`.
     #[inline]
     fn merge<const N: usize>(self, cells: &mut [u64], at: usize, combine: impl Fn(&mut [u64; N], &[u64; N])) {
         let Some(merged) = cells[at..].first_chunk_mut() else { return };

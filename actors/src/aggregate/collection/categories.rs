@@ -27,9 +27,9 @@ fn hash_of(word: i64, text: Option<&str>) -> u64 {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CategorySketch {
-    /// In order of hash.
+    /// The individually counted values, sorted by hash.
     counted: Vec<CategoryCount>,
-    /// Rows of the values whose hashes are larger.
+    /// The number of rows whose values have larger hashes than all of `counted`.
     pub(crate) other: u64,
     limit: u16,
 }
@@ -68,7 +68,8 @@ impl CategorySketch {
     pub(super) fn merge(&mut self, other: &Self) {
         let limit = usize::from(self.limit);
         let largest = self.counted.get(limit - 1).map_or(u64::MAX, |last| last.hash);
-        let (within, beyond) = other.counted.split_at(other.counted.partition_point(|it| it.hash <= largest));
+        let (within, beyond) =
+            other.counted.split_at(other.counted.partition_point(|category| category.hash <= largest));
         merge_sorted(
             &mut self.counted,
             within.iter().map(|category| (category.hash, category)),
@@ -76,6 +77,7 @@ impl CategorySketch {
             |_, category| category.clone(),
             |category, same| category.add(same.text.as_deref(), same.n),
         );
+
         let dropped = self.counted.iter().skip(limit);
         self.other += dropped.chain(beyond).map(|category| category.n).sum::<u64>();
         self.counted.truncate(limit);
@@ -128,6 +130,7 @@ impl CategorySketch {
             }
             counted.push(CategoryCount { hash, word, text, n });
         }
+
         if counted.len() > limit.into() || (other > 0 && counted.len() < limit.into()) {
             return Err(CorruptState("the number of categories is out of range"));
         }

@@ -14,7 +14,7 @@ const RANK_BITS: u32 = u64::BITS - INDEX_BITS;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DistinctSketch {
-    /// The most values that it counts exactly.
+    /// The maximum number of values that are counted exactly.
     limit: u32,
     form: SketchForm,
 }
@@ -49,12 +49,15 @@ impl DistinctSketch {
 
     fn approximate<'h>(hashes: impl Iterator<Item = &'h u64>) -> SketchForm {
         let mut registers = Box::new([0; REGISTERS]);
-        hashes.for_each(|hash| raise(&mut registers, *hash));
+        for hash in hashes {
+            raise(&mut registers, *hash);
+        }
         SketchForm::Registers(registers)
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
         match (&mut self.form, &other.form) {
+            // Merging the smaller set into a copy of the larger one is cheaper.
             (SketchForm::Exact(hashes), SketchForm::Exact(others)) if 2 * hashes.len() < others.len() => {
                 let smaller = std::mem::replace(self, other.clone());
                 self.merge(&smaller);
@@ -68,14 +71,20 @@ impl DistinctSketch {
                 }
             }
             (SketchForm::Registers(registers), SketchForm::Exact(hashes)) => {
-                hashes.iter().for_each(|hash| raise(registers, *hash))
+                for hash in hashes {
+                    raise(registers, *hash);
+                }
             }
             (SketchForm::Registers(registers), SketchForm::Registers(others)) => {
-                registers.iter_mut().zip(others.iter()).for_each(|(rank, other)| *rank = (*rank).max(*other));
+                for (rank, other) in registers.iter_mut().zip(others.iter()) {
+                    *rank = (*rank).max(*other);
+                }
             }
             (SketchForm::Exact(hashes), SketchForm::Registers(others)) => {
                 let mut registers = others.clone();
-                hashes.iter().for_each(|hash| raise(&mut registers, *hash));
+                for hash in hashes.iter() {
+                    raise(&mut registers, *hash);
+                }
                 self.form = SketchForm::Registers(registers);
             }
         }
@@ -109,7 +118,9 @@ impl DistinctSketch {
             SketchForm::Exact(hashes) => {
                 out.push(0);
                 put(out, hashes.len() as u128);
-                hashes.iter().for_each(|hash| out.extend_from_slice(&hash.to_le_bytes()));
+                for hash in hashes {
+                    out.extend_from_slice(&hash.to_le_bytes());
+                }
             }
             SketchForm::Registers(registers) => {
                 out.push(1);
@@ -134,9 +145,9 @@ impl DistinctSketch {
             }
             [1] => {
                 let registers = Box::new(input.array()?);
-                let most = RANK_BITS as u8 + 1;
-                let is_rank = registers.iter().all(|rank| *rank <= most);
-                if is_rank {
+                let max_rank = RANK_BITS as u8 + 1;
+                let are_ranks_valid = registers.iter().all(|rank| *rank <= max_rank);
+                if are_ranks_valid {
                     Ok(Self { limit, form: SketchForm::Registers(registers) })
                 } else {
                     Err(CorruptState("a register is out of range"))
@@ -147,6 +158,7 @@ impl DistinctSketch {
     }
 }
 
+/// Adds a hash to the HyperLogLog: raises the register that the hash selects to at least the hash's rank.
 fn raise(registers: &mut [u8; REGISTERS], hash: u64) {
     let register = &mut registers[(hash >> RANK_BITS) as usize];
     let rank = ((hash << INDEX_BITS).leading_zeros().min(RANK_BITS) + 1) as u8;
@@ -156,15 +168,19 @@ fn raise(registers: &mut [u8; REGISTERS], hash: u64) {
 fn estimate(registers: &[u8; REGISTERS]) -> f64 {
     /// 1 / (2 ln 2)
     const ALPHA: f64 = 0.721_347_520_444_481_7;
+
     let mut counts = [0u32; RANK_BITS as usize + 2];
-    registers.iter().for_each(|rank| counts[usize::from(*rank)] += 1);
-    let all = REGISTERS as f64;
-    let mut sum = all * tau(1.0 - f64::from(counts[RANK_BITS as usize + 1]) / all);
+    for rank in registers {
+        counts[usize::from(*rank)] += 1;
+    }
+
+    let register_count = REGISTERS as f64;
+    let mut sum = register_count * tau(1.0 - f64::from(counts[RANK_BITS as usize + 1]) / register_count);
     for count in counts[1..=RANK_BITS as usize].iter().rev() {
         sum = 0.5 * (sum + f64::from(*count));
     }
-    sum += all * sigma(f64::from(counts[0]) / all);
-    ALPHA * all * all / sum
+    sum += register_count * sigma(f64::from(counts[0]) / register_count);
+    ALPHA * register_count * register_count / sum
 }
 
 fn sigma(mut x: f64) -> f64 {

@@ -44,8 +44,7 @@ fn bucket(number: i64, precision: u8) -> i64 {
 
 /// The number of buckets at `precision`.
 fn count(buckets: &[(i64, u64)], precision: u8) -> usize {
-    let mut last = None;
-    buckets.iter().filter(|(low, _)| last.replace(bucket(*low, precision)) != Some(bucket(*low, precision))).count()
+    buckets.chunk_by(|(left, _), (right, _)| bucket(*left, precision) == bucket(*right, precision)).count()
 }
 
 impl QuantileSketch {
@@ -65,6 +64,7 @@ impl QuantileSketch {
             let smaller = std::mem::replace(self, other.clone());
             return self.merge(&smaller);
         }
+
         if other.precision < self.precision {
             self.widen(other.precision);
         }
@@ -79,20 +79,23 @@ impl QuantileSketch {
         if self.buckets.len() > BUCKETS_MAX {
             // Binary search: the bucket count is monotonic in the precision, and precision 0 always fits (fewer than
             // two buckets per bit).
-            let mut enough = 0;
-            let mut many = self.precision;
-            while many - enough > 1 {
-                let middle = enough.midpoint(many);
-                if count(&self.buckets, middle) > BUCKETS_MAX { many = middle } else { enough = middle }
+            let mut fitting = 0;
+            let mut too_fine = self.precision;
+            while too_fine - fitting > 1 {
+                let middle = fitting.midpoint(too_fine);
+                if count(&self.buckets, middle) > BUCKETS_MAX { too_fine = middle } else { fitting = middle }
             }
-            self.widen(enough);
+            self.widen(fitting);
         }
         self.buckets.shrink_to(BUCKETS_MAX);
     }
 
+    /// Lowers the precision, and merges the buckets that now coincide.
     fn widen(&mut self, precision: u8) {
         self.precision = precision;
-        self.buckets.iter_mut().for_each(|(low, _)| *low = bucket(*low, precision));
+        for (low, _) in &mut self.buckets {
+            *low = bucket(*low, precision);
+        }
         self.buckets.dedup_by(|later, first| {
             let is_same = later.0 == first.0;
             first.1 += if is_same { later.1 } else { 0 };
@@ -102,18 +105,22 @@ impl QuantileSketch {
 
     /// The midpoint of the bucket that holds the 1-based `rank`; `None` if there are fewer numbers.
     pub(crate) fn at_rank(&self, rank: u64) -> Option<i64> {
-        let mut before = 0;
-        let low = self.buckets.iter().find_map(|(low, n)| {
-            before += n;
-            (before >= rank).then_some(*low)
-        })?;
-        Some(self.middle(low))
+        let mut cumulative_count = 0;
+        for (low, n) in &self.buckets {
+            cumulative_count += n;
+            if cumulative_count >= rank {
+                return Some(self.middle(*low));
+            }
+        }
+        None
     }
 
-    /// The count of the buckets whose midpoint is below or above an interval. `side` compares a number with it.
+    /// Counts the numbers in the buckets whose midpoint lies outside an interval. `side` returns whether a number is
+    /// below (`Less`), inside (`Equal`) or above (`Greater`) the interval.
     pub(crate) fn count_ends(&self, side: impl Fn(i64) -> Ordering) -> u64 {
-        let (below, rest) = self.buckets.split_at(self.buckets.partition_point(|it| side(self.middle(it.0)).is_lt()));
-        let above = &rest[rest.partition_point(|it| side(self.middle(it.0)).is_le())..];
+        let below_end = self.buckets.partition_point(|(low, _)| side(self.middle(*low)).is_lt());
+        let (below, rest) = self.buckets.split_at(below_end);
+        let above = &rest[rest.partition_point(|(low, _)| side(self.middle(*low)).is_le())..];
         below.iter().chain(above).map(|(_, n)| n).sum()
     }
 
@@ -148,6 +155,7 @@ impl QuantileSketch {
         for _ in 0..input.count()? {
             buckets.push((input.word()?, input.small()?));
         }
+
         if precision > EXACT || buckets.len() > BUCKETS_MAX {
             return Err(CorruptState("a distribution has too many buckets"));
         }

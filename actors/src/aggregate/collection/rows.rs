@@ -1,5 +1,7 @@
 //! A bounded list of rows: the first or last in the total order, the least or greatest by value, or the latest row of
 //! each recent distinct value.
+//!
+//! The total order sorts rows by event time, then by their position in the source.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +28,7 @@ pub(crate) struct CollectedRow {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CollectedRows {
     collects: CollectionKind,
-    /// Ascending.
+    /// The retained rows, in ascending order of `order_of`.
     rows: Vec<CollectedRow>,
 }
 
@@ -81,7 +83,7 @@ impl CollectedRows {
         self.order(row.word, row.ts, row.position)
     }
 
-    /// Ascending if the first rows are kept, otherwise descending.
+    /// Iterates from the best row to the worst: ascending if the list keeps the first rows, otherwise descending.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = &CollectedRow> {
         let (first, last) = if self.is_first() { (&self.rows[..], &[][..]) } else { (&[][..], &self.rows[..]) };
         first.iter().chain(last.iter().rev())
@@ -96,9 +98,11 @@ impl CollectedRows {
         let at = self.rows.partition_point(is_before);
         let len = self.rows.len();
         let limit = self.limit();
-        if if self.is_first() { at >= limit } else { at == 0 && len >= limit } {
+        let is_beyond_limit = if self.is_first() { at >= limit } else { at == 0 && len >= limit };
+        if is_beyond_limit {
             return;
         }
+
         if matches!(self.collects, CollectionKind::LastDistinct(_))
             && let Some(known) = self.rows.iter().position(|row| row.is_same(item.word, item.text))
         {
@@ -109,6 +113,8 @@ impl CollectedRows {
             }
             return;
         }
+
+        // A full list drops its worst row to make room.
         if len >= limit && !self.is_first() {
             self.rows[..at].rotate_left(1);
             self.rows[at - 1] = CollectedRow::of(item);
@@ -123,14 +129,14 @@ impl CollectedRows {
         &self.rows[self.rows.len().saturating_sub(n)..]
     }
 
-    /// Whether `row` is kept rather than `other`, which is of another tile.
+    /// Whether `row` takes precedence over `other`, which comes from another tile.
     fn prefers(&self, row: &CollectedRow, other: &CollectedRow) -> bool {
         let is_tie = if self.is_ranked() { row.word == other.word } else { row.ts == other.ts };
         mutations::enabled(Mutation::Q3TiesByTile) && is_tie
             || (self.order_of(row) < self.order_of(other)) == self.is_first()
     }
 
-    /// Takes one pass over both lists, and copies only the rows that stay.
+    /// Merges `other` into this list in one pass over both. Only the rows that are retained are cloned.
     pub(super) fn merge(&mut self, other: &Self) {
         let limit = self.limit();
         let Some(best) = other.in_order().next() else { return };
@@ -140,31 +146,37 @@ impl CollectedRows {
         if other.rows.len() == 1 {
             return self.add(&best.item());
         }
-        // The best one is the last.
-        let mut own = std::mem::take(&mut self.rows);
+
+        // Use the existing rows as a stack with the best row on top.
+        let mut existing = std::mem::take(&mut self.rows);
         if self.is_first() {
-            own.reverse();
+            existing.reverse();
         }
-        self.rows.reserve_exact(limit.min(own.len() + other.rows.len()).next_power_of_two());
+        self.rows.reserve_exact(limit.min(existing.len() + other.rows.len()).next_power_of_two());
+
         let mut others = other.in_order().peekable();
         let mut words = BTreeSet::new();
         while self.rows.len() < limit {
-            let next = own.pop_if(|row| others.peek().is_none_or(|other| self.prefers(row, other)));
+            let next = existing.pop_if(|row| others.peek().is_none_or(|other| self.prefers(row, other)));
             let Some(row) = next.or_else(|| others.next().cloned()) else { break };
             if !self.repeats(&row, &mut words) {
                 self.rows.push(row);
             }
         }
+
         if !self.is_first() {
             self.rows.reverse();
         }
     }
 
-    /// Whether a list of distinct values has that of `row`. `words` are those of the list, and get that of `row`.
+    /// Whether this is a list of distinct values that already contains the value of `row`. `words` holds the words of
+    /// the listed rows, which avoids most scans. The word of `row` is added to it.
     fn repeats(&self, row: &CollectedRow, words: &mut BTreeSet<i64>) -> bool {
-        matches!(self.collects, CollectionKind::LastDistinct(_))
-            && !words.insert(row.word)
-            && self.rows.iter().any(|known| known.is_same(row.word, row.text.as_deref()))
+        if !matches!(self.collects, CollectionKind::LastDistinct(_)) {
+            return false;
+        }
+        let is_new_word = words.insert(row.word);
+        !is_new_word && self.rows.iter().any(|known| known.is_same(row.word, row.text.as_deref()))
     }
 
     /// Reduces the row limit to that of `collects`.
@@ -212,6 +224,7 @@ impl CollectedRows {
         if count > rows.limit() {
             return Err(CorruptState("a list has too many rows"));
         }
+
         let mut words = BTreeSet::new();
         for _ in 0..count {
             let ts = Timestamp(input.word()?);

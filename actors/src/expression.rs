@@ -5,8 +5,8 @@
 //! [`featuregrid_protocol::expression`].
 //!
 //! - `logic`, `exact`, `float`, `timestamp`, `text`: the operations of each result type.
-//! - `list`: the operations that yield a list, and `list_values` those that yield one value of it. `tally`: their work.
-//! - `text_edits`: parts and replacements of texts.
+//! - `list`: operations that yield a list. `list_values`: operations that reduce one. `tally`: their step budget.
+//! - `text_edits`: substrings, splitting and replacement.
 //! - `shared`: operands, null handling and conditionals. `quotient`: rounded division.
 //! - `condition`: filters. `derived`: derived features.
 
@@ -55,12 +55,12 @@ pub enum ExpressionCell<'r> {
     Float(f64),
     Text(&'r str),
     Timestamp(Timestamp),
-    /// A list, a vector or a histogram. It is only an input.
+    /// A list, a vector or a histogram. Occurs only as an input, never as a computed cell.
     Collection(&'r Value),
 }
 
 impl ExpressionCell<'_> {
-    /// The result of an expression of this type. A bad one is null.
+    /// Converts the result of an expression of type `of` to a value. A bad result becomes null.
     #[must_use]
     pub fn to_value(self, of: ValueType) -> Value {
         match self {
@@ -81,11 +81,11 @@ impl ExpressionCell<'_> {
 /// The input of an expression.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpressionRow<'r> {
-    /// Indexed as assigned by [`ExpressionInputs`].
+    /// The input values, at the indexes that [`ExpressionInputs`] assigned.
     pub cells: &'r [ExpressionCell<'r>],
     /// Meaningless if the row is not an event.
     pub event_time: Timestamp,
-    /// Set for derived features.
+    /// The step budget of the read. Only derived features have one.
     pub tally: Option<&'r EvaluationTally>,
 }
 

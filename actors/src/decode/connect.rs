@@ -1,5 +1,5 @@
-//! The decimals of Kafka Connect's JSON with `schemas.enable=true`. Each record states their scale in its `schema`, and
-//! that scale changes when a column is widened.
+//! Decodes the base64 decimals in Kafka Connect's JSON with `schemas.enable=true`. The scale is read from the `schema`
+//! of each record, because it changes when a column is widened.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -12,26 +12,31 @@ use super::field::DecodedField;
 use super::formats::decimal;
 use super::json::JsonDecoder;
 
-/// The fields of a payload or key that may be such decimals.
+/// The fields of a payload or key that may be Kafka Connect decimals.
 #[derive(Debug)]
 pub(super) struct ConnectDecimals {
-    /// With their paths inside `payload`.
+    /// The slot of each such field, and its path inside the `payload` member.
     slots: Vec<(FieldSlot, Vec<PathStep>)>,
+    /// Extracts the `schema` member of a record.
     schema: JsonDecoder,
     /// The last schema, and the scale of each slot in it. Consecutive records nearly always have the same one.
     last: Mutex<(String, Vec<Option<i32>>)>,
 }
 
 impl ConnectDecimals {
-    /// `None` if the part has no such field.
+    /// Returns `None` if no field in this part of the record can be a decimal, or below format level 3.
     pub(super) fn new(source: &SourcePlan, part: RecordPart) -> Option<Self> {
-        let inside = |field: &FieldPlan| {
+        let path_in_payload = |field: &FieldPlan| {
             let is_encoded = field.rules.encoding == Some(FieldEncoding::Base64) && field.scale().is_some();
             let (first, rest) = field.path.split_first()?;
             (field.from == part && is_encoded && first.name() == Some("payload")).then(|| rest.to_vec())
         };
-        let slots: Vec<_> =
-            source.extracted_fields().enumerate().filter_map(|(slot, it)| Some((slot, inside(it)?))).collect();
+        let slots: Vec<_> = source
+            .extracted_fields()
+            .enumerate()
+            .filter_map(|(slot, field)| Some((slot, path_in_payload(field)?)))
+            .collect();
+
         let schema = JsonDecoder::new([Some(&[PathStep::Name("schema".to_owned())][..])], source.reading);
         (source.level >= FormatLevel::THREE && !slots.is_empty()).then(|| Self {
             slots,
@@ -43,15 +48,20 @@ impl ConnectDecimals {
     /// Visits each slot that the schema of `json` describes as a decimal, with its scale.
     pub(super) fn for_each(&self, json: &[u8], mut visit: impl FnMut(FieldSlot, i32)) {
         let mut found = Vec::new();
-        let (true, Some(DecodedField::Composite(text))) = (self.schema.decode(json, &mut found), found.first()) else {
+        if !self.schema.decode(json, &mut found) {
+            return;
+        }
+        let Some(DecodedField::Composite(text)) = found.first() else {
             return;
         };
+
         let (last, scales) = &mut *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if last != text {
             let schema: Value = serde_json::from_str(text).unwrap_or_default();
             *scales = self.slots.iter().map(|(_, path)| scale(&schema, path)).collect();
             *last = text.to_string();
         }
+
         for ((slot, _), scale) in self.slots.iter().zip(scales) {
             if let Some(scale) = scale {
                 visit(*slot, *scale);
@@ -68,6 +78,7 @@ pub(super) fn apply_scale(value: &mut DecodedField<'_>, scale: i32) {
     }
 }
 
+/// Follows `path` through a Connect schema, and returns the scale if the path ends at a decimal.
 fn scale(schema: &Value, path: &[PathStep]) -> Option<i32> {
     match (schema["type"].as_str()?, path) {
         ("array", [PathStep::Index(_), rest @ ..]) | ("array", rest) => scale(&schema["items"], rest),

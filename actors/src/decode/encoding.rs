@@ -23,18 +23,19 @@ struct VariableScaleDecimal {
     value: String,
 }
 
-/// The decoded value, or `None` if it stays as it is: null, empty, or already a number.
+/// Returns the decoded value, or `None` if the value needs no decoding because it is null, empty or already a number.
 pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'static>> {
     let encoding = field.rules.encoding?;
     if encoding == FieldEncoding::Uuid {
         return uuid(value, field);
     }
+
     let bytes = match value {
         DecodedField::Text(text) if !text.is_empty() => match bytes_of(text, encoding) {
             Some(bytes) => bytes,
             None => return Some(DecodedField::invalid(text.as_bytes())),
         },
-        // What is base64 in JSON is bytes in Avro and Protobuf.
+        // A value that JSON encodes as base64 arrives as raw bytes in Avro and Protobuf.
         DecodedField::Bytes(bytes) if !bytes.is_empty() => Cow::Borrowed(*bytes),
         DecodedField::Composite(json) if field.scale().is_some() && json.starts_with('{') => {
             let VariableScaleDecimal { scale, value } = serde_json::from_str(json).ok()?;
@@ -43,15 +44,19 @@ pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<Deco
         }
         _ => return None,
     };
+
     if field.kind == Some(FieldKind::Text) {
         return Some(DecodedField::Bytes(&bytes).into_owned());
     }
+
+    // Hexadecimal numbers are unsigned. A leading zero byte keeps them positive in two's complement.
     let signed = if encoding == FieldEncoding::Hex { Cow::Owned([&[0], &*bytes].concat()) } else { bytes };
     Some(DecodedField::Number(decimal_text(&signed, field.scale().unwrap_or(0)).into()))
 }
 
-/// A UUID that is text already, as in a file of events, is accepted too.
+/// Formats 16 bytes as a UUID. A UUID that is already text, as in an event file, is accepted too.
 fn uuid(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'static>> {
+    // A whole key or header is raw bytes, which arrive as text if they happen to be valid UTF-8.
     let is_raw = matches!((field.from, field.path.len()), (RecordPart::Key, 0) | (RecordPart::Headers, 1));
     let bytes = match value {
         DecodedField::Missing | DecodedField::Null | DecodedField::Invalid(_) => return None,
@@ -62,6 +67,7 @@ fn uuid(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'sta
         },
         _ => None,
     };
+
     let invalid = || match value {
         DecodedField::Bytes(bytes) => DecodedField::invalid(bytes),
         other => DecodedField::invalid(other.text().unwrap_or_default().as_bytes()),

@@ -1,4 +1,4 @@
-//! Puts into words why a record, or a value in it, was not used, with the setting that helps.
+//! Explains to the user why a record, or a value in it, was not used, and which setting would help.
 //!
 //! `value` describes bad values, `search` looks for what a missing path may have meant, and `report` summarizes many
 //! records. `renames` compares the schemas in use. None of this affects the outcome of a record.
@@ -28,7 +28,7 @@ use super::record_decoder::{DeadReason, RawRecord, RecordDecoder, RecordOutcome}
 /// The number of bad values that one explanation names.
 const FAULTS_MAX: usize = 3;
 
-/// All of these refer to the record that was processed last.
+/// All of these methods refer to the most recently processed record.
 impl RecordDecoder {
     /// Why the record was refused, or which of its values were left out. `None` if nothing is wrong with it.
     #[must_use]
@@ -41,6 +41,7 @@ impl RecordDecoder {
         let payload = record.payload.unwrap_or_default();
         let time = self.last_event_time();
         let edge = source.stays_late_before(self.partition());
+
         Some(match outcome {
             RecordOutcome::Late if time < edge => {
                 format!("event_timestamp: {time} lies before {edge}, and was late when allowed_lateness was raised")
@@ -146,14 +147,14 @@ impl RecordDecoder {
         outcome == RecordOutcome::Unmatched && self.last_event_time() == Timestamp::MIN
     }
 
-    /// Describes one of [`Self::unseen_slots`].
+    /// Explains one of [`Self::unseen_slots`]: a declared field that no event has contained so far.
     #[must_use]
     pub fn explain_unseen(&self, record: &RawRecord<'_>, slot: FieldSlot) -> InputQuotation {
         let Some(field) = self.source_plan().slots().nth(slot) else { return InputQuotation::default() };
         format!("{}: no event has {}{}", field.name, field.location(), self.path_advice(field, record)).into()
     }
 
-    /// `None` unless the event time is before 1980 or far in the future.
+    /// Returns a warning if the event time is before 1980 or far in the future.
     #[must_use]
     pub fn explain_implausible_time(&self) -> Option<String> {
         let time = self.last_event_time();
@@ -165,26 +166,32 @@ impl RecordDecoder {
         Some(format!("event_timestamp: {time} is {when}; if it is a number in another unit, {advice}"))
     }
 
-    /// For an implausible event time, the declaration of its field with which the same number is a plausible one.
+    /// If the event time is implausible, suggests a field declaration that would read the same number as a plausible
+    /// time.
     pub(crate) fn plausible_time_field(&self) -> Option<String> {
         let time = self.implausibility().map(|_| self.last_event_time())?;
         let field = &self.source_plan().event_timestamp;
+        // Recover the number in the record by converting the time back to a unit. A nanosecond is shorter than the
+        // resolution of a timestamp, which makes the divisor zero.
         let count_in = |unit: TimeUnit| {
             let [zero, one] = [0, 1].map(|count| unit.timestamp(count).unwrap_or_default());
             (time - zero).0.checked_div((one - zero).0).unwrap_or(time.0.saturating_mul(1_000))
         };
-        let fixed = field.rules.unit.or((field.rules.reading == ReadingVersion::One).then_some(TimeUnit::Millis));
-        let was_used = |unit: &TimeUnit| *unit == fixed.unwrap_or(TimeUnit::of_size(count_in(*unit).into()));
+
+        let fixed_unit = field.rules.unit.or((field.rules.reading == ReadingVersion::One).then_some(TimeUnit::Millis));
+        let was_used = |unit: &TimeUnit| *unit == fixed_unit.unwrap_or(TimeUnit::of_size(count_in(*unit).into()));
+
         let settings = TimeUnit::ALL.into_iter().filter(was_used).map(count_in).find_map(epoch::plausible_settings)?;
         Some(format!("{{ {}, {settings} }}", field.place_settings()))
     }
 
-    /// The rows of an undated table may count from 1970 on.
+    /// Describes why the event time is implausible, if it is. Undated tables are exempt, because their rows may be
+    /// valid from 1970 on.
     fn implausibility(&self) -> Option<&'static str> {
         epoch::implausibility(self.last_event_time()).filter(|_| self.source_plan().has_own_times())
     }
 
-    /// `None` unless a feature looks like the current value of a profile.
+    /// Returns a warning that tombstones delete nothing, if a feature looks like the current value of a profile.
     #[must_use]
     pub fn explain_tombstone(&self) -> Option<String> {
         let (view, feature) = self.plan().lifetime_last(self.partition().source())?;

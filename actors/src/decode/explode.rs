@@ -1,7 +1,11 @@
 //! Splits a JSON payload into the rows that `explode` names.
 //!
-//! Each value on that path may be a list, and is a *level*, unless the next step selects one of its elements. A field
-//! is read in the elements of the deepest level that its own path passes, and is shared by the rows below each of them.
+//! Each value on the `explode` path may be a list, and forms a *level*, unless the next step is an index. A field is
+//! read from the elements of the deepest level that its path passes through. All rows below an element share its
+//! values.
+//!
+//! For example, `explode: orders.items` yields one row per item. `orders.items.price` is read from each item, and
+//! `orders.id` is shared by the items of an order. A *slot* is the index of a field among those of its source.
 
 use std::borrow::Cow;
 
@@ -15,7 +19,8 @@ use super::json::JsonDecoder;
 /// The payload's fields for each row of a record. At most one row beyond [`RECORD_ROWS_MAX`] is read.
 #[derive(Debug)]
 pub(super) struct ExplodedRows<'a> {
-    /// Rows share values by index, because a copy for each could take a thousand times the size of the record.
+    /// The extracted values. Rows share them by index, because a copy per row could take a thousand times the size of
+    /// the record.
     values: Vec<DecodedField<'a>>,
     /// For each row and slot, an index into `values`.
     cells: Vec<usize>,
@@ -33,7 +38,9 @@ impl<'a> ExplodedRows<'a> {
 
     /// Visits the value of a slot in each row.
     pub(super) fn update(&mut self, slot: FieldSlot, mut visit: impl FnMut(&mut DecodedField<'a>)) {
-        self.cells.chunks(self.slots).for_each(|row| visit(&mut self.values[row[slot]]));
+        for row in self.cells.chunks(self.slots) {
+            visit(&mut self.values[row[slot]]);
+        }
     }
 
     /// Replaces `fields` by those of a row.
@@ -55,39 +62,43 @@ pub(super) struct JsonExploder {
 #[derive(Debug)]
 struct ListLevel {
     slots: Vec<FieldSlot>,
-    /// Reads those slots from an element, followed by the list of the next level.
+    /// Extracts `slots` from an element, and then the list of the next level as one extra field.
     decoder: JsonDecoder,
 }
 
 impl JsonExploder {
-    /// `None` if the source has no `explode`.
+    /// Returns `None` if the source has no `explode`.
     pub(super) fn new(source: &SourcePlan) -> Option<Self> {
         let path = source.explode.as_deref()?;
         let lists = (0..=path.len()).filter(|depth| !matches!(path.get(*depth), Some(PathStep::Index(_))));
         let prefixes: Vec<&[PathStep]> = [0].into_iter().chain(lists).map(|depth| &path[..depth]).collect();
+
         let levels = prefixes.iter().enumerate().map(|(level, prefix)| {
-            let own = source.extracted_fields().enumerate().filter(|(_, field)| {
+            let level_fields = source.extracted_fields().enumerate().filter(|(_, field)| {
                 let deepest = prefixes.iter().rposition(|prefix| field.path.starts_with(prefix));
                 field.from == RecordPart::Payload && deepest == Some(level)
             });
             let (slots, mut paths): (Vec<_>, Vec<_>) =
-                own.map(|(slot, field)| (slot, Some(&field.path[prefix.len()..]))).unzip();
+                level_fields.map(|(slot, field)| (slot, Some(&field.path[prefix.len()..]))).unzip();
             paths.push(prefixes.get(level + 1).map(|next| &next[prefix.len()..]));
             ListLevel { slots, decoder: JsonDecoder::new(paths, source.reading) }
         });
+
         let inner_text =
             (source.reading == ReadingVersion::Two).then(|| JsonDecoder::new([Some(&[][..])], source.reading));
         Some(Self { levels: levels.collect(), slots: source.extracted_fields().count(), inner_text })
     }
 
-    /// `None` if the payload is undecodable. Slots outside the payload are missing.
+    /// Extracts the rows, or returns `None` if the payload is undecodable. Slots outside the payload stay `Missing`.
     pub(super) fn rows<'a>(&self, payload: &'a [u8]) -> Option<ExplodedRows<'a>> {
         let mut found = Vec::new();
-        self.levels[0].decoder.decode(payload, &mut found).then(|| {
-            let mut rows = ExplodedRows { values: vec![DecodedField::Missing], cells: Vec::new(), slots: self.slots };
-            self.add_element(0, &mut found, |field| field, &mut rows);
-            rows
-        })
+        if !self.levels[0].decoder.decode(payload, &mut found) {
+            return None;
+        }
+
+        let mut rows = ExplodedRows { values: vec![DecodedField::Missing], cells: Vec::new(), slots: self.slots };
+        self.add_element(0, &mut found, |field| field, &mut rows);
+        Some(rows)
     }
 
     /// Adds the rows of an element, from what the decoder of its level has `found`. `keep` makes a value outlive the
@@ -107,16 +118,20 @@ impl JsonExploder {
             Some(Cow::Owned(list)) => self.add_list(level + 1, &list, |field| field.into_owned(), rows),
             None => {}
         }
+
+        // Share this element's values with the rows that were just added, if any.
         if rows.cells.len() == first {
             return;
         }
         for (slot, value) in slots.iter().zip(found) {
-            rows.cells[first..].chunks_mut(self.slots).for_each(|row| row[*slot] = rows.values.len());
+            for row in rows.cells[first..].chunks_mut(self.slots) {
+                row[*slot] = rows.values.len();
+            }
             rows.values.push(keep(std::mem::take(value)));
         }
     }
 
-    /// Any other value than a list counts as a list of one.
+    /// Adds the rows of each element of `list`. A value that is not a list is treated as a list of one.
     fn add_list<'t, 'a>(
         &self,
         level: usize,
@@ -127,12 +142,13 @@ impl JsonExploder {
         let ListLevel { slots, decoder } = &self.levels[level];
         let elements: Option<Vec<&RawValue>> = list.starts_with('[').then(|| serde_json::from_str(list).ok()).flatten();
         let single = elements.is_none().then_some(list);
+
         let mut found = vec![DecodedField::Missing; slots.len() + 1];
         for element in elements.into_iter().flatten().map(RawValue::get).chain(single) {
             if rows.len() > RECORD_ROWS_MAX {
                 return;
             }
-            // The whole payload has been validated.
+            // The result can be ignored, because the whole payload has been validated.
             decoder.decode_value(element, &mut found);
             self.add_element(level, &mut found, keep, rows);
         }

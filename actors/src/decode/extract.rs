@@ -1,4 +1,5 @@
-//! Fills the slots of a source from a record: first from its payload, then from its key, headers and position.
+//! Extracts the declared fields of a source from a record: first from the payload, then from the key, headers and
+//! position. Each field has a *slot*, which is its index in the list of extracted values.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::{
@@ -18,19 +19,20 @@ use super::record_decoder::{DeadReason, RawRecord};
 pub struct FieldExtractor {
     payload: JsonDecoder,
     exploder: Option<JsonExploder>,
-    /// Takes the place of those two if the payloads are not JSON.
+    /// Replaces `payload` and `exploder` if the payloads are not JSON.
     pub(super) format: Option<FormatDecoder>,
     pub(super) slots: usize,
     /// The slots that are not in the payload.
     outside: Vec<(FieldSlot, OutsideValue)>,
     /// The slots whose values may have to be rewritten before expressions can borrow them.
     rewritten: Vec<(FieldSlot, FieldPlan)>,
+    /// The slots of the fields that declare `nulls`, a list of values to read as null.
     with_nulls: Vec<(FieldSlot, FieldPlan)>,
     payload_decimals: Option<Box<ConnectDecimals>>,
     key_decimals: Option<Box<ConnectDecimals>>,
 }
 
-/// A value outside the payload. It has a decoder if its path continues inside the key or header.
+/// The location of a value outside the payload. A decoder is present if the path continues inside the key or header.
 #[derive(Debug)]
 enum OutsideValue {
     Key(Option<JsonDecoder>),
@@ -52,6 +54,7 @@ impl FieldExtractor {
             field.rules.encoding.is_some() || may_be_text && source.reading == ReadingVersion::Two
         });
         let with_nulls = slots().filter(|(_, field)| !field.rules.nulls.is_empty());
+
         Self {
             payload: JsonDecoder::new(paths, source.reading),
             exploder: JsonExploder::new(source),
@@ -65,7 +68,7 @@ impl FieldExtractor {
         }
     }
 
-    /// Makes one field for each slot and fills those of the payload.
+    /// Resets `fields` to one entry per slot, and fills the slots that come from the payload.
     #[inline]
     pub fn payload<'a>(&self, record: &RawRecord<'a>, fields: &mut Vec<DecodedField<'a>>) -> Result<(), DeadReason> {
         let payload = record.payload.unwrap_or_default();
@@ -78,6 +81,7 @@ impl FieldExtractor {
             }
             return Ok(());
         };
+
         fields.clear();
         fields.resize(self.slots, DecodedField::Missing);
         format.decode(payload, record.headers, fields).map(drop)
@@ -97,12 +101,13 @@ impl FieldExtractor {
             }
             return Ok(rows);
         };
+
         let mut values = vec![DecodedField::Missing; self.slots];
         let cells = format.decode(payload, record.headers, &mut values)?;
         Ok(ExplodedRows::new(values, cells, self.slots))
     }
 
-    /// Fills the other slots of one event, and decodes encoded values.
+    /// Fills the slots of one event that come from outside the payload, and decodes encoded values.
     #[inline]
     pub fn complete<'a>(&self, record: &RawRecord<'a>, fields: &mut [DecodedField<'a>]) {
         for (slot, value) in &self.outside {
@@ -111,6 +116,7 @@ impl FieldExtractor {
         if let Some(FormatDecoder::Binary(decoder)) = &self.format {
             decoder.read_key(record, fields);
         }
+
         if self.rewrites() {
             if let Some((decimals, key)) = self.key_decimals.as_ref().zip(record.key) {
                 decimals.for_each(key, |slot, scale| apply_scale(&mut fields[slot], scale));
@@ -142,6 +148,7 @@ impl FieldExtractor {
                 fields[*slot] = DecodedField::Null;
             }
         }
+
         for (slot, field) in &self.rewritten {
             let Some(value) = fields.get_mut(*slot) else { break };
             let printed = || value.text().map(|text| text.into_owned().into());
@@ -161,12 +168,12 @@ impl FieldExtractor {
 
 impl OutsideValue {
     fn of(field: &FieldPlan, partition: PartitionId) -> Option<Self> {
-        let inside =
+        let decoder_for =
             |path: &[PathStep]| (!path.is_empty()).then(|| JsonDecoder::new([Some(path)], field.rules.reading));
         Some(match (field.from, field.path.first().and_then(PathStep::name)) {
             (RecordPart::Payload | RecordPart::Schema | RecordPart::Lookups, _) => return None,
-            (RecordPart::Key, _) => Self::Key(inside(&field.path)),
-            (RecordPart::Headers, name) => Self::Header(name?.to_owned(), inside(&field.path[1..])),
+            (RecordPart::Key, _) => Self::Key(decoder_for(&field.path)),
+            (RecordPart::Headers, name) => Self::Header(name?.to_owned(), decoder_for(&field.path[1..])),
             (RecordPart::Record, Some("partition")) => Self::Partition(partition.number()),
             (RecordPart::Record, Some("offset")) => Self::Offset,
             (RecordPart::Record, _) => Self::Timestamp,
@@ -175,8 +182,8 @@ impl OutsideValue {
 
     fn read<'a>(&self, record: &RawRecord<'a>) -> DecodedField<'a> {
         match self {
-            Self::Key(decoder) => inside(record.key, decoder.as_ref()),
-            Self::Header(name, decoder) => inside(record.headers.last(name), decoder.as_ref()),
+            Self::Key(decoder) => read_key_or_header(record.key, decoder.as_ref()),
+            Self::Header(name, decoder) => read_key_or_header(record.headers.last(name), decoder.as_ref()),
             Self::Partition(number) => DecodedField::Int((*number).into()),
             Self::Offset => DecodedField::Int(record.offset as i64),
             Self::Timestamp => match replayed_timestamp(record).unwrap_or(record.log_timestamp) {
@@ -187,13 +194,14 @@ impl OutsideValue {
     }
 }
 
-fn inside<'a>(bytes: Option<&'a [u8]>, decoder: Option<&JsonDecoder>) -> DecodedField<'a> {
+fn read_key_or_header<'a>(bytes: Option<&'a [u8]>, decoder: Option<&JsonDecoder>) -> DecodedField<'a> {
     let Some(bytes) = bytes else { return DecodedField::Missing };
     let Some(decoder) = decoder else { return DecodedField::of_bytes(bytes) };
     let mut fields = Vec::new();
     if decoder.decode(bytes, &mut fields) { fields.pop().unwrap_or_default() } else { DecodedField::invalid(bytes) }
 }
 
+/// The original log timestamp of a replayed dead letter.
 fn replayed_timestamp(record: &RawRecord<'_>) -> Option<Timestamp> {
-    record.admit.then(|| record.headers.first_timestamp())?
+    if record.admit { record.headers.first_timestamp() } else { None }
 }

@@ -1,4 +1,5 @@
-//! Notes of the values of a record that could not be used. Metrics count them, and `explain` puts them into words.
+//! Records which field values of a record could not be used, and why. Metrics count these faults, and `explain` turns
+//! them into messages.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::FieldSlot;
@@ -10,7 +11,7 @@ use super::rounding::RoundingTally;
 pub struct FieldFault {
     pub slot: FieldSlot,
     pub(super) kind: FaultKind,
-    /// Shortened to the length that a message shows.
+    /// The faulty value, shortened to the length that a message shows.
     pub(super) value: DecodedField<'static>,
     /// Whether the value is 16 bytes.
     pub(super) may_be_uuid: bool,
@@ -27,26 +28,27 @@ pub(super) enum FaultKind {
     OutOfRange(ValueType),
     /// A number without a declared type lost digits.
     Rounded,
-    /// The remaining kinds are those of tables. This one has the length of the list, if all its items are numbers.
+    /// An invalid vector, with the length of the list if all its items are numbers. This kind and the following ones
+    /// occur only in tables.
     Vector(Option<u32>),
-    /// A value that is no list, or a list of this length.
+    /// A value that is not a list (`None`), or the length of a list that is too long.
     List(Option<u32>),
-    /// The index of an item that is not of its type.
+    /// The index of a list item that does not have the declared type.
     ListItem(u32),
     /// A join key that is not of its declared type.
     KeyType,
     LongText,
-    /// The value with which the row passes its limit.
+    /// The value that makes the row exceed its size limit.
     LargeRow,
-    /// The placeholder of Debezium.
+    /// Debezium's placeholder for a value that the database did not send.
     Unavailable,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct FieldFaults {
-    /// Those of one record, at most one for each slot.
+    /// The faults of the current record, at most one per field.
     pub(super) list: Vec<FieldFault>,
-    /// Of all records until it is taken.
+    /// Rounding statistics, which accumulate across records until the caller takes them.
     pub(super) rounding: RoundingTally,
 }
 
@@ -56,6 +58,7 @@ impl FieldFaults {
         if self.list.iter().any(|fault| fault.slot == slot) {
             return;
         }
+
         let value = match fields.get(slot).unwrap_or(&DecodedField::Missing) {
             DecodedField::Text(text) => DecodedField::Text(excerpt(text.as_bytes()).into()),
             DecodedField::Number(text) => DecodedField::Number(excerpt(text.as_bytes()).into()),

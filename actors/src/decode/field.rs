@@ -23,7 +23,7 @@ pub enum DecodedField<'a> {
     Null,
     Bool(bool),
     Int(i64),
-    /// Stands for its shortest text.
+    /// A float, which converts like its shortest decimal text.
     Float(f64),
     Bytes(&'a [u8]),
     /// `unscaled` is big-endian two's complement.
@@ -31,7 +31,7 @@ pub enum DecodedField<'a> {
         scale: u8,
         unscaled: &'a [u8],
     },
-    /// Since 1970.
+    /// A time, as a count of units since the Unix epoch.
     Time {
         unit: TimeUnit,
         count: i64,
@@ -42,7 +42,7 @@ pub enum DecodedField<'a> {
     Text(Cow<'a, str>),
     /// An object or a list, with its text if it is JSON.
     Composite(Cow<'a, str>),
-    /// The start of a text with broken base64 or JSON in it. It has the wrong type for every use.
+    /// An excerpt of a text with broken base64 or JSON. Every conversion of this value fails.
     Invalid(Cow<'a, str>),
 }
 
@@ -57,7 +57,7 @@ impl<'a> DecodedField<'a> {
     /// An object or a list of a format other than JSON.
     pub const COMPOSITE: Self = Self::Composite(Cow::Borrowed(""));
 
-    /// A single value that was looked up.
+    /// Converts a looked-up value. Anything but a scalar becomes null.
     pub(crate) fn of_value(value: &Value) -> Self {
         match value {
             Value::Bool(truth) => Self::Bool(*truth),
@@ -70,7 +70,7 @@ impl<'a> DecodedField<'a> {
         }
     }
 
-    /// Text if the bytes are UTF-8.
+    /// Returns `Text` if the bytes are valid UTF-8, and `Bytes` otherwise.
     #[must_use]
     pub fn of_bytes(bytes: &'a [u8]) -> Self {
         std::str::from_utf8(bytes).map_or(Self::Bytes(bytes), |text| Self::Text(text.into()))
@@ -142,19 +142,19 @@ impl<'a> DecodedField<'a> {
         }
     }
 
-    /// As [`number::digits_beyond`].
+    /// Applies [`number::digits_beyond`] to this value, which detects digits that `scale` would round away.
     #[inline]
     pub(super) fn digits_beyond(&self, scale: u8) -> Option<usize> {
         match self {
             Self::Number(text) | Self::Text(text) => number::digits_beyond(text, scale),
             Self::Int(_) | Self::Time { .. } => None,
-            Self::Decimal { scale: own, .. } if *own <= scale => None,
+            Self::Decimal { scale: value_scale, .. } if *value_scale <= scale => None,
             Self::Float(float) if exactly_scaled(*float, scale).is_some() => None,
             _ => number::digits_beyond(&self.text()?, scale),
         }
     }
 
-    /// Whether it is null as a number, boolean or time.
+    /// Whether the value is null when read as a number, boolean or time.
     #[must_use]
     pub fn is_null(&self, rules: &FieldRules) -> bool {
         match self {
@@ -199,6 +199,7 @@ impl<'a> DecodedField<'a> {
         if let Self::Bool(truth) = self {
             return Some(*truth);
         }
+
         let text = self.text().filter(|_| rules.reading == ReadingVersion::Two)?;
         let text = rules.reading.number_key(&text);
         let is_among = |words: [&str; 5]| words.iter().any(|word| word.eq_ignore_ascii_case(&text));
@@ -229,13 +230,15 @@ impl<'a> DecodedField<'a> {
         self.time_at_level(rules, has_unit, level)
     }
 
-    /// The value as any other time. It may be a birthday, so its size does not tell its unit.
+    /// The value as a timestamp other than the event time. Such a time may be as old as a birthday, so the unit is not
+    /// inferred from the number's size.
     #[must_use]
     pub fn timestamp(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
         self.time_at_level(rules, rules.unit.is_some(), level)
     }
 
-    /// Nodes of earlier releases must decode a record alike.
+    /// Accepts only the times that format `level` allows, so that nodes of earlier releases decode the record
+    /// identically.
     #[inline]
     fn time_at_level(&self, rules: &FieldRules, has_unit: bool, level: FormatLevel) -> Option<Timestamp> {
         let time = self.time(rules, has_unit).or_else(|| self.exported_time(rules, level));
@@ -247,7 +250,8 @@ impl<'a> DecodedField<'a> {
         civil::parse_exported(&self.text().filter(|_| level >= FormatLevel::THREE && rules.pattern.is_none())?)
     }
 
-    /// `has_unit`: the unit of a number is declared, or follows from its size.
+    /// Parses the value as a time. `has_unit` is set if the unit of a number is declared or may be inferred from its
+    /// size.
     fn time(&self, rules: &FieldRules, has_unit: bool) -> Option<Timestamp> {
         let zone = || rules.zone.as_ref().map(|zone| zone.name());
         if rules.unit == Some(TimeUnit::Excel) {
@@ -256,6 +260,7 @@ impl<'a> DecodedField<'a> {
             };
             return zone().map_or(Some(time), |zone| civil::as_local(time, zone));
         }
+
         match (self, &rules.pattern) {
             (Self::Time { count, unit }, _) => rules.unit.unwrap_or(*unit).timestamp(*count),
             (_, Some(pattern)) => civil::parse_pattern(&self.text()?, pattern, zone()),
@@ -276,8 +281,8 @@ impl<'a> DecodedField<'a> {
     }
 }
 
-/// Avoids printing the float. Decimals of at most 15 digits have distinct floats, so one that converts back to
-/// `number` has the value of its shortest text.
+/// Returns `number x 10^scale` if that is exact, without formatting the float. Decimals of at most 15 digits have
+/// distinct floats, so a decimal that converts back to `number` equals its shortest text.
 fn exactly_scaled(number: f64, scale: u8) -> Option<i64> {
     let power = 10_i64.pow(scale.into()) as f64;
     let unscaled = (number * power).round();
@@ -293,13 +298,14 @@ pub(super) fn excerpt(bytes: &[u8]) -> String {
     format!("{}…", start.trim_end_matches(char::REPLACEMENT_CHARACTER))
 }
 
-/// The digits of a big-endian two's complement number. One of more than 256 bits is beyond every type.
+/// Formats a big-endian two's complement number. A number of more than 256 bits fits no type, and becomes `Infinity`.
 pub(super) fn decimal_text(unscaled: &[u8], scale: u8) -> String {
     let is_negative = unscaled.first().is_some_and(|first| *first >= 0x80);
     let number = unscaled.iter().try_fold(-I256::from(u8::from(is_negative)), |high, byte| {
         high.checked_mul(I256::new(256))?.checked_add(I256::from(*byte))
     });
     let Some(number) = number else { return "Infinity".to_owned() };
+
     let scale = usize::from(scale);
     let sign = if is_negative { "-" } else { "" };
     let mut text = format!("{sign}{:0>width$}", number.unsigned_abs().to_string(), width = scale + 1);

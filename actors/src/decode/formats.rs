@@ -30,7 +30,7 @@ pub(super) enum FormatDecoder {
 }
 
 impl FormatDecoder {
-    /// `None` for JSON.
+    /// Returns `None` if the source's format is JSON.
     pub(super) fn new(source: &SourcePlan) -> Option<Self> {
         let tree = || {
             let slots = source
@@ -68,6 +68,7 @@ impl FormatDecoder {
             Self::Textual(decoder) => &decoder.csv,
         };
         let Some(csv) = csv else { return "the payload is not UTF-8".to_owned() };
+
         let payload = record.payload.unwrap_or_default();
         let advice = match CsvValue::validate(payload, &CsvFormat { has_quotes: false, ..csv.clone() }) {
             Some(_) => "if its quotes are ordinary characters, write `quote: none`".to_owned(),
@@ -81,15 +82,18 @@ impl FormatDecoder {
 #[derive(Debug)]
 pub(super) struct TextDecoder {
     tree: PathTree,
-    /// Without it, the payload is a single column.
+    /// The CSV format, or `None` for plain text, where the whole payload is a single column.
     csv: Option<CsvFormat>,
-    /// Cells have no types, but reading 1 accepts neither milliseconds nor booleans as text.
+    /// The slots whose text may need conversion to the declared type. CSV cells are untyped, but `reading: 1` accepts
+    /// neither milliseconds nor booleans as text.
     retyped: Vec<(FieldSlot, FieldKind)>,
 }
 
 impl TextDecoder {
     fn new(source: &SourcePlan, mut tree: PathTree, csv: Option<CsvFormat>) -> Self {
         tree.bind(csv.as_ref().map_or(&[RecordFormat::TEXT_PATH.to_owned()], |csv| csv.columns.as_slice()));
+
+        // The slot after the declared fields is the event timestamp.
         let kinds = source.fields.iter().map(|field| field.kind).chain([Some(FieldKind::Timestamp)]);
         let kinds = kinds.enumerate().filter_map(|(slot, kind)| Some((slot, kind?)));
         let retyped = kinds.filter(|_| source.reading == ReadingVersion::One).collect();
@@ -102,6 +106,7 @@ impl TextDecoder {
             None => CsvValue::Row(vec![CsvValue::Cell(DecodedField::Text(str::from_utf8(payload).ok()?.into()))]),
         };
         let cells = self.tree.extract(&row, fields);
+
         for (slot, kind) in &self.retyped {
             let DecodedField::Text(text) = &fields[*slot] else { continue };
             fields[*slot] = match (kind, text.parse()) {

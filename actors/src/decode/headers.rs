@@ -1,4 +1,7 @@
-//! The headers of a record. They stay in the memory of the log's client and are parsed only if they are needed.
+//! Access to the headers of a record, and the names of featuregrid's own headers. Headers stay in the memory of the log
+//! client and are parsed only on demand.
+//!
+//! Most of the names belong to *table logs*: the copies of a table's source that a loader writes to the object store.
 
 use std::fmt;
 
@@ -27,33 +30,35 @@ impl LazyHeaders for Vec<RecordHeader> {
 pub struct RecordHeaders<'a>(Option<&'a dyn LazyHeaders>);
 
 impl<'a> RecordHeaders<'a> {
-    /// The log timestamp that a replayed dead letter had at first, in RFC 3339. A topic with `LogAppendTime` replaces
-    /// the timestamp itself. In a table log, it is the time to which a first load has dated a row back.
+    /// The original log timestamp of a replayed dead letter, in RFC 3339. A header is needed because a topic with
+    /// `LogAppendTime` overwrites the record's timestamp. In a table log, the header holds the time to which the first
+    /// load backdated a row.
     pub const FIRST_TIMESTAMP: &'static str = "featuregrid-timestamp";
     /// The offset at which the views rejected a replayed dead letter. Unlike other dead letters, that record is in the
     /// event history, so a training set with corrected definitions would count both.
     pub const REJECTED_OFFSET: &'static str = "featuregrid-rejected-offset";
-    /// In a table log, the canonical key of a row that a comparison deletes. With `row_key`, each record has its
-    /// key in it; an empty one marks a dead letter that changes no row.
+    /// In a table log, the canonical key of a row that is deleted because the source no longer has it. With `row_key`,
+    /// every record carries its key in this header, and an empty key marks a dead letter that changes no row.
     pub const ROW_KEY: &'static str = "featuregrid-key";
     /// In the log of a source with `row_key`, the encoded version that a record replaces.
     pub const REPLACES: &'static str = "featuregrid-replaces";
     /// In the log of a dated table, the name of the file of a row.
     pub const FILE: &'static str = "featuregrid-file";
-    /// In the log of a dated table, the timestamp of a row that is withdrawn, in microseconds. The record is the earlier
-    /// row that is in force again, or else a deletion.
+    /// In the log of a dated table, the timestamp of a row that is withdrawn, in microseconds. The record is the
+    /// earlier row that is in force again, or else a deletion.
     pub const WITHDRAWS: &'static str = "featuregrid-withdraws";
     /// In a table log, the control index of the backfill for which a record was loaded.
     pub const STAGE: &'static str = "featuregrid-stage";
-    /// Marks what remains of an erased record. It has the times of its oldest and its newest event in microseconds, if
-    /// any.
+    /// Marks the remains of an erased record. The value holds the times of the record's oldest and newest event, if
+    /// any, in microseconds.
     pub const ERASED: &'static str = "featuregrid-erased";
-    /// In remains in the embedded log, this and the name of a source with `row_key` name the canonical key of their
-    /// row.
+    /// A prefix that is followed by the name of a source with `row_key`. On the remains of an erased record in the
+    /// embedded log, the header holds the canonical key of the row.
     pub const ERASED_ROW_PREFIX: &'static str = "featuregrid-erased-row-";
-    /// In a segment, marks a record that has had other rows for other entities before an erasure rewrote it.
+    /// In a segment, marks a record that produced different rows for other entities before an erasure rewrote it.
     pub const REWRITTEN: &'static str = "featuregrid-erased-rewritten";
-    /// In the log of a table of files, this and the name of a column name its vector, as little-endian floats.
+    /// A prefix that is followed by a column name. In the log of a file-based table, the header holds that column's
+    /// vector as little-endian floats.
     pub const VECTOR_PREFIX: &'static str = "featuregrid-vector-";
 
     #[must_use]
@@ -74,7 +79,7 @@ impl<'a> RecordHeaders<'a> {
             Self::REWRITTEN,
         ]
         .iter()
-        .any(|own| own.as_bytes() == name)
+        .any(|reserved| reserved.as_bytes() == name)
     }
 
     /// Passes each name and value to `visit`, in order.
@@ -88,8 +93,8 @@ impl<'a> RecordHeaders<'a> {
     #[must_use]
     pub fn last(self, name: &str) -> Option<&'a [u8]> {
         let mut last = None;
-        self.for_each(|own, value| {
-            if own == name.as_bytes() {
+        self.for_each(|header_name, value| {
+            if header_name == name.as_bytes() {
                 last = value;
             }
         });

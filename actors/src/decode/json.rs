@@ -16,7 +16,7 @@ use self::scanner::JsonScanner;
 use self::visitor::{ParseMode, PathVisitor};
 use super::field::DecodedField;
 
-/// How many JSON texts inside each other a path enters with `reading: 2`.
+/// How many levels of JSON inside strings a path may enter with `reading: 2`.
 const NESTED_TEXTS_MAX: u8 = 4;
 
 /// A tree of the declared paths.
@@ -56,6 +56,7 @@ impl JsonDecoder {
             }
             node.leaves.push(slot);
         }
+
         let is_lenient = reading == ReadingVersion::Two;
         let texts_left = if is_lenient { NESTED_TEXTS_MAX } else { 0 };
         Self { root, slots, mode: ParseMode { is_lenient, texts_left, has_escapes: true, is_slow: false } }
@@ -66,6 +67,7 @@ impl JsonDecoder {
     pub fn decode<'a>(&self, payload: &'a [u8], fields: &mut Vec<DecodedField<'a>>) -> bool {
         fields.clear();
         fields.resize_with(self.slots, DecodedField::default);
+
         let payload = if self.mode.is_lenient { lenient::without_prefix(payload) } else { payload };
         let Ok(text) = simdutf8::basic::from_utf8(payload) else { return false };
         let is_record = match payload.trim_ascii_start() {
@@ -76,14 +78,14 @@ impl JsonDecoder {
         is_record && self.root.read(text, fields, self.mode)
     }
 
-    /// Fills the slots that have a path from any JSON value. Returns whether the text is one.
+    /// Like `decode`, but accepts any JSON value. Returns whether `text` is valid JSON.
     pub fn decode_value<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>]) -> bool {
         self.root.clear_below(fields);
         self.root.read(text, fields, self.mode)
     }
 }
 
-/// Continues a path that met a text in another format, by the rules of `reading: 2`.
+/// Follows the rest of a path into a string from a non-JSON payload, by the rules of `reading: 2`.
 #[must_use]
 pub fn follow_json(text: &str, path: &[PathStep]) -> DecodedField<'static> {
     let decoder = JsonDecoder::new([Some(path)], ReadingVersion::Two);
@@ -92,6 +94,7 @@ pub fn follow_json(text: &str, path: &[PathStep]) -> DecodedField<'static> {
     field
 }
 
+/// Returns the child for `key`, which is created if absent.
 fn branch<'n, K: Clone + PartialEq>(branches: &'n mut Vec<(K, PathNode)>, key: &K) -> &'n mut PathNode {
     let at = branches.iter().position(|(known, _)| known == key).unwrap_or_else(|| {
         branches.push((key.clone(), PathNode::default()));
@@ -101,12 +104,15 @@ fn branch<'n, K: Clone + PartialEq>(branches: &'n mut Vec<(K, PathNode)>, key: &
 }
 
 impl PathNode {
-    /// Reads a whole JSON document as the value of this node.
+    /// Reads a whole JSON document as the value of this node. Returns whether the document is valid.
     fn read<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>], mode: ParseMode) -> bool {
-        JsonScanner::read(self, text, fields, mode) || {
-            self.clear_below(fields);
-            self.read_slowly(text, fields, mode)
+        if JsonScanner::read(self, text, fields, mode) {
+            return true;
         }
+
+        // The fast path gave up, and may have filled some slots.
+        self.clear_below(fields);
+        self.read_slowly(text, fields, mode)
     }
 
     /// The general decoder, which defines what is valid.
@@ -118,7 +124,8 @@ impl PathNode {
         PathVisitor { node: self, fields, mode }.document(text) || self.retry(text, fields, mode)
     }
 
-    /// The first attempt fails on a number beyond the float range where an object was expected, which is valid JSON.
+    /// The second attempt, which in lenient mode also repairs `NaN` and `Infinity`. The first attempt can fail on valid
+    /// JSON, if a number beyond the float range appears where an object was expected.
     #[cold]
     fn retry<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>], mode: ParseMode) -> bool {
         let mode = ParseMode { is_slow: true, has_escapes: true, ..mode };
@@ -126,6 +133,7 @@ impl PathNode {
             self.clear_below(fields);
             return PathVisitor { node: self, fields, mode }.document(text);
         };
+
         let mut found = vec![DecodedField::Missing; fields.len()];
         let is_valid = PathVisitor { node: self, fields: &mut found, mode }.document(&repaired);
         for slot in self.below.iter().chain(&self.leaves) {
@@ -139,6 +147,7 @@ impl PathNode {
         if mode.texts_left == 0 || !text.trim_ascii_start().starts_with(['{', '[', '"']) {
             return;
         }
+
         let mut found = vec![DecodedField::Missing; fields.len()];
         let is_valid = self.read(text, &mut found, ParseMode { texts_left: mode.texts_left - 1, ..mode });
         for slot in &self.below {

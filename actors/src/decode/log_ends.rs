@@ -38,6 +38,7 @@ impl LogEndHistory {
         }
         let known = sample.ends.0.iter().filter(|(_, end)| **end < Offset::MAX);
         self.furthest.raise(&OffsetVector(known.map(|(partition, end)| (*partition, *end)).collect()));
+
         match self.samples.last_mut() {
             Some(last) if last.ends == sample.ends => last.at = sample.at,
             _ => self.samples.push(sample),
@@ -58,16 +59,18 @@ impl LogEndHistory {
         }
     }
 
-    /// An upper bound on the staleness of a state at `v` for these partitions; `None` if unknown.
+    /// An upper bound on the staleness of a state that has reached `offsets` in these partitions, or `None` if the
+    /// state covers no sample.
     pub fn staleness(
         &self,
         now: MonotonicTime,
         partitions: impl Iterator<Item = PartitionId> + Clone,
-        v: &OffsetVector,
+        offsets: &OffsetVector,
     ) -> Option<Span> {
-        let held =
-            |sample: &&LogEndSample| partitions.clone().all(|partition| v.get(partition) >= sample.ends.get(partition));
-        self.samples.iter().rev().find(held).map(|sample| now - sample.at)
+        let is_covered = |sample: &&LogEndSample| {
+            partitions.clone().all(|partition| offsets.get(partition) >= sample.ends.get(partition))
+        };
+        self.samples.iter().rev().find(is_covered).map(|sample| now - sample.at)
     }
 
     /// The retained samples, oldest first.

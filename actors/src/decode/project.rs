@@ -1,5 +1,8 @@
 //! Turns fields into rows by evaluating each view's filter, keys and measures.
 //!
+//! A *row* is what one event contributes to one view. A *measure* is a filter and an input value that features
+//! aggregate.
+//!
 //! A record matches a view if the view's `where` holds. The view rejects it if a filter field has the wrong type, or if
 //! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
 //! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad.
@@ -42,7 +45,7 @@ pub(super) enum ProjectionOutcome {
     Row,
 }
 
-/// A field of the wrong type, where the view needs another.
+/// The error for a field whose type is not the one that the view needs, with the field's `on_error` policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct WrongType(pub(super) ErrorPolicy);
 
@@ -58,7 +61,7 @@ impl WrongType {
 #[derive(Debug)]
 pub(super) struct ProjectionInput<'a> {
     pub(super) source: &'a SourcePlan,
-    /// By slot.
+    /// The record's field values, indexed by slot.
     pub(super) fields: &'a [DecodedField<'a>],
     pub(super) ts: Timestamp,
     pub(super) place: RowPlace,
@@ -71,16 +74,16 @@ pub(super) struct ViewProjector {
     pub(super) index: u16,
     id: ViewId,
     pub(super) backfilled: Option<ViewBackfill>,
-    /// The inputs of its expressions; each is read once per record.
+    /// The inputs of the view's expressions. Each is read once per record.
     inputs: ExpressionInputs,
     filter: Option<Condition>,
     keys: Vec<CompiledKeyPart>,
-    /// The distinct filters of its measures; each is evaluated once per record.
+    /// The distinct filters of the view's measures. Each is evaluated once per record.
     filters: Vec<Condition>,
     measures: Vec<CompiledMeasure>,
-    /// Empty unless it is the view of a table.
+    /// The compiled row of a table. Empty for other views.
     table: CompiledRow,
-    /// That of the last row.
+    /// The canonical key of the most recent row. This field and the following ones are buffers that each record reuses.
     pub(super) key: Vec<u8>,
     filter_results: Vec<Option<bool>>,
     row: Vec<i64>,
@@ -108,7 +111,8 @@ struct CompiledMeasure {
     /// The expression that ranks the rows.
     rank: Option<(RequiredCells, CompiledExpression)>,
     text_bytes_max: usize,
-    /// A record is bad if a field has the wrong type, which would otherwise look like null.
+    /// Whether the value is a sequence record. Such a value is bad if any of its fields has the wrong type, which would
+    /// otherwise look like null.
     is_record: bool,
 }
 
@@ -130,10 +134,11 @@ impl Condition {
 }
 
 impl ViewProjector {
-    /// Every view of a source.
+    /// Compiles all views of a source, except its hidden row view.
     pub(super) fn all(plan: &Plan, source: SourceId) -> Vec<Self> {
-        let own = plan.views.iter().enumerate().filter(|(_, view)| view.source == source && !view.is_row_view());
-        own.map(|(index, view)| Self::new(index as u16, view)).collect()
+        let source_views =
+            plan.views.iter().enumerate().filter(|(_, view)| view.source == source && !view.is_row_view());
+        source_views.map(|(index, view)| Self::new(index as u16, view)).collect()
     }
 
     pub(super) fn view_id(&self) -> ViewId {
@@ -144,13 +149,14 @@ impl ViewProjector {
         let mut inputs = ExpressionInputs::default();
         let filter = view.filter.as_ref().map(|filter| Condition::new(filter, &mut inputs));
         let keys = view.keys.iter().map(|(_, key)| CompiledKeyPart::new(key, &mut inputs)).collect();
-        let mut different: Vec<&Expression> = Vec::new();
+
+        let mut distinct_filters: Vec<&Expression> = Vec::new();
         let mut measures = Vec::new();
         for measure in &view.measures {
             let filter = measure.filter.as_ref().map(|filter| {
-                different.iter().position(|known| *known == filter).unwrap_or_else(|| {
-                    different.push(filter);
-                    different.len() - 1
+                distinct_filters.iter().position(|known| *known == filter).unwrap_or_else(|| {
+                    distinct_filters.push(filter);
+                    distinct_filters.len() - 1
                 })
             });
             let value = measure.value.as_ref();
@@ -172,7 +178,8 @@ impl ViewProjector {
                 is_record: measure.items() == MeasureType::Records,
             });
         }
-        let filters = different.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
+
+        let filters = distinct_filters.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
         let table = view.table.as_ref().map(|row| CompiledRow::new(row, &mut inputs)).unwrap_or_default();
         let key = Vec::new();
         let filter_results = Vec::new();
@@ -208,12 +215,14 @@ impl ViewProjector {
             Ok(false) => return ProjectionOutcome::Unmatched,
             Err(_) => return ProjectionOutcome::Rejected,
         }
+
         if self.encode_key(&mut cells, event).is_err() {
             return ProjectionOutcome::Rejected;
         }
         let (Ok(id), Ok((present, bad))) = (event.id, self.measure(&mut cells, event)) else {
             return ProjectionOutcome::Rejected;
         };
+
         let hash = KeyHash::of(&self.key);
         let ProjectionInput { ts, place, .. } = *event;
         let head = RowHead { hash, ts, place, present, bad, view: self.index, key_len: 0, number_len: 0 };
@@ -230,6 +239,8 @@ impl ViewProjector {
         encode_key(&self.keys, &self.inputs, cells, event, &mut self.key)
     }
 
+    /// Evaluates all measures into `self.row` and `self.texts`. Returns two masks with a bit per measure: `present` if
+    /// the event contributes to the measure, and `bad` if its value is invalid.
     fn measure<'r>(
         &mut self,
         cells: &mut RecordCells<'r>,
@@ -239,6 +250,7 @@ impl ViewProjector {
         self.texts.clear();
         self.filter_results.clear();
         self.filter_results.resize(self.filters.len(), None);
+
         let mut present = 0;
         let mut bad = 0;
         for (at, measure) in self.measures.iter().enumerate() {
@@ -249,7 +261,8 @@ impl ViewProjector {
                         Ok(answer) => answer,
                         Err(wrong) => {
                             wrong.ignore_if_allowed()?;
-                            // The event may belong to the measure. One without a value has no way to record that.
+                            // The event may belong to the measure, so mark it as bad. A measure without a value cannot
+                            // record that.
                             let bit = u64::from(measure.value.is_some()) << at;
                             present |= bit;
                             bad |= bit;
@@ -262,6 +275,7 @@ impl ViewProjector {
                     continue;
                 }
             }
+
             let Some((needs, program)) = &measure.value else {
                 present |= 1 << at;
                 continue;
@@ -271,13 +285,17 @@ impl ViewProjector {
             if let Some((needs, _)) = &measure.rank {
                 lacks_input |= is_ignored(cells.load(needs, &self.inputs, event))?;
             }
+
             let row = &mut self.row;
             let texts = &mut self.texts;
+            // `None` means null, `Some(false)` an invalid value, and `Some(true)` that the value was appended.
             let is_good = match &measure.rank {
                 _ if is_bad_record => None,
                 None => program.run(&cells.row(event.ts), |cell| match cell {
                     ExpressionCell::Number(number) => {
-                        Some(i64::try_from(number).map(|number| row.push(number)).is_ok())
+                        let Ok(number) = i64::try_from(number) else { return Some(false) };
+                        row.push(number);
+                        Some(true)
                     }
                     ExpressionCell::Bool(truth) => {
                         row.push(truth.into());
@@ -304,11 +322,15 @@ impl ViewProjector {
                     rank.and_then(|rank| {
                         program.run(&cells, |cell| {
                             let label = label(cell, measure.text_bytes_max)?;
-                            Some(rank.zip(label).map(|(rank, label)| (row.push(rank), texts.push(&label))).is_some())
+                            let Some((rank, label)) = rank.zip(label) else { return Some(false) };
+                            row.push(rank);
+                            texts.push(&label);
+                            Some(true)
                         })
                     })
                 }
             };
+
             match is_good {
                 // A comparison turns a bad input into null.
                 None if lacks_input => bad |= 1 << at,
@@ -335,6 +357,7 @@ fn encode_key<'r>(
     if parts.is_empty() {
         key.extend_from_slice(key::KEYLESS);
     }
+
     let mut encode = |part: &str| {
         if part.len() > KEY_PART_BYTES_MAX {
             return Err(WrongType::REJECTS);
@@ -342,6 +365,7 @@ fn encode_key<'r>(
         key::encode([part], key);
         Ok(())
     };
+
     for part in parts {
         match part {
             CompiledKeyPart::Field(slot) => {
@@ -351,7 +375,10 @@ fn encode_key<'r>(
                         field.key(&event.source.fields[*slot]).map_or(Err(WrongType::REJECTS), |key| encode(&key))
                     }
                 };
-                encoded.inspect_err(|_| cells.faults.add(*slot, FaultKind::Key, event.fields))?;
+                if encoded.is_err() {
+                    cells.faults.add(*slot, FaultKind::Key, event.fields);
+                    return encoded;
+                }
             }
             CompiledKeyPart::Computed(needs, program) => {
                 cells.load(needs, inputs, event)?;
@@ -360,7 +387,10 @@ fn encode_key<'r>(
                     ExpressionCell::Number(number) => encode(&number.to_string()),
                     _ => Err(WrongType::REJECTS),
                 });
-                encoded.inspect_err(|_| cells.blame_key(needs, inputs, event))?;
+                if encoded.is_err() {
+                    cells.blame_key(needs, inputs, event);
+                    return encoded;
+                }
             }
         }
     }

@@ -1,5 +1,8 @@
 //! Decodes one partition record by record: classifies each record, produces its rows and advances the position.
 //!
+//! A *row* is what one event contributes to one view. Rows collect in the open *chunk*, which covers consecutive
+//! offsets, until the caller ends it with `cut`. The submodules extend the decoder for special kinds of sources.
+//!
 //! Lateness depends only on the record and, with the event-time clock, on the earlier records of its partition. It
 //! never depends on the wall clock, other partitions or definitions, so every replay gives the same result.
 
@@ -46,17 +49,17 @@ use super::trigger::TriggerProjector;
 /// A raw record from the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RawRecord<'a> {
-    /// Its offset; larger than that of every record before it, not always by one.
+    /// The offset in the partition. Offsets increase, but not always by one.
     pub offset: Offset,
     /// CreateTime or append time, as the topic keeps it; [`Timestamp::MAX`] if there is none.
     pub log_timestamp: Timestamp,
     /// Bypasses the lateness check; set for replayed dead letters.
     pub admit: bool,
-    /// `None` is a tombstone.
+    /// The payload, or `None` for a tombstone.
     pub payload: Option<&'a [u8]>,
     pub key: Option<&'a [u8]>,
     pub headers: RecordHeaders<'a>,
-    /// Only Kafka has one. Other logs never replace a record.
+    /// Kafka's leader epoch, which helps to detect replaced records. Other logs never replace a record, and have none.
     pub leader_epoch: Option<i32>,
 }
 
@@ -90,7 +93,7 @@ pub struct ParsedRecord<'a> {
     pub offset: Offset,
     pub log_timestamp: Timestamp,
     pub admit: bool,
-    /// `None` if missing or unparsable.
+    /// The event time, or `None` if it is missing or unparsable.
     pub event_time: Option<Timestamp>,
     /// The source's declared fields, one ignored slot (the event time), and the event id if the source declares one.
     pub fields: &'a [DecodedField<'a>],
@@ -113,7 +116,7 @@ pub enum RecordOutcome {
     Routed(usize),
     /// No view's filter holds, or the list of `explode` is empty.
     Unmatched,
-    /// A null payload of a source. In a table, that is a row.
+    /// A null payload in an event source. In a table, a null payload is a deletion and produces a row.
     Tombstone,
     /// Behind its source's clock by more than the allowed lateness.
     Late,
@@ -146,7 +149,7 @@ pub enum DeadReason {
     Undated,
     /// Larger than [`RECORD_BYTES_MAX`], or with too many or too large rows.
     TooLarge,
-    /// Its schema id has no schema.
+    /// No schema exists for the record's schema id.
     UnknownSchema,
     /// Not valid in the source's format.
     Undecodable,
@@ -154,9 +157,9 @@ pub enum DeadReason {
     NoTimestamp,
     /// The event time exceeds the log timestamp by more than `max_skew`.
     Future,
-    /// Every view that matches it rejects it: a null key or a field of the wrong type.
+    /// Every matching view rejects the record, because of a null key or a field of the wrong type.
     Rejected,
-    /// It has arrived after an import, and is dated before the import's end.
+    /// The record arrived after an import, but is dated before the import's end.
     BeforeImport,
 }
 
@@ -195,7 +198,7 @@ pub struct RecordDecoder {
     partition: PartitionId,
     plan: Arc<Plan>,
     extractor: FieldExtractor,
-    /// The offsets whose format `extractor` has.
+    /// The offsets whose records have the format that `extractor` was built for.
     format_offsets: Range<Offset>,
     projectors: Vec<ViewProjector>,
     position: PartitionPosition,
@@ -206,21 +209,22 @@ pub struct RecordDecoder {
     last_event_time: Timestamp,
     reads_log: bool,
     is_table: bool,
-    /// [`Plan::imported_until`], which spares other records the search for their interval.
+    /// Caches [`Plan::imported_until`], so that newer records skip the search for their import interval.
     imported_until: Timestamp,
     triggers: Option<Box<TriggerProjector>>,
-    /// The chunk that had to end before the last record.
+    /// A chunk that sinks forced to end before the last record, until the caller takes it.
     ended: Option<DecodedChunk>,
     /// Adds the rows of the prepared views while a backfill runs.
     prepared: Option<Box<Self>>,
     /// If the current record is a replayed dead letter, the offset at which the views rejected it.
     rejected_at: Option<Offset>,
-    /// Set for a derived source.
+    /// The looked-up values, if the source is derived.
     lookups: Option<Box<LookupSlots>>,
     row_key: Option<Box<RowKeyDecoder>>,
     changed_row: Option<ChangedRow>,
     erasures: Option<Box<ErasureFilter>>,
     skips_erased: bool,
+    /// What remains of the last record, if it belonged to an erased key.
     erased: Option<TableRecord>,
 }
 
@@ -286,7 +290,8 @@ impl RecordDecoder {
         }
     }
 
-    /// Applies the source's `undated` policy, which does not concern files: their events rarely have a log timestamp.
+    /// Marks the decoder as reading a log, which enables the source's `undated` policy. The policy does not apply to
+    /// files, whose events rarely have a log timestamp.
     #[must_use]
     pub fn of_log(self) -> Self {
         Self { reads_log: true, ..self }
@@ -297,13 +302,13 @@ impl RecordDecoder {
         self.partition
     }
 
-    /// That of the last record, if positions have fingerprints.
+    /// The leader epoch of the last record, if the format level stores fingerprints in positions.
     #[must_use]
     pub fn leader_epoch(&self) -> Option<i32> {
         self.last_record.leader_epoch().or(self.position.last.map(|last| last.leader_epoch))
     }
 
-    /// The current position. Its counters and its last record are those of the last cut.
+    /// The current position. The counters and the last record's fingerprint are updated only by `cut`.
     #[must_use]
     pub fn position(&self) -> &PartitionPosition {
         &self.position
@@ -340,6 +345,7 @@ impl RecordDecoder {
         self.select_format(record.offset);
         let max_before = self.position.max;
         let outcome = self.process(record.offset, |this| this.classify(record, inspect))?;
+
         if let Some(epoch) = record.leader_epoch
             && self.source_plan().level >= FormatLevel::THREE
         {
@@ -351,8 +357,8 @@ impl RecordDecoder {
         Some(outcome)
     }
 
-    /// Like [`Self::record`], for a record that was read from columns instead of a payload. For a derived source, it
-    /// has the fields of the parent.
+    /// Like [`Self::record`], for a record that was read from columns instead of a payload. For a derived source,
+    /// `event` contains the fields of the parent source.
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
         self.rejected_at = None;
         self.process(event.offset, |this| {
@@ -361,6 +367,7 @@ impl RecordDecoder {
             {
                 return outcome;
             }
+
             if this.row_key.is_some() {
                 return this.classify_parsed_change(event);
             }
@@ -369,6 +376,7 @@ impl RecordDecoder {
                 this.extractor.rewrite(&mut fields);
                 return this.project_version(&ParsedRecord { fields: &fields, ..*event }, RowChange::Put(0));
             }
+
             let source = this.source();
             let Some(ts) = event.event_time else { return this.without_time(event.fields) };
             if this.lookups.is_some() {
@@ -407,13 +415,13 @@ impl RecordDecoder {
         std::mem::take(&mut self.faults.rounding)
     }
 
-    /// The slots whose path was in no event under the active plan.
+    /// The slots whose path has not occurred in any event under the active plan.
     #[must_use]
     pub fn unseen_slots(&self) -> &[FieldSlot] {
         &self.unseen
     }
 
-    /// The time by which the last record that had one was judged.
+    /// The event time that the most recent time check used.
     #[must_use]
     pub fn last_event_time(&self) -> Timestamp {
         self.last_event_time
@@ -430,15 +438,19 @@ impl RecordDecoder {
         RecordOutcome::Dead(DeadReason::NoTimestamp)
     }
 
+    /// Advances past `offset`, runs `classify` and counts the outcome. Returns `None` if the offset was already
+    /// processed.
     #[inline(always)]
     fn process(&mut self, offset: Offset, classify: impl FnOnce(&mut Self) -> RecordOutcome) -> Option<RecordOutcome> {
         if offset < self.position.next {
             return None;
         }
+
         self.position.next = offset + 1;
         self.faults.list.clear();
         self.erased = None;
         self.pass_start(offset);
+
         let outcome = classify(self);
         let deltas = &mut self.open.deltas;
         deltas.records += 1;
@@ -467,13 +479,17 @@ impl RecordDecoder {
         if let Err(outcome) = self.check_envelope(record) {
             return outcome;
         }
+
         self.rejected_at = if record.admit { record.headers.rejected_offset() } else { None };
-        if let Some(Err(outcome)) = self.lookups.as_mut().map(|lookups| lookups.begin_record(record)) {
+        if let Some(lookups) = &mut self.lookups
+            && let Err(outcome) = lookups.begin_record(record)
+        {
             return outcome;
         }
         if let Some(triggers) = &mut self.triggers {
             triggers.begin_record(record.headers);
         }
+
         let source = self.source();
         if self.extractor.explodes() {
             return match self.extractor.rows(record) {
@@ -481,6 +497,8 @@ impl RecordDecoder {
                 Err(reason) => RecordOutcome::Dead(reason),
             };
         }
+
+        // The two extra slots are the event time and the event id.
         let mut fields = Vec::with_capacity(source.fields + 2);
         if let Err(reason) = self.extractor.payload(record, &mut fields) {
             return RecordOutcome::Dead(reason);
@@ -490,6 +508,7 @@ impl RecordDecoder {
         let RawRecord { offset, log_timestamp, admit, .. } = *record;
         let event =
             ParsedRecord { offset, log_timestamp, admit, event_time: self.event_time(&fields), fields: &fields };
+
         if self.has_erasures()
             && let Some(outcome) = self.skip_fields(&event)
         {
@@ -503,7 +522,7 @@ impl RecordDecoder {
         outcome
     }
 
-    /// The error is the outcome of a record whose payload is not read.
+    /// Runs the checks that precede parsing. The error is the outcome of a record that fails them.
     #[inline]
     fn check_envelope(&self, record: &RawRecord<'_>) -> Result<(), RecordOutcome> {
         let payload = record.payload.ok_or(RecordOutcome::Tombstone)?;
@@ -552,6 +571,7 @@ impl RecordDecoder {
         {
             return Err(RecordOutcome::Dead(DeadReason::BeforeImport));
         }
+
         let clock = match source.lateness_clock {
             LatenessClock::EventTime => self.position.max,
             LatenessClock::AppendTime => event.log_timestamp,
@@ -562,6 +582,7 @@ impl RecordDecoder {
             }
             return Err(RecordOutcome::Late);
         }
+
         let max_before = self.position.max;
         if self.triggers.is_some() {
             self.make_room(event.offset, max_before.max(newest));
@@ -570,7 +591,7 @@ impl RecordDecoder {
         Ok(max_before)
     }
 
-    /// `row` is the number of the event in an exploded record.
+    /// Adds the event's rows for all views and sinks. `row` is the number of the event in an exploded record.
     #[inline]
     fn project(
         &mut self,
@@ -586,16 +607,18 @@ impl RecordDecoder {
         if let Some(lookups) = &self.lookups {
             lookups.count_doubts(row.unwrap_or(0), ts, &mut self.open.deltas);
         }
+
         self.faults.rounding.begin_event();
         let id = event_id(source, event.fields, max_before, &mut self.faults);
         let event = &mut ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
         if let Some(row) = row {
             exploded::number_row(event, row);
         }
-        let mut taken = 0;
+
+        let mut accepted = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
-            // A backfill has read the original (trace G12).
+            // Skip a replayed dead letter if the view's backfill has already read the original (trace G12).
             if let (Some(original), Some(backfilled)) = (self.rejected_at, &projector.backfilled)
                 && backfilled.has_read(self.partition, original)
             {
@@ -605,7 +628,7 @@ impl RecordDecoder {
                 ProjectionOutcome::Unmatched => {}
                 ProjectionOutcome::Row => {
                     counters.rows += 1;
-                    taken += 1;
+                    accepted += 1;
                 }
                 ProjectionOutcome::Rejected => {
                     counters.rows += 1;
@@ -614,15 +637,17 @@ impl RecordDecoder {
                 }
             }
         }
+
         if let Some(triggers) = &mut self.triggers
             && !source.is_replaced(self.partition, event.place.offset(), ts)
         {
-            triggers.project(event, &self.projectors, &self.open.rows.heads()[self.open.rows.len() - taken..]);
+            triggers.project(event, &self.projectors, &self.open.rows.heads()[self.open.rows.len() - accepted..]);
         }
-        match (taken, rejected) {
+
+        match (accepted, rejected) {
             (0, 0) => RecordOutcome::Unmatched,
             (0, _) => RecordOutcome::Dead(DeadReason::Rejected),
-            _ => RecordOutcome::Routed(taken),
+            _ => RecordOutcome::Routed(accepted),
         }
     }
 
@@ -653,10 +678,12 @@ impl RecordDecoder {
         if self.open.from == self.position.next {
             return None;
         }
+
         self.position.last = self.last_record.take_fingerprint(self.source_plan().level).or(self.position.last);
         let next =
             OpenChunk { rows: self.open.rows.empty_like(), ..OpenChunk::at(&self.position, self.projectors.len()) };
         let mut open = std::mem::replace(&mut self.open, next);
+
         for (projector, counters) in self.projectors.iter().zip(&open.views) {
             if *counters != ViewCounters::default() {
                 open.deltas.views.insert(projector.view_id(), *counters);
@@ -666,6 +693,7 @@ impl RecordDecoder {
         if let Some(triggers) = &mut self.triggers {
             open.rows = triggers.merge(&open.rows);
         }
+
         Some(DecodedChunk {
             index: self.plan.index,
             from: open.from,
@@ -723,6 +751,7 @@ fn event_id(
         DecodedField::Text(text) => return Ok(Some(EventId::of(text, max_before))),
         _ => {}
     }
+
     if let Some(text) = field.key(plan) {
         return Ok(Some(EventId::of(&text, max_before)));
     }

@@ -1,13 +1,14 @@
-//! Counts the numbers that have more digits than their declared type. That is no fault, and may concern every record.
+//! Counts the numbers that are rounded because they have more decimal places than their declared type. Such rounding is
+//! not an error, and may affect every record.
 
 use featuregrid_protocol::number::SCALE_MAX;
 use featuregrid_protocol::plan::{FieldPlan, FieldSlot, SourcePlan};
 use serde::{Deserialize, Serialize};
 
-/// The numbers of one source that views have used.
+/// Rounding statistics for the numbers of one source that views have used.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RoundingTally {
-    /// By slot.
+    /// The statistics of each field, indexed by slot.
     fields: Vec<FieldRounding>,
     /// The number of the current event, so that a value counts for only one of its views.
     event: u64,
@@ -28,14 +29,16 @@ impl RoundingTally {
         self.event += 1;
     }
 
-    /// `digits` returns those of the value if they are too many.
+    /// Counts one value. `digits` returns the value's number of decimal places if that exceeds the declared scale.
     #[inline]
     pub(super) fn count(&mut self, slot: FieldSlot, unscaled: i128, digits: impl FnOnce() -> Option<usize>) {
         let event = self.event;
         let field = self.field(slot);
-        if std::mem::replace(&mut field.last_event, event) == event {
+        if field.last_event == event {
             return;
         }
+
+        field.last_event = event;
         field.values += 1;
         if let Some(digits) = digits() {
             field.rounded += 1;
@@ -67,12 +70,12 @@ impl RoundingTally {
         }
     }
 
-    /// The fields with rounded values, and how many these are.
+    /// The fields with rounded values, and the number of such values in each.
     pub fn rounded<'s>(&self, source: &'s SourcePlan) -> impl Iterator<Item = (&'s FieldPlan, u64)> {
-        source.fields.iter().zip(self.fields.iter().map(|it| it.rounded)).filter(|(_, rounded)| *rounded > 0)
+        source.fields.iter().zip(self.fields.iter().map(|counts| counts.rounded)).filter(|(_, rounded)| *rounded > 0)
     }
 
-    /// One line for each of these fields.
+    /// One message for each field with rounded values.
     #[must_use]
     pub fn lines(&self, source: &SourcePlan) -> Vec<String> {
         let line = |(field, FieldRounding { values, rounded, to_zero, digits, .. }): (&FieldPlan, &FieldRounding)| {

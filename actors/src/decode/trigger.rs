@@ -1,8 +1,11 @@
 //! Trigger rows: one per accepted event and sink, with the entity's key and the fields that the sink needs.
 //!
-//! They travel in frames like other rows and count in no view. The number of a row is the id of a view that accepted
-//! the event. Its texts are `traceparent` and the inputs: empty for null, or `=` and the value. `bad` is set if they
-//! are too large.
+//! Trigger rows travel in frames (batches of rows) like the rows of views, but no view aggregates them. The parts of a
+//! row are reused as follows:
+//!
+//! - The only number is the id of a view that accepted the event.
+//! - The texts are the `traceparent` header and then the sink's inputs: empty for null, or else `=` and the value.
+//! - `bad` is set if the texts are too large.
 
 use std::fmt::{Display, Write};
 
@@ -21,7 +24,7 @@ use super::project::{ProjectionInput, ViewProjector};
 use super::typed::{RecordCells, RequiredCells};
 use crate::expression::{CompiledExpression, ExpressionCell, ExpressionInputs};
 
-/// Twice the length of version 00.
+/// Twice the length of a W3C `traceparent` header of version 00.
 const TRACEPARENT_BYTES_MAX: usize = 110;
 
 /// How far the maximum event time may advance within one chunk of a source with sinks.
@@ -30,7 +33,7 @@ pub fn chunk_span(slack: Span) -> Span {
     Span(slack.0 / 4)
 }
 
-/// The inverse of what a trigger row stores for an input.
+/// Decodes an input from its text in a trigger row.
 #[must_use]
 pub fn parse_input(text: &str, of: ResultType) -> Value {
     let (Some(text), ResultType::Scalar(of)) = (text.strip_prefix('='), of) else { return Value::Null };
@@ -44,7 +47,7 @@ pub fn parse_input(text: &str, of: ResultType) -> Value {
     value.unwrap_or(Value::Null)
 }
 
-/// The sinks of one source.
+/// Builds the trigger rows for all sinks of one source.
 #[derive(Debug)]
 pub(super) struct TriggerProjector {
     sinks: Vec<CompiledInputs>,
@@ -53,7 +56,7 @@ pub(super) struct TriggerProjector {
     traceparent: String,
     /// The maximum event time after the first event of the open chunk.
     first_max: Option<Timestamp>,
-    /// Apart from the other rows of the open chunk, so that they count towards no limit on which state depends.
+    /// The trigger rows of the open chunk. Storing them separately keeps them out of the size limits that affect state.
     pub(super) rows: RowBatch,
 }
 
@@ -73,14 +76,18 @@ enum CompiledInput {
 }
 
 impl TriggerProjector {
-    /// `None` if the source has no sinks.
+    /// Returns `None` if the source has no sinks.
     pub(super) fn new(plan: &Plan, source: SourceId) -> Option<Box<Self>> {
         let mut cells = ExpressionInputs::default();
-        let own =
-            plan.sinks.iter().zip(plan.first_trigger()..).filter(|(it, _)| it.source == source && it.follows_log());
+        let source_sinks = plan
+            .sinks
+            .iter()
+            .zip(plan.first_trigger()..)
+            .filter(|(sink, _)| sink.source == source && sink.follows_log());
         let sinks: Vec<_> =
-            own.map(|(sink, row_view)| CompiledInputs::new(sink, row_view as u16, &mut cells)).collect();
+            source_sinks.map(|(sink, row_view)| CompiledInputs::new(sink, row_view as u16, &mut cells)).collect();
         let span = chunk_span(plan.source(source).filter(|_| !sinks.is_empty())?.slack);
+
         Some(Box::new(Self {
             sinks,
             cells,
@@ -94,16 +101,18 @@ impl TriggerProjector {
     pub(super) fn begin_record(&mut self, headers: RecordHeaders<'_>) {
         let header = headers
             .last("traceparent")
-            .filter(|it| it.len() <= TRACEPARENT_BYTES_MAX && it.iter().all(u8::is_ascii_graphic));
+            .filter(|value| value.len() <= TRACEPARENT_BYTES_MAX && value.iter().all(u8::is_ascii_graphic));
         self.traceparent = String::from_utf8_lossy(header.unwrap_or_default()).into_owned();
     }
 
-    /// Whether the open chunk has room for an event after which the maximum event time is `max`.
+    /// Whether the open chunk has room for an event after which the maximum event time is `max`. The first call for a
+    /// chunk records `max` as its starting time.
     pub(super) fn admits(&mut self, max: Timestamp) -> bool {
-        max - *self.first_max.get_or_insert(max) <= self.span && self.rows.bytes() < TRIGGER_BYTES_MAX
+        let first_max = *self.first_max.get_or_insert(max);
+        max - first_max <= self.span && self.rows.bytes() < TRIGGER_BYTES_MAX
     }
 
-    /// `accepted` are the rows that the views have just made of the event.
+    /// Appends the event's trigger rows. `accepted` holds the rows that the views have just produced for the event.
     pub(super) fn project(&mut self, event: &ProjectionInput<'_>, views: &[ViewProjector], accepted: &[RowHead]) {
         // A field of the wrong type is null here. Only views report it.
         let mut faults = FieldFaults::default();
@@ -112,14 +121,19 @@ impl TriggerProjector {
             let Some(head) = accepted.iter().find(|head| sink.own_views.contains(&head.view)) else { continue };
             let Some(view) = views.iter().find(|view| view.index == head.view) else { continue };
             let texts = self.texts(sink, event, &mut cells);
-            let texts = texts.filter(|it| self.rows.bytes() + it.texts().packed().len() <= 2 * TRIGGER_BYTES_MAX);
+            let texts =
+                texts.filter(|buffer| self.rows.bytes() + buffer.texts().packed().len() <= 2 * TRIGGER_BYTES_MAX);
+
             let head = RowHead { view: sink.row_view, present: 1, bad: texts.is_none().into(), ..*head };
             self.rows.push(head, &view.key, &[view.view_id().0 as i64]);
             self.rows.set_texts(texts.unwrap_or_default().texts());
-            event.id.into_iter().flatten().for_each(|id| self.rows.set_event_id(id));
+            if let Ok(Some(id)) = event.id {
+                self.rows.set_event_id(id);
+            }
         }
     }
 
+    /// Encodes the texts of a trigger row. Returns `None` if an input is too long.
     fn texts<'r>(
         &self,
         sink: &CompiledInputs,
@@ -128,17 +142,24 @@ impl TriggerProjector {
     ) -> Option<TextBuffer> {
         let mut texts = TextBuffer::default();
         texts.push(&self.traceparent);
+
         let mut text = String::new();
         for input in &sink.inputs {
             text.clear();
             let mut set = |value: &dyn Display| _ = write!(text, "={value}");
             match input {
                 CompiledInput::Key(slot) => {
-                    event.fields[*slot].key(&event.source.fields[*slot]).iter().for_each(|key| set(key))
+                    if let Some(key) = event.fields[*slot].key(&event.source.fields[*slot]) {
+                        set(&key);
+                    }
                 }
                 CompiledInput::Text(slot) => match &event.fields[*slot] {
                     super::DecodedField::Bool(truth) => set(truth),
-                    field => field.text().iter().for_each(|text| set(text)),
+                    field => {
+                        if let Some(value) = field.text() {
+                            set(&value);
+                        }
+                    }
                 },
                 CompiledInput::Computed(needs, program) => {
                     let _ = cells.load(needs, &self.cells, event);
@@ -152,17 +173,24 @@ impl TriggerProjector {
                     });
                 }
             }
-            texts.push(Some(&text).filter(|text| text.len() <= 1 + SINK_FIELD_BYTES_MAX)?);
+
+            if text.len() > 1 + SINK_FIELD_BYTES_MAX {
+                return None;
+            }
+            texts.push(&text);
         }
         Some(texts)
     }
 
-    /// Ends the open chunk, and returns its rows in order of place.
+    /// Ends the open chunk. Returns the views' rows and the trigger rows together, in log order.
     pub(super) fn merge(&mut self, of_views: &RowBatch) -> RowBatch {
         let mut all: Vec<_> = of_views.iter().chain(&self.rows).collect();
         all.sort_by_key(|row| row.head.place);
         let mut merged = RowBatch::default();
-        all.iter().for_each(|row| merged.copy(row));
+        for row in &all {
+            merged.copy(row);
+        }
+
         self.rows.clear();
         self.first_max = None;
         merged

@@ -60,6 +60,7 @@ impl<'r> RecordCells<'r> {
             if self.read[*cell] {
                 continue;
             }
+
             let (slot, of) = inputs.cells()[*cell];
             let converted = match (of, &event.fields[slot]) {
                 (_, DecodedField::Missing | DecodedField::Null) => Some(ExpressionCell::Null),
@@ -69,6 +70,7 @@ impl<'r> RecordCells<'r> {
                 (ValueType::Decimal(scale), _) => self.number(slot, NumericDomain::Decimal(scale), event),
                 (_, field) => by_rules(field, of, &event.source.fields[slot].rules, event.source.level),
             };
+
             if let Some(converted) = converted {
                 self.cells[*cell] = converted;
                 self.read[*cell] = true;
@@ -84,6 +86,8 @@ impl<'r> RecordCells<'r> {
         result
     }
 
+    /// Converts a field to a number, and records any rounding or overflow. Returns `None` if the field has the wrong
+    /// type.
     #[inline]
     fn number(
         &mut self,
@@ -96,6 +100,7 @@ impl<'r> RecordCells<'r> {
             DecodedField::Number(text) | DecodedField::Text(text) => domain.parse(text),
             typed => typed.number(domain),
         };
+
         let plan = &event.source.fields[slot];
         let unscaled = match parsed {
             ParsedNumber::Unscaled(unscaled) => unscaled.into(),
@@ -111,6 +116,7 @@ impl<'r> RecordCells<'r> {
             }
             ParsedNumber::NotANumber => return field.is_null(&plan.rules).then_some(ExpressionCell::Null),
         };
+
         if plan.kind.is_some() {
             self.faults.rounding.count(slot, unscaled, || field.digits_beyond(domain.scale()));
         } else if domain == DEFAULT_DOMAIN && field.digits_beyond(domain.scale()).is_some() {
@@ -119,7 +125,7 @@ impl<'r> RecordCells<'r> {
         Some(ExpressionCell::Number(unscaled))
     }
 
-    /// Notes the inputs of a computed key that has no usable value.
+    /// Records a fault for each input of a computed key that has no usable value.
     pub(super) fn blame_key(&mut self, needs: &RequiredCells, inputs: &ExpressionInputs, event: &ProjectionInput<'_>) {
         for cell in &needs.0 {
             self.faults.add(inputs.cells()[*cell].0, FaultKind::ComputedKey, event.fields);
@@ -132,7 +138,7 @@ impl<'r> RecordCells<'r> {
     }
 }
 
-/// The conversions that depend on the rules of a field.
+/// Performs the conversions that depend on the rules of a field. Returns `None` if the value has the wrong type.
 pub(super) fn by_rules<'r>(
     field: &'r DecodedField<'_>,
     of: ValueType,

@@ -21,7 +21,8 @@ pub(crate) struct DerivedEvaluator {
     program: FormulaProgram,
     /// The source of each cell.
     inputs: Vec<FormulaInput>,
-    /// Whether it uses a list or a histogram, also through other formulas. Even a value can then be OVERFLOW.
+    /// Whether the formula uses a list or a histogram, directly or through other formulas. If so, even a non-null
+    /// result can have the status OVERFLOW.
     uses_lists: bool,
     /// A longer result is invalid.
     text_bytes_max: usize,
@@ -33,7 +34,7 @@ pub(crate) struct DerivedEvaluator {
 
 #[derive(Debug)]
 enum FormulaProgram {
-    /// Only its input, which may be a list, a histogram or a vector.
+    /// The formula just names an input, which may be a list, a histogram or a vector.
     Copy,
     Single(CompiledExpression),
     List(CompiledList),
@@ -66,6 +67,7 @@ impl DerivedEvaluators {
                 }
                 _ => FormulaProgram::Single(CompiledExpression::new(&derived.formula, &mut inputs)),
             };
+
             let mut uses_lists = false;
             derived.formula.visit(&mut |part| uses_lists |= part.list_function().is_some());
             let inputs = inputs.cells().iter().map(|(input, _)| resolve(*input)).collect();
@@ -103,14 +105,15 @@ impl DerivedEvaluators {
 }
 
 impl DerivedEvaluator {
-    /// The indexes of the results that it uses.
+    /// The indexes of the results that the formula uses.
     pub(crate) fn results(&self) -> impl Iterator<Item = usize> {
         self.inputs
             .iter()
             .filter_map(|input| if let FormulaInput::Result(result) = input { Some(*result) } else { None })
     }
 
-    /// The status that an input has for this formula. The counts that a full histogram has are still exact.
+    /// The status of an input as this formula sees it. An overflowed histogram is still usable, because the counts that
+    /// it contains are exact.
     pub(crate) fn status_of(&self, input: &FeatureReading<impl Borrow<Value>>) -> ValueStatus {
         match (input.status, input.value.borrow()) {
             (ValueStatus::Overflow, Value::Counts(_)) if self.uses_lists => ValueStatus::Present,
@@ -125,7 +128,8 @@ impl DerivedEvaluator {
         as_of: Timestamp,
         tally: &EvaluationTally,
     ) -> FeatureReading {
-        let mut shared = FeatureReading {
+        // The result inherits the flags and the status of its inputs.
+        let mut inherited = FeatureReading {
             value: Value::Null,
             status: ValueStatus::Present,
             inexact_input: false,
@@ -133,21 +137,21 @@ impl DerivedEvaluator {
             rounded: false,
         };
         let mut cells: smallvec::SmallVec<[ExpressionCell<'_>; 8]> = smallvec::SmallVec::new();
-        let mut absent = ValueStatus::NullValue;
+        let mut null_status = ValueStatus::NullValue;
         for given in &self.inputs {
-            cells.push(match *given {
+            let cell = match *given {
                 FormulaInput::Request(value) => of_request(sent.get(value)),
                 FormulaInput::Result(result) => {
                     let reading = &readings[result];
-                    shared.inexact_input |= reading.inexact_input;
-                    shared.rounded |= reading.rounded;
-                    shared.partial_coverage |= reading.partial_coverage;
+                    inherited.inexact_input |= reading.inexact_input;
+                    inherited.rounded |= reading.rounded;
+                    inherited.partial_coverage |= reading.partial_coverage;
                     match self.status_of(reading) {
-                        ValueStatus::NotFound | ValueStatus::OutOfRange => shared.status = reading.status,
-                        ValueStatus::Defaulted if shared.status == ValueStatus::Present => {
-                            shared.status = ValueStatus::Defaulted
+                        ValueStatus::NotFound | ValueStatus::OutOfRange => inherited.status = reading.status,
+                        ValueStatus::Defaulted if inherited.status == ValueStatus::Present => {
+                            inherited.status = ValueStatus::Defaulted
                         }
-                        ValueStatus::Overflow => absent = ValueStatus::Overflow,
+                        ValueStatus::Overflow => null_status = ValueStatus::Overflow,
                         ValueStatus::Defaulted
                         | ValueStatus::Present
                         | ValueStatus::NullValue
@@ -155,22 +159,27 @@ impl DerivedEvaluator {
                     }
                     of_result(reading.value.borrow())
                 }
-            });
+            };
+            cells.push(cell);
         }
-        if matches!(shared.status, ValueStatus::NotFound | ValueStatus::OutOfRange) {
-            return shared;
+        if matches!(inherited.status, ValueStatus::NotFound | ValueStatus::OutOfRange) {
+            return inherited;
         }
+
         let value = self.run(&ExpressionRow { cells: &cells, event_time: as_of, tally: Some(tally) });
-        shared.inexact_input |= tally.has_invalid_item.take();
-        if tally.has_overflow.take() || self.uses_lists && absent == ValueStatus::Overflow {
-            return FeatureReading { value, status: ValueStatus::Overflow, ..shared };
+        let has_invalid_item = tally.has_invalid_item.take();
+        let has_overflow = tally.has_overflow.take();
+        inherited.inexact_input |= has_invalid_item;
+        if has_overflow || (self.uses_lists && null_status == ValueStatus::Overflow) {
+            return FeatureReading { value, status: ValueStatus::Overflow, ..inherited };
         }
+
         match (value, &self.default) {
-            (Value::Null, Some(value)) if absent == ValueStatus::NullValue => {
-                FeatureReading { value: value.clone(), status: ValueStatus::Defaulted, ..shared }
+            (Value::Null, Some(value)) if null_status == ValueStatus::NullValue => {
+                FeatureReading { value: value.clone(), status: ValueStatus::Defaulted, ..inherited }
             }
-            (Value::Null, _) => FeatureReading { status: absent, ..shared },
-            (value, _) => FeatureReading { value, ..shared },
+            (Value::Null, _) => FeatureReading { status: null_status, ..inherited },
+            (value, _) => FeatureReading { value, ..inherited },
         }
     }
 

@@ -18,6 +18,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
+
     let (function, arguments) = match &expression.kind {
         ExpressionKind::Literal(ExpressionLiteral::Number(value)) => {
             let value = *value;
@@ -26,6 +27,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         ExpressionKind::Call(function, arguments) => (function, arguments.as_slice()),
         _ => unchecked(expression),
     };
+
     let scale = |of: ValueType| of.scale().unwrap_or_else(|| unchecked(expression));
     match (function, arguments) {
         (ExpressionFunction::Add, [left, right]) => binary(left, right, inputs, |left, right| left.checked_add(right)),
@@ -176,7 +178,7 @@ fn unary(
     Arc::new(move |row| compute(value.evaluate(row)?).ok_or(AbsenceReason::Bad))
 }
 
-/// `None` if the time zone is unknown.
+/// Compiles the extraction of a date part in the time zone `name`. Returns `None` if the zone is unknown.
 fn calendar(part: DatePart, name: &str, at: &Expression, inputs: &mut ExpressionInputs) -> Option<Code<i128>> {
     let name = if mutations::enabled(Mutation::ZoneForgotten) { "UTC" } else { name };
     let zone = zone::find(name)?;

@@ -13,6 +13,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
+
     let ExpressionKind::Call(function, arguments) = &expression.kind else { unchecked(expression) };
     match (function, arguments.as_slice()) {
         (ExpressionFunction::Divide, [left, right]) if left.of != ValueType::Float => {
@@ -71,9 +72,10 @@ fn distance_km(from: [f64; 2], to: [f64; 2]) -> Result<f64, AbsenceReason> {
     if from[0].abs() > 90.0 || to[0].abs() > 90.0 {
         return Err(AbsenceReason::Bad);
     }
+
     let [north, east] = [0, 1].map(|axis| libm::sin(radians(to[axis] - from[axis]) / 2.0));
     let haversine = finite(north * north + libm::cos(radians(from[0])) * libm::cos(radians(to[0])) * (east * east))?;
-    // Rounding can put that of opposite points above 1.
+    // For antipodal points, rounding can push the haversine above 1.
     finite(2.0 * EARTH_RADIUS_KM * libm::asin(haversine.min(1.0).sqrt()))
 }
 

@@ -28,12 +28,14 @@ impl CompiledList {
         Self { code: compile(expression, inputs), of: expression.of }
     }
 
-    /// A bad list is null, and so is a bad item.
+    /// Evaluates the list. An invalid list becomes null, and so does each invalid item.
     #[must_use]
     pub fn run(&self, row: &ExpressionRow<'_>) -> Value {
         let Ok(list) = (self.code)(row) else { return Value::Null };
-        row.tally.inspect(|tally| tally.has_invalid_item.set(list.cells().any(|it| it == ExpressionCell::Bad)));
-        Value::List(list.cells().map(|it| it.to_value(self.of)).collect())
+        if let Some(tally) = row.tally {
+            tally.has_invalid_item.set(list.cells().any(|cell| cell == ExpressionCell::Bad));
+        }
+        Value::List(list.cells().map(|cell| cell.to_value(self.of)).collect())
     }
 }
 
@@ -50,7 +52,7 @@ pub(super) enum ListItem<'r> {
 }
 
 impl ListItem<'_> {
-    /// Keeps a computed value.
+    /// Turns a computed value into an item that borrows nothing.
     fn of(cell: ExpressionCell<'_>) -> Self {
         Self::Cell(match cell {
             ExpressionCell::Text(text) if text.len() <= COMPUTED_TEXT_BYTES_MAX => return Self::Text(text.to_owned()),
@@ -104,7 +106,7 @@ impl<'r> ItemList<'r> {
         (0..self.len()).map(|at| self.cell(at))
     }
 
-    /// Unlike a cell, it outlives the list.
+    /// The item at index `at`. Unlike the result of `cell`, the item can outlive the list.
     #[inline]
     pub(super) fn item(&self, at: usize) -> ListItem<'r> {
         match self {
@@ -114,7 +116,7 @@ impl<'r> ItemList<'r> {
         }
     }
 
-    /// The indexes of the items that an aggregate takes: those that are not null. It is bad if an item is.
+    /// The indexes of the non-null items, which are the ones that aggregates use. Fails if any item is invalid.
     pub(super) fn present(&self, row: &ExpressionRow<'_>) -> Result<impl Iterator<Item = usize>, AbsenceReason> {
         row.spend(self.cells().map(|cell| 1 + text_steps(cell)).sum())?;
         if self.cells().any(|cell| matches!(cell, ExpressionCell::Bad)) {
@@ -123,7 +125,7 @@ impl<'r> ItemList<'r> {
         Ok((0..self.len()).filter(|at| !matches!(self.cell(*at), ExpressionCell::Null)))
     }
 
-    /// Of two items that are present.
+    /// Compares the items at two indexes. Both items must be valid and non-null.
     pub(super) fn order(&self, one: usize, other: usize) -> Ordering {
         match (self.cell(one), self.cell(other)) {
             (ExpressionCell::Number(one), ExpressionCell::Number(other)) => one.cmp(&other),
@@ -141,7 +143,7 @@ pub(super) fn text_steps(cell: ExpressionCell<'_>) -> usize {
     if let ExpressionCell::Text(text) = cell { text.len() / TEXT_BYTES_PER_STEP } else { 0 }
 }
 
-/// A list, and a body whose row has the current item as a further, last cell.
+/// A loop over a list. The body sees the current item as an extra cell at the end of its row.
 pub(super) struct ListLoop {
     list: ListCode,
     body: CompiledExpression,
@@ -157,7 +159,7 @@ impl ListLoop {
         }
     }
 
-    /// Passes the list, each index and the result of the body to `proceed`, while that returns true.
+    /// Calls `proceed` with the list, the index and the body's result for each item, until `proceed` returns false.
     pub(super) fn run<'r>(
         &self,
         row: &ExpressionRow<'r>,
@@ -166,10 +168,13 @@ impl ListLoop {
         let list = (self.list)(row)?;
         let mut cells = SmallVec::<[ExpressionCell<'_>; 8]>::from_slice(row.cells);
         let outer: usize = cells.iter().copied().map(text_steps).sum();
+
         for (at, item) in list.cells().enumerate() {
             row.spend(self.steps * (1 + outer + text_steps(item)))?;
             cells.push(item);
-            if !self.body.run(&ExpressionRow { cells: &cells, ..*row }, |result| proceed(&list, at, result)) {
+            let should_continue =
+                self.body.run(&ExpressionRow { cells: &cells, ..*row }, |result| proceed(&list, at, result));
+            if !should_continue {
                 break;
             }
             cells.pop();
@@ -199,7 +204,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             Arc::new(move |row| Ok(ItemList::Computed(items.iter().map(|item| item.run(row, ListItem::of)).collect())))
         }
         (Some(ListFunction::Split), [whole, separator]) => {
-            let [whole, separator] = [whole, separator].map(|it| text::compile(it, inputs));
+            let [whole, separator] = [whole, separator].map(|argument| text::compile(argument, inputs));
             Arc::new(move |row| {
                 let (whole, separator) = both(whole(row), separator(row))?;
                 let parts = split(whole, &separator).ok_or(AbsenceReason::Bad)?;

@@ -20,6 +20,7 @@ type CellResult = Result<ExpressionCell<'static>, AbsenceReason>;
 pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> ItemCode {
     let Some(function) = expression.list_function() else { unchecked(expression) };
     match (function, expression.arguments()) {
+        // Each enclosing loop has appended its current item to the row, the innermost one last.
         (ListFunction::Variable(depth), []) => {
             Arc::new(move |row| Ok(ListItem::Cell(row.cells[row.cells.len() - 1 - usize::from(depth)])))
         }
@@ -45,9 +46,10 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             let index = CompiledOperand::new(index, inputs, exact::compile);
             Arc::new(move |row| {
                 let (list, index) = both(list(row), index.evaluate(row))?;
-                let item =
-                    list.item(usize::try_from(index).ok().filter(|at| *at < list.len()).ok_or(AbsenceReason::Null)?);
-                row.spend(text_steps(item.cell())).map(|()| item)
+                let at = usize::try_from(index).ok().filter(|at| *at < list.len()).ok_or(AbsenceReason::Null)?;
+                let item = list.item(at);
+                row.spend(text_steps(item.cell()))?;
+                Ok(item)
             })
         }
         (ListFunction::Dot | ListFunction::Cosine, [left, right]) => {
@@ -67,7 +69,8 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
     }
 }
 
-/// `||` or `&&` over the bodies: it ends at the first one that is `decisive`.
+/// Evaluates `exists` (`decisive` is true) or `all` (false) with three-valued logic. The loop stops at the first item
+/// whose body equals `decisive`.
 fn quantify(each: &ListLoop, decisive: bool, row: &ExpressionRow<'_>) -> ExpressionCell<'static> {
     let mut answer = Some(!decisive);
     let ended = each.run(row, |_, _, result| {
@@ -98,6 +101,7 @@ fn count_of(histogram: ExpressionCell<'_>, value: ExpressionCell<'_>, row: &Expr
     if matches!(value, ExpressionCell::Null | ExpressionCell::Bad) {
         return Err(AbsenceReason::Null);
     }
+
     row.spend(counts.values.len())?;
     match counts.values.iter().find(|(counted, _)| of_result(counted) == value) {
         None if counts.other > 0 => Err(row.overflow()),
@@ -124,27 +128,42 @@ fn aggregate<'r>(
 /// The sum or the mean.
 fn total<'r>(function: ListFunction, numbers: impl Iterator<Item = ExpressionCell<'r>>, of: ValueType) -> CellResult {
     let mut count = 0_u32;
-    let numbers = numbers.inspect(|_| count += 1);
     let Some(scale) = of.scale() else {
-        let sum = numbers.filter_map(f64::of).fold(0.0, |sum, number| sum + number);
+        let mut sum = 0.0_f64;
+        for cell in numbers {
+            count += 1;
+            if let Some(number) = f64::of(cell) {
+                sum += number;
+            }
+        }
         return match function {
             ListFunction::Sum => finite(sum).map(ExpressionCell::Float),
             _ if count == 0 => Err(AbsenceReason::Null),
             _ => finite(sum / f64::from(count)).map(ExpressionCell::Float),
         };
     };
-    let sum = numbers.filter_map(i128::of).try_fold(0, i128::checked_add).ok_or(AbsenceReason::Bad)?;
+
+    let mut sum = 0_i128;
+    for cell in numbers {
+        count += 1;
+        if let Some(number) = i128::of(cell) {
+            sum = sum.checked_add(number).ok_or(AbsenceReason::Bad)?;
+        }
+    }
     if function == ListFunction::Sum {
         return Ok(ExpressionCell::Number(sum));
     }
+
     let mean = quotient::nearest(sum, count.into(), OperandScales { left: scale, right: 0 });
     mean.map(ExpressionCell::Float).ok_or(AbsenceReason::Null)
 }
 
+/// The dot product or the cosine similarity of two lists.
 fn product(function: ListFunction, left: &ItemList<'_>, right: &ItemList<'_>) -> Result<f64, AbsenceReason> {
     if let (ItemList::Vector(left), ItemList::Vector(right)) = (left, right) {
         return product_of_pairs(function, left.iter().zip(*right).map(|(x, y)| [f64::from(*x), f64::from(*y)]));
     }
+
     if left.cells().chain(right.cells()).any(|cell| cell == ExpressionCell::Null) {
         return Err(AbsenceReason::Null);
     }

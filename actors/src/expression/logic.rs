@@ -20,6 +20,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
+
     let (function, arguments) = match &expression.kind {
         ExpressionKind::Literal(ExpressionLiteral::Bool(value)) => {
             let value = *value;
@@ -28,6 +29,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         ExpressionKind::Call(function, arguments) => (function, arguments.as_slice()),
         _ => unchecked(expression),
     };
+
     match (function, arguments) {
         (ExpressionFunction::And, parts) => joined(parts, inputs, false),
         (ExpressionFunction::Or, parts) => joined(parts, inputs, true),
@@ -86,15 +88,16 @@ fn texts(
     left: &Expression,
     right: &Expression,
     inputs: &mut ExpressionInputs,
-    is: fn(&str, &str) -> bool,
+    predicate: fn(&str, &str) -> bool,
 ) -> Code<bool> {
     let left = text::compile(left, inputs);
     if let ExpressionKind::Literal(ExpressionLiteral::Text(right)) = &right.kind {
         let right = right.clone();
-        return Arc::new(move |row| bad_to_null(left(row).map(|left| is(&left, &right))));
+        return Arc::new(move |row| bad_to_null(left(row).map(|left| predicate(&left, &right))));
     }
+
     let right = text::compile(right, inputs);
-    Arc::new(move |row| bad_to_null(both(left(row), right(row)).map(|(left, right)| is(&left, &right))))
+    Arc::new(move |row| bad_to_null(both(left(row), right(row)).map(|(left, right)| predicate(&left, &right))))
 }
 
 fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut ExpressionInputs) -> Code<bool> {

@@ -25,16 +25,18 @@ pub(super) fn nearest(left: i128, right: i128, digits: OperandScales) -> Option<
     if left == 0 {
         return Some(0.0);
     }
+
     let (numerator, denominator) = fraction(left.unsigned_abs(), right.unsigned_abs(), digits);
     let magnitude = ratio::wide(numerator, denominator);
     Some(if (left < 0) == (right < 0) { magnitude } else { -magnitude })
 }
 
-/// `left / right` with `to` digits after the point, half even; `None` where the right side is zero, or it does not fit.
+/// `left / right`, rounded half-even to `to` decimal places. Returns `None` for a zero divisor or on overflow.
 pub(super) fn rounded(left: i128, right: i128, digits: OperandScales, to: u8) -> Option<i128> {
     if right == 0 {
         return None;
     }
+
     // (left / 10^l) / (right / 10^r) x 10^to
     let digits = OperandScales { left: digits.left, right: digits.right + to };
     let (numerator, denominator) = fraction(left.unsigned_abs(), right.unsigned_abs(), digits);
@@ -42,6 +44,7 @@ pub(super) fn rounded(left: i128, right: i128, digits: OperandScales, to: u8) ->
         (Ok(numerator), Ok(denominator)) => (numerator / denominator, U256::from(numerator % denominator)),
         _ => (u128::try_from(numerator / denominator).ok()?, numerator % denominator),
     };
+
     // The remainder is below the divisor, which has at most 187 bits, so it can be doubled.
     let up = match (rest << 1u32).cmp(&denominator) {
         Ordering::Less => false,
@@ -67,13 +70,16 @@ fn fraction(left: u128, right: u128, digits: OperandScales) -> (U256, U256) {
 
 /// Rounds a float half-even to `scale` decimal places; `None` on overflow.
 pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
+    // Decompose the float into `mantissa x 2^exponent`. An f64 has 52 fraction bits, and 1075 is the exponent bias
+    // (1023) plus these 52 bits.
     let bits = value.to_bits();
     let fraction = (bits & ((1 << 52) - 1)) as i128;
-    let raised = (bits >> 52 & 0x7ff) as i32;
-    let magnitude = if raised == 0 { fraction } else { fraction | 1 << 52 };
+    let biased_exponent = (bits >> 52 & 0x7ff) as i32;
+    let magnitude = if biased_exponent == 0 { fraction } else { fraction | 1 << 52 };
     // Apply the sign first: the magnitude of `i128::MIN` does not fit.
     let mantissa = if value < 0.0 { -magnitude } else { magnitude };
-    let exponent = raised.max(1) - 1075;
+    let exponent = biased_exponent.max(1) - 1075;
+
     // At most 53 + 60 bits.
     let scaled = mantissa * 10i128.pow(scale.into());
     Some(match u32::try_from(exponent) {

@@ -1,6 +1,6 @@
 //! Compilation common to all types: inputs, null, conditionals and the propagation of absent values.
 //!
-//! A nested closure call costs more than most operations, so an [`CompiledOperand`] reads fields and constants without
+//! A nested closure call costs more than most operations, so a [`CompiledOperand`] reads fields and constants without
 //! one.
 
 use std::sync::Arc;
@@ -70,6 +70,8 @@ impl<T: CellScalar> CompiledOperand<T> {
         if let ExpressionKind::Input(input) = expression.kind {
             return Self::Cell(inputs.cell(input, expression.of));
         }
+
+        // Constant folding: an expression that does not depend on the row is evaluated now.
         let code = compile(expression, inputs);
         let mut is_fixed = true;
         expression.visit(&mut |part| {
@@ -93,7 +95,7 @@ impl<T: CellScalar> CompiledOperand<T> {
 pub(super) fn compile<T: CellScalar>(
     expression: &Expression,
     inputs: &mut ExpressionInputs,
-    whole: fn(&Expression, &mut ExpressionInputs) -> Code<T>,
+    compile_operand: fn(&Expression, &mut ExpressionInputs) -> Code<T>,
 ) -> Option<Code<T>> {
     Some(match &expression.kind {
         ExpressionKind::Input(input) => {
@@ -103,21 +105,21 @@ pub(super) fn compile<T: CellScalar>(
         ExpressionKind::Literal(ExpressionLiteral::Null) => Arc::new(|_| Err(AbsenceReason::Null)),
         ExpressionKind::Call(ExpressionFunction::If, arguments) => {
             let condition = CompiledCondition::new(&arguments[0], inputs);
-            let [then, otherwise] = [1, 2].map(|at| CompiledOperand::new(&arguments[at], inputs, whole));
+            let [then, otherwise] = [1, 2].map(|at| CompiledOperand::new(&arguments[at], inputs, compile_operand));
             Arc::new(move |row| if condition.holds(row) { then.evaluate(row) } else { otherwise.evaluate(row) })
         }
         ExpressionKind::Call(ExpressionFunction::Coalesce, arguments) => {
-            let values = operands(arguments, inputs, whole);
+            let values = operands(arguments, inputs, compile_operand);
             Arc::new(move |row| {
-                let mut nothing = AbsenceReason::Null;
+                let mut reason = AbsenceReason::Null;
                 for value in &values {
                     match value.evaluate(row) {
                         Ok(value) => return Ok(value),
-                        Err(AbsenceReason::Bad) => nothing = AbsenceReason::Bad,
+                        Err(AbsenceReason::Bad) => reason = AbsenceReason::Bad,
                         Err(AbsenceReason::Null) => {}
                     }
                 }
-                Err(nothing)
+                Err(reason)
             })
         }
         ExpressionKind::Call(ExpressionFunction::List(_), _) => {

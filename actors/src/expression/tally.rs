@@ -1,4 +1,5 @@
-//! Counts the steps that expressions over lists really take, so that a read ends before it holds up a shard.
+//! Counts the evaluation steps of list expressions at run time, so that an expensive read is cut off before it stalls a
+//! shard.
 
 use std::cell::Cell;
 
@@ -7,15 +8,15 @@ use featuregrid_protocol::limits::READ_STEPS_MAX;
 
 use super::ExpressionRow;
 
-/// A text in a loop takes a further step for this many bytes.
+/// A text in a loop costs one extra step per this many bytes.
 pub(super) const TEXT_BYTES_PER_STEP: usize = 64;
 
 #[derive(Debug, Default)]
 pub struct EvaluationTally {
     steps: Cell<u64>,
-    /// Whether the current expression has needed a value that a limit keeps from it.
+    /// Whether the current expression needed a value that is unavailable because of a limit.
     pub(super) has_overflow: Cell<bool>,
-    /// Whether it has returned a list in which null stands for an invalid item.
+    /// Whether the current expression returned a list in which a null replaces an invalid item.
     pub(super) has_invalid_item: Cell<bool>,
 }
 
@@ -32,7 +33,7 @@ impl EvaluationTally {
 }
 
 impl ExpressionRow<'_> {
-    /// Fails once the tally is exhausted.
+    /// Charges `steps` to the tally. Fails when the budget is exhausted.
     #[inline]
     pub(super) fn spend(&self, steps: usize) -> Result<(), AbsenceReason> {
         let Some(tally) = self.tally else { return Ok(()) };
@@ -40,9 +41,12 @@ impl ExpressionRow<'_> {
         if tally.is_exhausted() { Err(self.overflow()) } else { Ok(()) }
     }
 
+    /// Records that a limit was exceeded, and returns the null that replaces the result.
     #[cold]
     pub(super) fn overflow(&self) -> AbsenceReason {
-        self.tally.inspect(|tally| tally.has_overflow.set(true));
+        if let Some(tally) = self.tally {
+            tally.has_overflow.set(true);
+        }
         AbsenceReason::Null
     }
 }

@@ -39,6 +39,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         ExpressionKind::Call(function, arguments) => (function, arguments.as_slice()),
         _ => unchecked(expression),
     };
+
     match (function, arguments) {
         (ExpressionFunction::If, [condition, then, otherwise]) => {
             let condition = CompiledCondition::new(condition, inputs);
@@ -49,15 +50,15 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         (ExpressionFunction::Coalesce, values) => {
             let codes = all(values, inputs, compile);
             Arc::new(move |row| {
-                let mut nothing = AbsenceReason::Null;
+                let mut reason = AbsenceReason::Null;
                 for code in &codes {
                     match code(row) {
                         Err(AbsenceReason::Null) => {}
-                        Err(bad) => nothing = bad,
+                        Err(bad) => reason = bad,
                         text => return text,
                     }
                 }
-                Err(nothing)
+                Err(reason)
             })
         }
         (ExpressionFunction::Concat, [left, right]) => {
@@ -110,13 +111,18 @@ fn of_list(expression: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
     })
 }
 
-/// `None` for other functions than those of [`text_edits`].
+/// Compiles a function that [`text_edits`] implements. Returns `None` for any other function.
 fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut ExpressionInputs) -> Option<TextCode> {
     let whole = compile(arguments.first()?, inputs);
     let valid = |text: Option<String>| text.ok_or(AbsenceReason::Bad);
-    let literal = |it: &Expression| {
-        if let ExpressionKind::Literal(ExpressionLiteral::Text(text)) = &it.kind { Some(text.clone()) } else { None }
+    let literal = |argument: &Expression| {
+        if let ExpressionKind::Literal(ExpressionLiteral::Text(text)) = &argument.kind {
+            Some(text.clone())
+        } else {
+            None
+        }
     };
+
     Some(match (function, &arguments[1..]) {
         (ExpressionFunction::Substring, bounds) => {
             let bounds = operands(bounds, inputs, exact::compile);
@@ -127,7 +133,7 @@ fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut Ex
             })
         }
         (ExpressionFunction::Replace, [old, new]) => {
-            let [old, new] = [old, new].map(|it| compile(it, inputs));
+            let [old, new] = [old, new].map(|argument| compile(argument, inputs));
             Arc::new(move |row| {
                 let (whole, (old, new)) = both(whole(row), both(old(row), new(row)))?;
                 valid(text_edits::replace(&whole, &old, &new)).map(Cow::Owned)
@@ -142,6 +148,7 @@ fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut Ex
     })
 }
 
+/// Packs the fields of one sequence record into a single text.
 fn pack_record(fields: Vec<CompiledExpression>) -> TextCode {
     let push = |packed: &mut String, cell: ExpressionCell<'_>| {
         let text: Option<Cow<'_, str>> = match cell {
@@ -155,9 +162,12 @@ fn pack_record(fields: Vec<CompiledExpression>) -> TextCode {
         record::push_field(packed, text.as_deref());
         Ok(())
     };
+
     Arc::new(move |row| {
         let mut packed = String::new();
-        fields.iter().try_for_each(|field| field.run(row, |cell| push(&mut packed, cell)))?;
+        for field in &fields {
+            field.run(row, |cell| push(&mut packed, cell))?;
+        }
         Ok(Cow::Owned(packed))
     })
 }
@@ -177,7 +187,7 @@ fn cased(
 }
 
 fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
-    let made = |text: String| Cow::Owned(text);
+    let owned = |text: String| Cow::Owned(text);
     match value.of {
         ValueType::Bool => {
             let value = logic::compile(value, inputs);
@@ -188,16 +198,16 @@ fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
             let value = exact::compile(value, inputs);
             Arc::new(move |row| {
                 let value = value(row).map_err(|_| AbsenceReason::Null)?;
-                Ok(made(Value::Decimal { unscaled: value, scale }.to_string()))
+                Ok(owned(Value::Decimal { unscaled: value, scale }.to_string()))
             })
         }
         ValueType::Float => {
             let value = float::compile(value, inputs);
-            Arc::new(move |row| value(row).map(|value| made(value.to_string())).map_err(|_| AbsenceReason::Null))
+            Arc::new(move |row| value(row).map(|value| owned(value.to_string())).map_err(|_| AbsenceReason::Null))
         }
         ValueType::Timestamp => {
             let value = timestamp::compile(value, inputs);
-            Arc::new(move |row| value(row).map(|value| made(value.to_string())))
+            Arc::new(move |row| value(row).map(|value| owned(value.to_string())))
         }
         ValueType::Text => compile(value, inputs),
     }

@@ -1,4 +1,5 @@
-//! Takes texts apart, and replaces in them. `None` stands for an invalid result.
+//! The substring, split and replace functions of expressions. Each returns `None` if an argument is invalid or a size
+//! limit is exceeded.
 
 use featuregrid_protocol::expression::Regex;
 use featuregrid_protocol::limits::{COMPUTED_TEXT_BYTES_MAX, LIST_ITEMS_DEFAULT};
@@ -7,7 +8,7 @@ fn bounded(text: &str) -> Option<&str> {
     (text.len() <= COMPUTED_TEXT_BYTES_MAX).then_some(text)
 }
 
-/// The characters from `start` to before `end`, as far as there are any.
+/// The characters at the indexes `start..end`, clamped to the length of the text.
 pub(super) fn substring(text: &str, start: i128, end: i128) -> Option<&str> {
     let offset = |index: i128| {
         usize::try_from(index)
@@ -19,10 +20,11 @@ pub(super) fn substring(text: &str, start: i128, end: i128) -> Option<&str> {
 }
 
 pub(super) fn split<'t>(text: &'t str, separator: &str) -> Option<Vec<&'t str>> {
-    let most = usize::from(LIST_ITEMS_DEFAULT);
+    let max_parts = usize::from(LIST_ITEMS_DEFAULT);
     // An empty separator also matches at both ends.
     let parts = bounded(text)?.split(separator).filter(|part| !part.is_empty() || !separator.is_empty());
-    Some(parts.take(most + 1).collect::<Vec<_>>()).filter(|parts| parts.len() <= most)
+    let parts: Vec<_> = parts.take(max_parts + 1).collect();
+    (parts.len() <= max_parts).then_some(parts)
 }
 
 pub(super) fn replace(text: &str, old: &str, new: &str) -> Option<String> {
@@ -45,6 +47,7 @@ pub(super) fn replace_matches(text: &str, pattern: &Regex, replacement: &str) ->
         groups.expand(replacement.as_bytes(), &mut replaced);
         copied = matched.end();
     }
+
     replaced.extend_from_slice(&text[copied..]);
     String::from_utf8(replaced).ok().filter(|replaced| bounded(replaced).is_some())
 }

@@ -1,5 +1,5 @@
-//! Finds declared paths that only some versions of a record have. After a field was renamed, old records cannot know
-//! the new name, and their values would be missing without a message.
+//! Warns about declared paths that exist in only some schema versions. After a field is renamed, old records lack the
+//! new name, and their values would otherwise be missing silently.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use featuregrid_protocol::schema::SchemaId;
 
 use crate::decode::RecordDecoder;
 
-/// Compares each schema in use with the first one that has a record of the same name.
+/// Compares each schema in use with the first schema that defined a record type of the same name.
 #[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct SchemaComparison {
-    /// With whether it has the path of each field of the payload.
+    /// By source and record type: the first schema seen, and whether it contains the path of each payload field.
     #[serde(skip)]
     first: BTreeMap<(SourceId, String), (SchemaId, Vec<bool>)>,
-    /// By the name of the field.
+    /// The warnings, by source and field name.
     warnings: BTreeMap<(SourceId, String), String>,
 }
 
@@ -26,12 +26,13 @@ impl SchemaComparison {
         let Some((id, schema)) = decoder.new_schema().filter(|_| self.first.len() < SCHEMAS_CACHED_MAX) else { return };
         let source = decoder.partition().source();
         let fields: Vec<&FieldPlan> =
-            decoder.source_plan().slots().filter(|it| it.from == RecordPart::Payload).collect();
+            decoder.source_plan().slots().filter(|field| field.from == RecordPart::Payload).collect();
         let paths: Vec<_> = fields.iter().map(|field| field.path.as_slice()).collect();
-        for (record, has) in schema.paths_by_record(&paths) {
-            let (first, first_has) = self.first.entry((source, record.clone())).or_insert((id, has.clone()));
-            for (at, field) in fields.iter().enumerate().filter(|(at, _)| has[*at] != first_has[*at]) {
-                let (with, without) = if has[at] { (id, *first) } else { (*first, id) };
+
+        for (record, has_path) in schema.paths_by_record(&paths) {
+            let (first, first_has) = self.first.entry((source, record.clone())).or_insert((id, has_path.clone()));
+            for (at, field) in fields.iter().enumerate().filter(|(at, _)| has_path[*at] != first_has[*at]) {
+                let (with, without) = if has_path[at] { (id, *first) } else { (*first, id) };
                 self.warnings.entry((source, field.name.clone())).or_insert_with(|| format!(
                     "{}: {} has {} in schema {with}, but not in schema {without}, whose records have null; if it was renamed, declare both names and use coalesce",
                     field.name, super::one_line(&record), field.location()
@@ -40,9 +41,11 @@ impl SchemaComparison {
         }
     }
 
-    /// Adds the warnings about other records.
+    /// Adds the warnings from a comparison of later records. The first warning for each field wins.
     pub(super) fn append(&mut self, later: Self) {
-        later.warnings.into_iter().for_each(|(field, warning)| _ = self.warnings.entry(field).or_insert(warning));
+        for (field, warning) in later.warnings {
+            self.warnings.entry(field).or_insert(warning);
+        }
     }
 
     pub fn lines(&self) -> impl Iterator<Item = &String> {

@@ -16,20 +16,20 @@ use super::SchemaComparison;
 use crate::decode::fault::{FaultKind, FieldFault};
 use crate::decode::record_decoder::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 
-/// For a command that reads the files of its user, so it quotes them. Its size depends on the definitions, not on the
-/// number of records.
+/// A summary of input problems, for commands that read the user's own files and may therefore quote their content. The
+/// size of the report depends on the definitions, not on the number of records.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct InputReport {
-    /// In order of first occurrence.
+    /// The problems, in order of first occurrence.
     problems: Vec<RepeatedProblem>,
     /// The paths that no event of a source had so far, with their messages.
     unseen: BTreeMap<SourceId, Vec<(FieldSlot, String)>>,
-    /// For each source, why its first records had no rows. Shown only if it has no event at all.
+    /// For each source, why its first records had no rows. Shown only if the source has no events at all.
     without_rows: BTreeMap<SourceId, String>,
     records: u64,
     routed: u64,
     unmatched: u64,
-    /// Routed events with an implausible time, and what is wrong with the last one.
+    /// The number of routed events with an implausible time, and what is wrong with the last one.
     implausible: (u64, Cow<'static, str>),
     /// For each source, its first tombstone, if a user may expect it to delete something.
     tombstones: BTreeMap<SourceId, Option<String>>,
@@ -46,9 +46,9 @@ struct RepeatedProblem {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct ProblemKind {
     source: SourceId,
-    /// What became of the records.
+    /// What happened to the records, such as "rounded" or "partly used".
     effect: Cow<'static, str>,
-    /// With a hash of what is wrong and of the type of the value.
+    /// The faulty field, if any, and a hash of the fault's kind and the value's type.
     fault: Option<(FieldSlot, u64)>,
 }
 
@@ -61,6 +61,7 @@ impl InputReport {
         outcome: RecordOutcome,
         place: impl Fn() -> String,
     ) {
+        // A derived source may repeat the records of its parent, which the report has already counted.
         let is_repeat = decoder.source_plan().repeats_parent();
         if is_repeat && !outcome.is_accepted() {
             return;
@@ -70,6 +71,7 @@ impl InputReport {
             self.unmatched += u64::from(!is_repeat);
             return;
         }
+
         let source = decoder.partition().source();
         let refusal = outcome.refusal();
         for fault @ FieldFault { slot, kind, value, .. } in decoder.faults() {
@@ -83,10 +85,12 @@ impl InputReport {
                 decoder.explain_outcome(record, outcome)
             });
         }
+
         if is_repeat {
             self.routed += u64::from(matches!(outcome, RecordOutcome::Routed(_)) && decoder.implausibility().is_none());
             return;
         }
+
         if decoder.finds_no_rows(outcome) {
             let explain = || format!("{}: {}", place(), decoder.explain_outcome(record, outcome).unwrap_or_default());
             self.without_rows.entry(source).or_insert_with(explain);
@@ -101,10 +105,12 @@ impl InputReport {
                 });
             }
         }
+
         if outcome == RecordOutcome::Tombstone {
             let explain = || decoder.explain_tombstone().map(|text| format!("{}: {text}", place()));
             self.tombstones.entry(source).or_insert_with(explain);
         }
+
         self.schemas.add(decoder);
         if outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN {
             let slots = decoder.unseen_slots();
@@ -140,12 +146,18 @@ impl InputReport {
                 None => self.problems.push(problem),
             }
         }
+
         for (source, unseen) in later.unseen {
             let is_unseen = |(slot, _): &(FieldSlot, String)| unseen.iter().any(|(other, _)| other == slot);
             self.unseen.entry(source).or_insert_with(|| unseen.clone()).retain(is_unseen);
         }
-        later.without_rows.into_iter().for_each(|(source, why)| _ = self.without_rows.entry(source).or_insert(why));
-        later.tombstones.into_iter().for_each(|(source, first)| _ = self.tombstones.entry(source).or_insert(first));
+        for (source, reason) in later.without_rows {
+            self.without_rows.entry(source).or_insert(reason);
+        }
+        for (source, first) in later.tombstones {
+            self.tombstones.entry(source).or_insert(first);
+        }
+
         self.records += later.records;
         self.routed += later.routed;
         self.unmatched += later.unmatched;
@@ -155,7 +167,7 @@ impl InputReport {
         self.schemas.append(later.schemas);
     }
 
-    /// Drops the counts of a source, whose records had these outcomes.
+    /// Removes the problems of `source` from the report, and subtracts its `counters` from the totals.
     pub fn uncount(&mut self, source: SourceId, counters: &PartitionCounters) {
         self.problems.retain(|problem| problem.kind.source != source);
         self.records = self.records.saturating_sub(counters.records);
@@ -198,7 +210,9 @@ impl InputReport {
             let (count, when) = &self.implausible;
             return (*count == self.routed).then(|| format!("all event times are {when}"));
         }
-        (self.unmatched < self.records && !self.problems.is_empty() || self.missing_lists().next().is_some())
-            .then(|| format!("none of the {} records could be used", self.records))
+
+        let has_refused_records = self.unmatched < self.records && !self.problems.is_empty();
+        let has_missing_list = self.missing_lists().next().is_some();
+        (has_refused_records || has_missing_list).then(|| format!("none of the {} records could be used", self.records))
     }
 }

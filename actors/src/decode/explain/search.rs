@@ -16,14 +16,14 @@ const DOCUMENT_BYTES_MAX: usize = 64 << 10;
 const PATHS_MAX: usize = 512;
 const NAME_BYTES_MAX: usize = 128;
 const DEPTH_MAX: usize = 12;
-/// Paths that are listed if none is similar.
+/// How many existing paths the advice lists if none is similar.
 const LISTED_MAX: usize = 8;
 
 /// A path at which the record has a value.
 #[derive(Clone, Default)]
 struct ExistingPath {
     steps: Vec<PathStep>,
-    /// The number of steps to the first text with JSON on the way.
+    /// If the path enters a string that contains JSON, the number of steps to the first such string.
     text_at: Option<usize>,
 }
 
@@ -49,7 +49,7 @@ impl ExistingPath {
     }
 }
 
-/// Advice that starts with `; `, or nothing.
+/// Suggests a path for a field that `record` lacks. The result starts with `; `, or is empty.
 pub(super) fn advice(field: &FieldPlan, explode: Option<&[PathStep]>, record: &RawRecord<'_>) -> String {
     let mut paths = Vec::new();
     let document = match field.from {
@@ -66,18 +66,26 @@ pub(super) fn advice(field: &FieldPlan, explode: Option<&[PathStep]>, record: &R
     if let Some(value) = document.and_then(|bytes| serde_json::from_slice(bytes).ok()) {
         collect(&value, ExistingPath::default(), &mut paths);
     }
+
     if let Some(explode) = explode.filter(|_| field.from == RecordPart::Payload) {
-        paths.iter_mut().for_each(|path| path.drop_exploded_indexes(explode));
+        for path in &mut paths {
+            path.drop_exploded_indexes(explode);
+        }
         let mut seen = BTreeSet::new();
         paths.retain(|path| seen.insert(path.steps.clone()));
     }
+
     compare(field, &paths).map_or_else(String::new, |advice| format!("; {}", one_line(&advice)))
 }
 
+/// Picks the best advice: the same path in another spelling, a path through a list, a similar path, or else a sample of
+/// the existing paths.
 fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
     let wanted = loose_spelling(&field.path);
     let spellings: Vec<String> = paths.iter().map(|path| loose_spelling(&path.steps)).collect();
-    let find = |is_meant: &dyn Fn(&str) -> bool| spellings.iter().position(|it| is_meant(it)).map(|at| &paths[at]);
+    let find =
+        |is_meant: &dyn Fn(&str) -> bool| spellings.iter().position(|spelling| is_meant(spelling)).map(|at| &paths[at]);
+
     if let Some(same) = find(&|spelling| spelling == wanted) {
         return Some(match same.text_at.filter(|_| field.rules.reading == ReadingVersion::One) {
             Some(at) => {
@@ -87,31 +95,36 @@ fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
             None => format!("the record has it as path: {}", PathStep::join(&same.steps)),
         });
     }
+
     if let Some((path, list)) = paths.iter().find_map(|path| Some((path, path.list_on(&field.path)?))) {
         let [path, list] = [&path.steps[..], list].map(PathStep::join);
         return Some(format!("did you mean path: {path}? For an event of each element, write explode: {list}"));
     }
+
     let closest = suggest::closest(&wanted, spellings.iter().map(String::as_str));
     let similar = find(&|spelling| spelling.rsplit('.').next() == wanted.rsplit('.').next());
     if let Some(similar) = similar.or_else(|| find(&|spelling| Some(spelling) == closest)) {
         return Some(format!("did you mean path: {}?", PathStep::join(&similar.steps)));
     }
+
     let listed: Vec<String> = paths.iter().take(LISTED_MAX).map(|path| PathStep::join(&path.steps)).collect();
     let more = if paths.len() > LISTED_MAX { " and more" } else { "" };
     (!listed.is_empty()).then(|| format!("the record has {}{more}", listed.join(", ")))
 }
 
-/// Equal for paths that differ in letter case, in where they are split, or by the syntax of JSONPath or JSON Pointer.
+/// Normalizes a path, ignoring case, underscores, where it is split, and the syntax of JSONPath or JSON Pointer.
 fn loose_spelling(path: &[PathStep]) -> String {
     let text = PathStep::join(path).to_lowercase().replace('_', "");
     let words = text.split(['.', '/', '[', ']', '"', '\'', '`', '\\', ',', ' ', '$']).filter(|word| !word.is_empty());
     words.collect::<Vec<_>>().join(".")
 }
 
+/// Adds the paths of the scalar values in `value` to `paths`. Only the first four elements of a list are searched.
 fn collect(value: &Value, at: ExistingPath, paths: &mut Vec<ExistingPath>) {
     if paths.len() >= PATHS_MAX || at.steps.len() > DEPTH_MAX {
         return;
     }
+
     let below = |step| ExistingPath { steps: at.steps.iter().cloned().chain([step]).collect(), text_at: at.text_at };
     match value {
         Value::Object(members) => {

@@ -47,8 +47,8 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
         }
         (FaultKind::Vector(length), _) => {
             let dimension = if let Some(FieldKind::Vector(dimension)) = field.kind { dimension } else { 0 };
-            let found =
-                length.map_or_else(|| "is no list of finite numbers".to_owned(), |it| format!("has {it} numbers"));
+            let found = length
+                .map_or_else(|| "is no list of finite numbers".to_owned(), |count| format!("has {count} numbers"));
             format!("{found}, but the type is vector({dimension})")
         }
         (FaultKind::List(None), _) => "is no list; write it as JSON, such as [1, 2] or [\"a\"]".to_owned(),
@@ -70,7 +70,8 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
     format!("{} {problem}", show(value))
 }
 
-/// What a value of the wrong type costs, and the settings that prevent it. It begins with `; `, or is empty.
+/// Describes what is lost through a value of the wrong type, and the settings that prevent the loss. The result begins
+/// with `; `, or is empty.
 pub(super) fn consequence(source: &SourcePlan, field: &FieldPlan, fault: &FieldFault) -> String {
     let FaultKind::WrongType(_) = fault.kind else { return String::new() };
     let as_null = match &fault.value {
@@ -83,6 +84,7 @@ pub(super) fn consequence(source: &SourcePlan, field: &FieldPlan, fault: &FieldF
         }
         _ => None,
     };
+
     let rejection = (field.rules.on_error == ErrorPolicy::Reject).then(|| {
         let setting = if source.reading == ReadingVersion::One { "reading: 2" } else { "on_error: ignore" };
         let loss = if source.table.is_some() && source.row_key().is_none() {
@@ -148,7 +150,7 @@ fn key_advice(value: &DecodedField<'_>) -> &'static str {
     }
 }
 
-/// Words such as `none` and `NULL` are valid base64 too.
+/// Whether `text` is probably base64. Words such as `none` and `NULL` are excluded, although they are valid base64.
 fn resembles_base64(text: &str) -> bool {
     let is_word = text.bytes().skip(1).all(|byte| byte.is_ascii_lowercase()) || text == "NULL";
     !is_word && text.len().is_multiple_of(4) && bytes_of(text, FieldEncoding::Base64).is_some()
@@ -158,6 +160,7 @@ fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
     if let DecodedField::Composite(_) = value {
         return Some("extend the path to a value inside it".to_owned());
     }
+
     let text = value.text().filter(|text| !text.is_empty())?;
     Some(if value.timestamp(rules, FormatLevel::NEWEST).is_some_and(|time| time > Timestamp::LATEST_OF_LEVEL_THREE) {
         "the last day of 9999 needs `featuregrid upgrade`".to_owned()
@@ -175,12 +178,14 @@ fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
     })
 }
 
+/// Suggests a decimal type that holds all digits of `value`.
 fn fitting_type(value: &DecodedField<'_>) -> Option<String> {
     let text = value.text()?;
     let number = number::shortest(&text)?;
     let unsigned = number.trim_start_matches(['-', '0']);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let scale = fraction.len();
+
     let kind = match whole.len() + scale {
         digits if digits > usize::from(WIDE_DIGITS) || scale > SCALE_MAX.into() => "no type".to_owned(),
         digits if digits > SCALE_MAX.into() => format!("type: decimal(38, {scale})"),

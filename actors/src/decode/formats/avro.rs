@@ -8,22 +8,22 @@ use super::binary::{decimal, index, signed, single_precision};
 use super::selection::{EncodedValue, PathTree};
 use crate::decode::DecodedField;
 
-/// Never a union: the branch has been read.
+/// A value in an Avro payload. The type is never a union, because the union's branch has already been read.
 pub(super) struct AvroValue<'s, 'a> {
     of: &'s AvroType,
-    /// The index of that type.
+    /// The index of the value's type in the schema.
     index: usize,
-    /// At the first byte of the value.
+    /// Points at the first byte of the value.
     cursor: Cursor<'s, 'a>,
 }
 
 impl<'s, 'a> AvroValue<'s, 'a> {
-    /// `None` unless the payload is exactly one value of the schema.
+    /// Returns the root value, or `None` unless the payload is exactly one value of the schema.
     pub(super) fn validate(schema: &'s AvroSchema, payload: &'a [u8]) -> Option<Self> {
         let mut cursor = Cursor { schema, input: payload, steps_left: RECORD_BYTES_MAX };
         let start = cursor;
         cursor.skip(schema.root, 0)?;
-        cursor.input.is_empty().then(|| start.value(schema.root))?
+        if cursor.input.is_empty() { start.value(schema.root) } else { None }
     }
 
     fn read(&self) -> Option<DecodedField<'a>> {
@@ -114,7 +114,8 @@ impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
 struct Cursor<'s, 'a> {
     schema: &'s AvroSchema,
     input: &'a [u8],
-    /// Nulls and empty records take no bytes, so the size of a payload does not bound the number of its values.
+    /// How many more values may be skipped. Nulls and empty records take no bytes, so the size of a payload does not
+    /// bound the number of its values.
     steps_left: usize,
 }
 
@@ -125,6 +126,7 @@ impl<'s, 'a> Cursor<'s, 'a> {
         Some(AvroValue { of: &self.schema.types[index], index, cursor: self })
     }
 
+    /// Resolves a type index: reads the branch if the type is a union, and otherwise returns the index unchanged.
     #[inline]
     fn branch(&mut self, of: usize) -> Option<usize> {
         match &self.schema.types[of] {
@@ -133,13 +135,14 @@ impl<'s, 'a> Cursor<'s, 'a> {
         }
     }
 
-    /// Without a fixed size, the length precedes the bytes.
+    /// Reads `size` bytes, or length-prefixed bytes if there is no fixed size.
     #[inline]
     fn bytes(&mut self, size: Option<usize>) -> Option<&'a [u8]> {
         let length = size.or_else(|| index(&mut self.input))?;
         self.input.split_off(..length)
     }
 
+    /// Advances past one value of type `of`. Returns `None` if the value is malformed or exceeds a limit.
     fn skip(&mut self, of: usize, depth: usize) -> Option<()> {
         self.steps_left = self.steps_left.checked_sub(1)?;
         let schema = self.schema;
@@ -176,7 +179,9 @@ impl<'s, 'a> Cursor<'s, 'a> {
             if count.unsigned_abs() > self.steps_left as u64 {
                 return None;
             }
-            (0..count.unsigned_abs()).try_for_each(|_| item(self))?;
+            for _ in 0..count.unsigned_abs() {
+                item(self)?;
+            }
         }
     }
 }

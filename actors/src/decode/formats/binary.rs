@@ -2,7 +2,7 @@
 
 use crate::decode::DecodedField;
 
-/// Unlike the varints of stored state, these need not be the shortest encoding.
+/// Reads an unsigned varint of up to 10 bytes. Unlike in stored state, the encoding need not be the shortest one.
 #[inline]
 pub(super) fn varint(input: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
@@ -10,6 +10,7 @@ pub(super) fn varint(input: &mut &[u8]) -> Option<u64> {
         let byte = *input.split_off_first()?;
         value |= u64::from(byte & 0x7f) << (7 * group);
         if byte < 0x80 {
+            // Only one bit of the tenth byte fits into 64 bits.
             return (group < 9 || byte <= 1).then_some(value);
         }
     }
@@ -32,7 +33,7 @@ pub(super) fn index(input: &mut &[u8]) -> Option<usize> {
     signed(input)?.try_into().ok()
 }
 
-/// A float means its shortest decimal text: 0.1, not 0.10000000149.
+/// Widens an `f32` through its shortest decimal text, so that 0.1 does not become 0.10000000149.
 pub(super) fn single_precision(value: f32) -> DecodedField<'static> {
     DecodedField::Float(value.to_string().parse().unwrap_or(f64::NAN))
 }

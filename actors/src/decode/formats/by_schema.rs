@@ -1,4 +1,7 @@
 //! Decodes each payload and key of an Avro or Protobuf source with the schema that it was written with.
+//!
+//! The decoder does no I/O. The caller asks which schema a record is `missing`, fetches that schema, and passes it to
+//! `load` before decoding.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +27,7 @@ use crate::decode::{DeadReason, DecodedField, RawRecord, RecordHeaders};
 pub(in crate::decode) struct SchemaDecoder {
     kind: SchemaKind,
     level: FormatLevel,
-    /// Whether the key of a tombstone is read.
+    /// Whether the source is a table, in which case the key of a tombstone is decoded too.
     is_table: bool,
     message: Option<String>,
     prefix_id: Option<SchemaIdKind>,
@@ -33,11 +36,12 @@ pub(in crate::decode) struct SchemaDecoder {
     key_slots: Vec<FieldSlot>,
     /// The schema of all payloads, if they have no ids.
     fixed: Option<Box<BoundSchema>>,
+    /// The schemas that the definitions supply for specific ids, which take precedence over loaded ones.
     overrides: BTreeMap<SchemaId, BoundSchema>,
     loaded: BTreeMap<SchemaId, BoundSchema>,
-    /// The schema that was used for the first time most recently.
+    /// The id of the latest schema to be used for the first time.
     new_id: Mutex<Option<SchemaId>>,
-    /// Whether that was for the last payload.
+    /// Whether the last payload was the first to use its schema.
     is_new: AtomicBool,
 }
 
@@ -45,8 +49,9 @@ pub(in crate::decode) struct SchemaDecoder {
 #[derive(Debug)]
 struct BoundSchema {
     schema: Arc<ParsedSchema>,
+    /// The Protobuf message type of the records that name none.
     default_message: Option<usize>,
-    /// The same, if the definitions name it.
+    /// Equal to `default_message` if the definitions name the message type, and otherwise `None`.
     declared_message: Option<usize>,
     payload: PathTree,
     key: PathTree,
@@ -78,7 +83,8 @@ impl SchemaDecoder {
             is_new: AtomicBool::default(),
         };
         decoder.fixed = format.schema.clone().map(|schema| Box::new(decoder.bind(schema.into())));
-        decoder.overrides = format.overrides.iter().map(|(id, it)| (*id, decoder.bind(it.clone().into()))).collect();
+        decoder.overrides =
+            format.overrides.iter().map(|(id, schema)| (*id, decoder.bind(schema.clone().into()))).collect();
         decoder
     }
 
@@ -89,6 +95,7 @@ impl SchemaDecoder {
             ParsedSchema::Protobuf(protobuf) => (&protobuf.field_names[..], protobuf.message(self.message.as_deref())),
             ParsedSchema::Other | ParsedSchema::Unknown => (&[][..], None),
         };
+
         let mut payload = self.payload.clone();
         let mut key = self.key.clone();
         payload.bind(names);
@@ -109,19 +116,23 @@ impl SchemaDecoder {
         FramedBytes::split(payload, headers, OF_PAYLOAD, self.prefix_id)
     }
 
-    /// The schema of the last payload, if no earlier one had it.
+    /// The schema of the last payload, if no earlier payload used it.
     #[inline]
     pub(in crate::decode) fn new_schema(&self) -> Option<(SchemaId, &ParsedSchema)> {
-        let id = self.is_new.load(Relaxed).then(|| *self.new_id.lock().ok()?)??;
+        if !self.is_new.load(Relaxed) {
+            return None;
+        }
+        let id = (*self.new_id.lock().ok()?)?;
         Some((id, &self.find(id)?.schema))
     }
 
-    /// A schema that the record needs and that was not loaded, and whether it is that of the key.
+    /// The id of a schema that the record needs but that is not loaded, and whether it is the key's schema.
     pub(in crate::decode) fn missing(&self, record: &RawRecord<'_>) -> Option<(SchemaId, bool)> {
         let if_missing = |id, is_key| self.find(id).is_none().then_some((id, is_key));
         if self.is_table && record.payload.is_none() {
             return if_missing(self.framed_key(record)?.0, true);
         }
+
         let payload = record.payload.filter(|payload| payload.len() <= RECORD_BYTES_MAX && self.fixed.is_none())?;
         let (id, _) = self.framed_payload(payload, record.headers)?;
         if_missing(id, false).or_else(|| if_missing(self.framed_key(record)?.0, true))
@@ -154,6 +165,7 @@ impl SchemaDecoder {
                 (bound, framed)
             }
         };
+
         let decoded = match (&*bound.schema, self.kind) {
             (ParsedSchema::Unknown, _) => return Err(DeadReason::UnknownSchema),
             (ParsedSchema::Avro(schema), SchemaKind::Avro) => {
@@ -176,6 +188,7 @@ impl SchemaDecoder {
         if bound.is_some_and(|bound| *bound.schema == ParsedSchema::Other) {
             return;
         }
+
         let mut found = vec![DecodedField::Missing; fields.len()];
         let decoded = bound.and_then(|bound| match &*bound.schema {
             ParsedSchema::Avro(schema) => {
@@ -187,6 +200,7 @@ impl SchemaDecoder {
             }
             ParsedSchema::Other | ParsedSchema::Unknown => None,
         });
+
         for slot in &self.key_slots {
             fields[*slot] =
                 if decoded.is_some() { std::mem::take(&mut found[*slot]) } else { DecodedField::invalid(framed.body) };
@@ -220,7 +234,7 @@ impl SchemaDecoder {
         }
     }
 
-    /// `None` unless the record may mean two Protobuf messages.
+    /// Returns an explanation if the record could be either of two Protobuf message types.
     fn explain_message(&self, id: SchemaId, mut framed: FramedBytes<'_>) -> Option<String> {
         let bound = self.find(id)?;
         let ParsedSchema::Protobuf(schema) = &*bound.schema else { return None };

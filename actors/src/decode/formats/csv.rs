@@ -14,11 +14,13 @@ pub(super) enum CsvValue<'a> {
 }
 
 impl<'a> CsvValue<'a> {
-    /// `None` unless the row has a cell for each column: a stray delimiter would shift values to other fields.
+    /// Parses the row. Returns `None` unless there is exactly one cell per column, because a stray delimiter would
+    /// shift values to other fields.
     pub(super) fn validate(payload: &'a [u8], format: &CsvFormat) -> Option<Self> {
         let delimiter = format.delimiter.as_str();
         let columns = format.columns.len();
         let mut rest = str::from_utf8(payload).ok()?.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+
         let mut cells = Vec::with_capacity(columns);
         for column in 0..columns {
             if column > 0 {
@@ -38,13 +40,13 @@ impl<'a> CsvValue<'a> {
     }
 }
 
-/// The bytes before the next delimiter or line feed.
+/// The number of bytes before the next delimiter or line feed.
 fn cell_length(input: &[u8], delimiter: &[u8]) -> usize {
     let ends_at = |at: &usize| input[*at] == b'\n' || input[*at] == delimiter[0] && input[*at..].starts_with(delimiter);
     (0..input.len()).find(ends_at).unwrap_or(input.len())
 }
 
-/// The cell up to its closing quote, and what follows that.
+/// Parses a quoted cell from after its opening quote. Returns the cell and the input after its closing quote.
 fn quoted(input: &str) -> Option<(DecodedField<'_>, &str)> {
     let first = input.find('"')?;
     let mut end = first;

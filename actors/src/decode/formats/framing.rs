@@ -1,4 +1,5 @@
-//! Finds the schema id of a payload or key, in a header or else in a prefix, and the Protobuf message that it names.
+//! Parses the framing that Confluent's and Apicurio's serializers add to a payload or key: the schema id, in a header
+//! or else in a prefix, and for Protobuf the message type.
 
 use featuregrid_protocol::limits::RECORD_DEPTH_MAX;
 use featuregrid_protocol::plan::SchemaIdKind;
@@ -22,7 +23,7 @@ pub(super) struct FramedBytes<'a> {
 
 /// Where Confluent's serializers name the Protobuf message, by its position in the schema.
 enum MessageIndexes<'a> {
-    /// The payload has no schema id, and so nothing before its message.
+    /// The payload has no schema id, so nothing precedes the message.
     Unframed,
     Absent,
     BeforeBody,
@@ -38,6 +39,7 @@ impl<'a> FramedBytes<'a> {
         Self { body, indexes: MessageIndexes::Absent }
     }
 
+    /// Separates the schema id from the encoded value. Returns `None` if the id is absent or malformed.
     pub(super) fn split(
         bytes: &'a [u8],
         headers: RecordHeaders<'a>,
@@ -48,6 +50,7 @@ impl<'a> FramedBytes<'a> {
             [a, b, c, d] => Some(u32::from_be_bytes([a, b, c, d]).into()),
             _ => value.try_into().ok().map(u64::from_be_bytes),
         };
+
         let mut found = [None; 3];
         headers.for_each(|name, value| {
             if let Some(at) = names.iter().position(|wanted| wanted.as_bytes() == name) {
@@ -55,7 +58,9 @@ impl<'a> FramedBytes<'a> {
             }
         });
         let [confluent, content_id, global_id] = found;
+
         if let Some(header) = confluent {
+            // The first byte selects a 4-byte number or a 16-byte GUID.
             let (id, rest) = match header.split_first()? {
                 (0, rest) => (SchemaId::Number(number(rest.get(..4)?)?), &rest[4..]),
                 (1, rest) => (SchemaId::Guid(*rest.first_chunk()?), &rest[16..]),
@@ -70,6 +75,8 @@ impl<'a> FramedBytes<'a> {
         if let Some(header) = global_id {
             return Some((SchemaId::Global(number(header)?), Self::without_indexes(bytes)));
         }
+
+        // Without a header, the id follows a leading zero byte.
         let rest = bytes.strip_prefix(&[0])?;
         Some(match number(rest.get(..4)?)? {
             // No registry assigns the id 0: this is the upper half of Apicurio 2's eight bytes.
@@ -84,7 +91,8 @@ impl<'a> FramedBytes<'a> {
         })
     }
 
-    /// Consumes what names the message. `declared` is that of the definitions, and `default` is for records that name none.
+    /// Determines the Protobuf message type, and consumes the bytes that name it. `declared` is the type in the
+    /// definitions, and `default` applies to records that name none.
     pub(super) fn message(
         &mut self,
         schema: &ProtobufSchema,
@@ -96,6 +104,7 @@ impl<'a> FramedBytes<'a> {
         {
             return Some(named);
         }
+
         let input = match &mut self.indexes {
             MessageIndexes::Unframed | MessageIndexes::Absent => return default.map(MessageChoice::One),
             MessageIndexes::BeforeBody => &mut self.body,
@@ -103,11 +112,12 @@ impl<'a> FramedBytes<'a> {
         };
         let count = index(input).filter(|count| *count <= RECORD_DEPTH_MAX)?;
         let indexes = (0..count).map(|_| index(input)).collect::<Option<SmallVec<[usize; 4]>>>()?;
-        // Apicurio can write both.
+        // Apicurio can write a name after the indexes.
         self.named_message(schema, declared).or_else(|| schema.message_at(&indexes, declared))
     }
 
-    /// Apicurio writes a length, and then a message whose only field is the name.
+    /// Consumes Apicurio's type reference, if present: a length, and then a message whose only field (tag `0x0a`) is
+    /// the name.
     #[inline]
     fn named_message(&mut self, schema: &ProtobufSchema, declared: Option<usize>) -> Option<MessageChoice> {
         let mut input = self.body;

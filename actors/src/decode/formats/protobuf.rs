@@ -22,7 +22,7 @@ pub(super) struct ProtobufValue<'s, 'a> {
     of: ProtobufType,
     is_repeated: bool,
     is_null: bool,
-    /// Set if it stands for a `oneof`: the member that is set, if any.
+    /// `Some` if this value represents a whole `oneof`. The inner option is the member that is set.
     oneof: Option<Option<&'s ProtobufField>>,
     /// All occurrences but the last. Empty unless the field is repeated, or messages were concatenated.
     earlier: Vec<WireValue<'a>>,
@@ -30,7 +30,7 @@ pub(super) struct ProtobufValue<'s, 'a> {
 }
 
 impl<'s, 'a> ProtobufValue<'s, 'a> {
-    /// `None` unless the payload is a valid message of this type.
+    /// Returns the root value, or `None` unless the payload is a valid message of this type.
     pub(super) fn validate(schema: &'s ProtobufSchema, message: usize, payload: &'a [u8]) -> Option<Self> {
         wire::validate(schema, message, payload, 0)?;
         let mut whole = WireValue::default();
@@ -64,6 +64,7 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
         }
     }
 
+    /// Builds the value of `field` from the occurrences that `split` has found.
     #[inline]
     fn member(&self, message: &ProtobufMessage, field: &ProtobufField, found: &[WireValue<'a>]) -> Self {
         let mut member = Self::single(self.schema, field.of, None);
@@ -72,12 +73,14 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
                 if let Some(previous) = member.last.replace(*value) {
                     member.earlier.push(previous);
                 }
-            } else if field.oneof.is_some() && field_of(message, value.number).is_some_and(|it| it.oneof == field.oneof)
+            } else if field.oneof.is_some()
+                && field_of(message, value.number).is_some_and(|other| other.oneof == field.oneof)
             {
                 member.earlier.clear();
                 member.last = None;
             }
         }
+
         member.is_repeated = field.is_repeated;
         member.is_null = field.has_presence && member.last.is_none();
         member
@@ -91,13 +94,16 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
         Some(Self { is_null: false, ..self.member(message, field_of(message, number)?, &found) })
     }
 
+    /// Converts a well-known message (wrapper, decimal or timestamp) to a scalar.
     fn well_known(&self) -> Option<DecodedField<'a>> {
         let part = |number| Some(self.numbered(number)?.last.unwrap_or_default());
         Some(match self.message()?.meaning {
             MessageMeaning::Plain | MessageMeaning::MapEntry => return None,
             MessageMeaning::Wrapper => self.numbered(1)?.field(),
+            // Field 1 is the unscaled value, and field 3 the scale.
             MessageMeaning::Decimal => decimal(part(1)?.bytes, (part(3)?.bits as i32).into()),
             MessageMeaning::Timestamp => {
+                // Field 1 is the seconds, and field 2 the nanoseconds.
                 let whole = (part(1)?.bits as i64).saturating_mul(1_000_000);
                 let count = whole.saturating_add((part(2)?.bits as i32).div_euclid(1_000).into());
                 DecodedField::Time { count, unit: TimeUnit::Micros }
@@ -156,6 +162,7 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
     fn members(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self)) {
         let Some(message) = self.message().filter(|_| !self.is_null) else { return };
         if self.is_repeated {
+            // A map is a repeated entry with the key in field 1 and the value in field 2.
             return self.items(&mut |entry| {
                 let child = entry.numbered(1).and_then(|key| match key.field() {
                     DecodedField::Bool(truth) if !self.schema.is_level_two => {
@@ -170,6 +177,7 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
                 }
             });
         }
+
         let matters = |field: &ProtobufField| field.oneof.is_some() || node.child_of_field(field.name).is_some();
         let mut found = Occurrences::new();
         self.split(|number| field_of(message, number).is_some_and(matters), &mut found);
@@ -178,12 +186,13 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
                 visit(child, &self.member(message, field, &found));
             }
         }
+
         for (oneof, name) in (0..).zip(&message.oneofs) {
             if let Some(child) = node.child_of_field(*name) {
                 let set = found
                     .iter()
                     .filter_map(|value| field_of(message, value.number))
-                    .rfind(|it| it.oneof == Some(oneof));
+                    .rfind(|field| field.oneof == Some(oneof));
                 visit(child, &Self { oneof: Some(set), ..Self::single(self.schema, ProtobufType::Bool, None) });
             }
         }

@@ -1,4 +1,8 @@
-//! The declared paths as a tree, and the extraction of their values from a payload that has been validated.
+//! Extracts the declared fields from a validated Avro, Protobuf or CSV payload.
+//!
+//! The paths of all fields are merged into a tree, so the payload is traversed only once. Each value is stored in its
+//! field's *slot*, an index into the output. With `explode`, each element of a list becomes a row, and the rows share
+//! the values outside that list.
 
 use featuregrid_protocol::limits::RECORD_ROWS_MAX;
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, FieldSlot, PathStep, RecordPart};
@@ -28,9 +32,9 @@ pub(super) struct PathTree {
     by_field: Vec<Option<u16>>,
     /// The slots of the paths that end here.
     leaves: Vec<FieldSlot>,
-    /// The same for fields with `from: schema`.
+    /// Like `leaves`, for fields with `from: schema`.
     name_leaves: Vec<FieldSlot>,
-    /// The same for vectors and lists, each with the way to write its items.
+    /// Like `leaves`, for vectors and lists, each with the function that formats its items as JSON.
     list_leaves: Vec<(FieldSlot, ItemWriter)>,
     /// The remainders of longer paths, if they may continue inside a text that holds JSON.
     in_json: Vec<(FieldSlot, Vec<PathStep>)>,
@@ -38,7 +42,7 @@ pub(super) struct PathTree {
     element_slots: Option<Vec<FieldSlot>>,
     /// At the root: the slots that are outside all exploded lists.
     record_slots: Vec<FieldSlot>,
-    /// The end of the path of `explode`.
+    /// Whether the `explode` path ends here, so that each element is a row.
     is_row: bool,
 }
 
@@ -57,6 +61,7 @@ impl PathTree {
             }
             root.node_at(explode).is_row = true;
         }
+
         for (slot, FieldPlan { from, path, kind, .. }) in fields {
             let is_name = *from == RecordPart::Schema;
             let end = root.node_at(path);
@@ -66,9 +71,12 @@ impl PathTree {
                 Some(FieldKind::List(_)) => end.list_leaves.push((slot, list_item)),
                 _ => end.leaves.push(slot),
             }
+
             for length in (0..path.len()).filter(|_| follows_json && !is_name) {
                 root.node_at(&path[..length]).in_json.push((slot, path[length..].to_vec()));
             }
+
+            // The field belongs to the deepest exploded list on its path, or else to the whole record.
             match (0..=path.len()).rfind(|length| root.node_at(&path[..*length]).element_slots.is_some()) {
                 Some(length) => root.node_at(&path[..length]).element_slots.get_or_insert_default().push(slot),
                 None => root.record_slots.push(slot),
@@ -77,6 +85,7 @@ impl PathTree {
         root
     }
 
+    /// Returns the node at `path`, and creates missing nodes on the way.
     fn node_at(&mut self, path: &[PathStep]) -> &mut Self {
         path.iter().fold(self, |node, step| {
             let at = node.children.iter().position(|(known, _)| known == step).unwrap_or_else(|| {
@@ -91,7 +100,9 @@ impl PathTree {
     pub(super) fn bind(&mut self, field_names: &[String]) {
         if !self.children.is_empty() {
             self.by_field = field_names.iter().map(|name| self.position(name.as_bytes())?.try_into().ok()).collect();
-            self.children.iter_mut().for_each(|(_, child)| child.bind(field_names));
+            for (_, child) in &mut self.children {
+                child.bind(field_names);
+            }
         }
     }
 
@@ -124,7 +135,8 @@ struct Extraction<'f, 'a> {
     /// The number of slots.
     width: usize,
     fields: &'f mut Vec<DecodedField<'a>>,
-    /// Slots without a value point at `fields[0]`, which is missing in the end.
+    /// For each row and slot, an index into `fields`. Slots without a value point at `fields[0]`, which is `Missing`
+    /// when the extraction ends.
     cells: Vec<usize>,
 }
 
@@ -145,6 +157,7 @@ impl<'a> Extraction<'_, 'a> {
         if first > RECORD_ROWS_MAX * width {
             return;
         }
+
         self.value(node, value);
         if node.is_row {
             self.cells.resize(first + width, 0);
@@ -157,7 +170,9 @@ impl<'a> Extraction<'_, 'a> {
         for slot in slots {
             let field = std::mem::take(&mut self.fields[*slot]);
             if self.cells.len() > first {
-                self.cells[first..].chunks_mut(self.width).for_each(|row| row[*slot] = self.fields.len());
+                for row in self.cells[first..].chunks_mut(self.width) {
+                    row[*slot] = self.fields.len();
+                }
                 self.fields.push(field);
             }
         }
@@ -173,6 +188,7 @@ impl<'a> Extraction<'_, 'a> {
         for (slot, write) in &node.list_leaves {
             self.fields[*slot] = if value.is_list() { json_list(value, *write) } else { value.field() };
         }
+
         if node.children.is_empty() {
             return;
         }
@@ -181,16 +197,20 @@ impl<'a> Extraction<'_, 'a> {
         } else if !node.in_json.is_empty()
             && let DecodedField::Text(text) = value.field()
         {
-            node.in_json.iter().for_each(|(slot, rest)| self.fields[*slot] = follow_json(&text, rest));
+            for (slot, rest) in &node.in_json {
+                self.fields[*slot] = follow_json(&text, rest);
+            }
         } else {
             value.members(node, &mut |child, member| self.child(child, member));
         }
     }
 
+    /// Follows the path steps that select a list item by index. A negative index counts from the end.
     fn indexed_items(&mut self, node: &PathTree, list: &impl EncodedValue<'a>) {
         // A record has far fewer than 2^31 values.
         let mut length = 0;
         list.items(&mut |_| length += 1);
+
         let mut at = 0;
         list.items(&mut |item| {
             for (step, child) in &node.children {
@@ -211,12 +231,12 @@ fn json_list<'a>(list: &impl EncodedValue<'a>, write: ItemWriter) -> DecodedFiel
     DecodedField::Composite(format!("[{}]", items.join(",")).into())
 }
 
-/// An item that is no number or text is null.
+/// Formats an item of a vector. An item that is neither a number nor a text becomes null.
 fn vector_item(item: &DecodedField<'_>) -> String {
     item.text().unwrap_or("null".into()).into_owned()
 }
 
-/// A number becomes a text, which converts to the same value.
+/// Formats an item of a list. A number becomes a JSON string, which later converts to the same value.
 fn list_item(item: &DecodedField<'_>) -> String {
     match item {
         DecodedField::Null => "null".to_owned(),

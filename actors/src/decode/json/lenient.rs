@@ -14,7 +14,7 @@ pub fn without_prefix(payload: &[u8]) -> &[u8] {
     }
 }
 
-/// Quotes `NaN` and `Infinity` as Python writes them. `None` if there are none.
+/// Puts quotes around the bare `NaN` and `Infinity` that Python writes. Returns `None` if the text contains neither.
 #[must_use]
 pub fn quote_non_finite(text: &str) -> Option<String> {
     let mut repaired = String::new();

@@ -1,8 +1,8 @@
 //! The fast path for JSON objects: validates the text and follows the declared names in one pass. Strings are searched
 //! 16 bytes at a time.
 //!
-//! It gives up on anything invalid or unusual, which [`PathVisitor`] then judges. So it only has to be right about what
-//! it accepts.
+//! The scanner gives up on anything invalid or unusual, and the caller falls back to [`PathVisitor`]. So the scanner
+//! only has to be right about what it accepts.
 
 use wide::u8x16;
 
@@ -14,16 +14,18 @@ use crate::decode::field::DecodedField;
 const DEPTH_MAX: u8 = 64;
 const LANES: usize = 16;
 
-/// Each method takes the index where something begins, and returns the index after it.
+/// A recursive-descent scanner. Each method takes the index at which a JSON value begins, and returns the index after
+/// it, or `None` to give up.
 pub(super) struct JsonScanner<'f, 'a> {
     text: &'a str,
     fields: &'f mut [DecodedField<'a>],
-    /// `has_escapes` concerns the text so far.
+    /// The parse settings. `has_escapes` covers only the text scanned so far.
     mode: ParseMode,
 }
 
 impl<'f, 'a> JsonScanner<'f, 'a> {
-    /// Fills the slots below `root`. If it returns `false`, they must be cleared.
+    /// Fills the slots below `root`. Returns `false` if the scanner gave up, in which case the caller must clear the
+    /// slots.
     pub(super) fn read(root: &PathNode, text: &'a str, fields: &'f mut [DecodedField<'a>], mode: ParseMode) -> bool {
         let mut scanner = Self { text, fields, mode: ParseMode { has_escapes: false, ..mode } };
         let Some((at, b'{')) = scanner.token(0).filter(|_| root.leaves.is_empty()) else { return false };
@@ -36,18 +38,21 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
         if byte == b'}' {
             return Some(at + 1);
         }
+
         while byte == b'"' {
             let name_end = self.string(at)?;
             let name = &self.text.as_bytes()[at + 1..name_end - 1];
             if self.mode.has_escapes && !children.is_empty() && name.contains(&b'\\') {
                 return None;
             }
+
             let (colon, b':') = self.token(name_end)? else { return None };
             let (start, first) = self.token(colon + 1)?;
             let end = match children.iter().find(|(known, _)| known.as_bytes() == name) {
                 Some((_, node)) => self.member(start, first, node, depth)?,
                 None => self.value(start, first, depth)?,
             };
+
             match self.token(end)? {
                 (comma, b',') => (at, byte) = self.token(comma + 1)?,
                 (brace, b'}') => return Some(brace + 1),
@@ -57,7 +62,7 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
         None
     }
 
-    /// A value that a path names.
+    /// Scans and extracts a value that lies on a declared path.
     #[inline]
     fn member(&mut self, at: usize, first: u8, node: &PathNode, depth: u8) -> Option<usize> {
         node.clear_below(self.fields);
@@ -89,6 +94,7 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
         if first == b']' {
             return Some(at + 1);
         }
+
         loop {
             let end = self.value(at, first, depth)?;
             match self.token(end)? {
@@ -155,6 +161,7 @@ fn number(bytes: &[u8], mut at: usize) -> Option<usize> {
         let count = bytes.get(from..)?.iter().take_while(|byte| byte.is_ascii_digit()).count();
         (count > 0).then_some(from + count)
     };
+
     at += usize::from(bytes[at] == b'-');
     at = if *bytes.get(at)? == b'0' { at + 1 } else { digits(at)? };
     if bytes.get(at) == Some(&b'.') {

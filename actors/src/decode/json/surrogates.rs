@@ -14,7 +14,7 @@ pub(super) fn are_paired(json: &str) -> bool {
     true
 }
 
-/// The index after the character that one or two `\u` escapes at `at` stand for; `None` if they stand for none.
+/// The index after the character that one or two `\u` escapes at `at` encode, or `None` if the escapes are invalid.
 pub(super) fn end_of_character(bytes: &[u8], at: usize) -> Option<usize> {
     match unit(bytes, at)? {
         0xd800..0xdc00 => matches!(unit(bytes, at + 6)?, 0xdc00..0xe000).then_some(at + 12),

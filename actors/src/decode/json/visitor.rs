@@ -1,4 +1,5 @@
-//! Follows a tree of paths through a JSON text in one pass.
+//! A serde visitor that extracts the declared fields from a JSON text in one pass, by following the tree of their
+//! paths.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -17,9 +18,9 @@ pub(super) struct ParseMode {
     pub(super) is_lenient: bool,
     /// How many more nested JSON texts a path may enter.
     pub(super) texts_left: u8,
-    /// If not, no text of the document has to be searched for escapes.
+    /// Whether the document may contain escapes. If not, its strings are borrowed without a search for them.
     pub(super) has_escapes: bool,
-    /// Inspects the first byte of each value before descending.
+    /// Whether to inspect the first byte of each value before descending. Set when a failed parse is retried.
     pub(super) is_slow: bool,
 }
 
@@ -65,7 +66,8 @@ impl<'n, 'a> PathVisitor<'n, '_, 'a> {
     }
 }
 
-/// Takes the parts of a visitor, so that the caller's fast path need not build one in memory.
+/// Follows the paths that continue inside `raw`. The visitor is passed in parts, so that the caller's fast path need
+/// not build one in memory.
 #[inline(never)]
 fn descend<'a>(
     node: &PathNode,
@@ -104,7 +106,9 @@ impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
         let from_end = elements.iter().filter(|(index, _)| *index < 0);
         let from_end = from_end.map(|(index, node)| (index.unsigned_abs() as usize, node));
         let tail_length = from_end.clone().map(|(distance, _)| distance).max().unwrap_or(0);
-        // The length of the list is unknown until it ends. The newest element is in front.
+
+        // Negative indexes count from the end, but the length is unknown until the list ends. So buffer the last
+        // elements, with the newest in front.
         let mut tail = VecDeque::new();
         let mut next = 0;
         while let Some(raw) = seq.next_element::<&RawValue>()? {
@@ -115,6 +119,7 @@ impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
             tail.push_front(raw);
             tail.truncate(tail_length);
         }
+
         for (distance, node) in from_end {
             if let Some(raw) = tail.get(distance - 1) {
                 self.at(node).take(raw.get()).map_err(A::Error::custom)?;
@@ -172,7 +177,8 @@ impl Visitor<'_> for ChildName<'_> {
     }
 }
 
-/// Each case writes the field itself: a returned one would be copied through memory, which stalls the CPU.
+/// Stores the JSON value `raw` in `field`. Each arm writes the field directly, because a returned value would be copied
+/// through memory, which stalls the CPU.
 #[inline(always)]
 fn set_leaf<'a>(field: &mut DecodedField<'a>, raw: &'a str, mode: ParseMode) -> Result<(), serde_json::Error> {
     match raw.as_bytes() {

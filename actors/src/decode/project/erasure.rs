@@ -1,4 +1,8 @@
-//! Computes the keys of an event by the rules of views, and looks them up among the erased ones (PROTOCOLS X R4).
+//! Decides whether an event belongs to an erased key (PROTOCOLS X R4). The event's join keys are computed as views
+//! compute them, and are looked up among the erased keys.
+//!
+//! The definition of a key can change over time, for example when its path changes. So the filter has the keys as they
+//! are declared now and as they were declared at each erasure, with earlier versions as fallbacks for old records.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -27,19 +31,20 @@ pub(in crate::decode) struct ErasureFilter {
 
 #[derive(Debug)]
 struct ErasableKey {
-    /// Newest first. The first under which an event has a value decides.
+    /// The definitions of the key, newest first. The first one that yields a value for an event is used.
     versions: Vec<KeyVersion>,
+    /// The control indexes of the erasures to which this key applies.
     erasures: RangeInclusive<ControlIndex>,
 }
 
 #[derive(Debug)]
 struct KeyVersion {
     named: NamedKey,
-    /// The definitions that it was compiled for, unless they are those in force.
+    /// The earlier source definition that this version belongs to, or `None` for the definition in force.
     former: Option<Arc<SourcePlan>>,
     inputs: ExpressionInputs,
     part: [CompiledKeyPart; 1],
-    /// One for each of its slots.
+    /// For each slot that the key reads, where a current event has that value.
     origins: Vec<KeyInput>,
 }
 
@@ -61,7 +66,8 @@ impl ErasableKey {
         let mut keys: Vec<Self> = Vec::new();
         for version in versions {
             match keys.iter_mut().find(|key| key.versions[0].named.is_version_of(&version.named)) {
-                // An event may lack that value only because its lookups are still to come.
+                // Add no fallback after a version with lookups: an event may lack its value only because the lookups
+                // are still pending.
                 Some(key) if key.versions.iter().any(KeyVersion::uses_lookups) => {}
                 Some(key) => key.versions.push(version),
                 None => keys.push(Self { versions: vec![version], erasures: erasures.clone() }),
@@ -70,22 +76,24 @@ impl ErasableKey {
         keys
     }
 
-    /// Whether it finds all that the other does.
+    /// Whether this key matches every event that `other` matches.
     fn includes(&self, other: &Self) -> bool {
         self.erasures == EVERY_ERASURE
             && self.versions.len() >= other.versions.len()
-            && self.versions.iter().zip(&other.versions).all(|(own, others)| own.is_alike(others))
+            && self.versions.iter().zip(&other.versions).all(|(left, right)| left.is_alike(right))
     }
 }
 
 impl KeyVersion {
     fn new(named: &NamedKey, former: Option<&Arc<SourcePlan>>, source: &SourcePlan) -> Self {
-        let then = former.map_or(source, |former| former);
-        let lookup_at = |slot| then.derived.as_ref().and_then(|it| Some(it.inputs[it.input_at(slot)?].id));
+        let definition = former.map_or(source, |former| former);
+        let lookup_at =
+            |slot| definition.derived.as_ref().and_then(|derived| Some(derived.inputs[derived.input_at(slot)?].id));
         let origin = |slot: FieldSlot| match lookup_at(slot) {
             Some(id) => Some(InputOrigin::Lookup(id)),
-            None => source.slot_like(&then.fields[slot]).map(InputOrigin::Field),
+            None => source.slot_like(&definition.fields[slot]).map(InputOrigin::Field),
         };
+
         let mut inputs = ExpressionInputs::default();
         Self {
             part: [CompiledKeyPart::new(&named.value, &mut inputs)],
@@ -97,18 +105,18 @@ impl KeyVersion {
     }
 
     fn uses_lookups(&self) -> bool {
-        self.origins.iter().any(|it| matches!(it.origin, Some(InputOrigin::Lookup(_))))
+        self.origins.iter().any(|input| matches!(input.origin, Some(InputOrigin::Lookup(_))))
     }
 
     fn is_alike(&self, other: &Self) -> bool {
         let has_same_value = match (&self.named.value, &other.named.value) {
             (JoinKey::Field(_), JoinKey::Field(_)) => self.origins[0].origin == other.origins[0].origin,
-            (own, others) => own == others && self.origins == other.origins,
+            (left, right) => left == right && self.origins == other.origins,
         };
         self.named.join_key == other.named.join_key && has_same_value
     }
 
-    /// Those of its value in an event of `source`; `None` if it has no value there.
+    /// The possible spellings of the key's value in an event of `source`, or `None` if the event has no value for it.
     fn spellings<'b>(
         &self,
         source: &SourcePlan,
@@ -127,21 +135,28 @@ impl KeyVersion {
         let faults = &mut FieldFaults::default();
         encode_key(&self.part, &self.inputs, &mut RecordCells::new(&self.inputs, faults), &event, buffer).ok()?;
         let value = key::split(buffer).next().filter(|value| !value.is_empty())?;
-        // With `reading: 1`, a column of whole floats gives integers only if a view has it as its key.
+
+        // With `reading: 1`, a column of whole floats yields integers only if a view uses it as a key. So try both
+        // `7.0` and `7`.
         let is_float =
             matches!(self.named.value, JoinKey::Field(slot) if matches!(event.fields[slot], DecodedField::Float(_)));
         Some([value].into_iter().chain(value.strip_suffix(b".0").filter(|_| is_float)))
     }
 
-    /// The fields of an event in the slots that the key expects; `None` if they are there already.
+    /// Puts the event's values into the slots that this version expects. Returns `None` if they are already in place.
     fn arrange<'r>(&self, fields: &[DecodedField<'r>], lookups: &[LookupValue]) -> Option<Vec<DecodedField<'r>>> {
-        self.origins.iter().find(|it| it.origin != Some(InputOrigin::Field(it.slot)) || it.slot >= fields.len())?;
-        let mut arranged = vec![DecodedField::Missing; self.origins.iter().map(|it| it.slot + 1).max()?];
+        let is_in_place =
+            |input: &KeyInput| input.origin == Some(InputOrigin::Field(input.slot)) && input.slot < fields.len();
+        if self.origins.iter().all(is_in_place) {
+            return None;
+        }
+
+        let mut arranged = vec![DecodedField::Missing; self.origins.iter().map(|input| input.slot + 1).max()?];
         for KeyInput { slot, origin } in &self.origins {
             let value = origin.and_then(|origin| match origin {
                 InputOrigin::Field(from) => fields.get(from).cloned(),
                 InputOrigin::Lookup(id) => {
-                    lookups.iter().find(|it| it.id == id).map(|it| DecodedField::of_value(&it.value))
+                    lookups.iter().find(|lookup| lookup.id == id).map(|lookup| DecodedField::of_value(&lookup.value))
                 }
             });
             arranged[*slot] = value.unwrap_or_default();
@@ -151,20 +166,22 @@ impl KeyVersion {
 }
 
 impl ErasureFilter {
-    /// `None` if no record of the source can belong to an erased key. Unless it `uses_declared` keys, only those at the
-    /// erasures count.
+    /// Returns `None` if no record of the source can belong to an erased key. The keys that were declared at each
+    /// erasure are always checked, and the currently declared keys only with `uses_declared`.
     pub(in crate::decode) fn new(plan: &Plan, id: SourceId, uses_declared: bool) -> Option<Box<Self>> {
         let source = plan.source(id)?;
-        let compile = |keys: &[NamedKey], then: Option<&Arc<SourcePlan>>, fallbacks: &[FallbackKey], erasures| {
-            let earlier = fallbacks.iter().map(|it| (&it.key, Some(&it.source)));
-            let all = keys.iter().map(|key| (key, then)).chain(earlier);
+        let compile = |keys: &[NamedKey], definition: Option<&Arc<SourcePlan>>, fallbacks: &[FallbackKey], erasures| {
+            let earlier = fallbacks.iter().map(|fallback| (&fallback.key, Some(&fallback.source)));
+            let all = keys.iter().map(|key| (key, definition)).chain(earlier);
             let erased = all.filter(|(key, _)| plan.erasures.join_keys().contains(&key.join_key));
-            ErasableKey::all(erased.map(|(key, then)| KeyVersion::new(key, then, source)), &erasures)
+            ErasableKey::all(erased.map(|(key, definition)| KeyVersion::new(key, definition, source)), &erasures)
         };
-        let own = &source.past.keys;
-        let declared = uses_declared.then(|| compile(&own.declared, None, &own.fallbacks, EVERY_ERASURE));
+
+        let current = &source.past.keys;
+        let declared = uses_declared.then(|| compile(&current.declared, None, &current.fallbacks, EVERY_ERASURE));
         let former =
-            plan.former_keys(id).map(|it| compile(&it.keys, Some(&it.source), &it.fallbacks, it.erasures.clone()));
+            plan.former_keys(id).map(|old| compile(&old.keys, Some(&old.source), &old.fallbacks, old.erasures.clone()));
+
         let mut keys: Vec<ErasableKey> = Vec::new();
         for key in declared.into_iter().chain(former).flatten() {
             if !keys.iter().any(|known| known.includes(&key)) {

@@ -1,4 +1,4 @@
-//! Reads a field of a table that is a list. Its items are converted like single fields of their type.
+//! Reads a list-valued field of a table. Each item is converted like a scalar field of the item type.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::limits::TABLE_TEXT_BYTES_MAX;
@@ -16,7 +16,7 @@ use crate::decode::typed::by_rules;
 
 pub(super) fn read(
     slot: FieldSlot,
-    of: ListType,
+    list_type: ListType,
     event: &ProjectionInput<'_>,
     rounding: &mut RoundingTally,
 ) -> Result<Value, FaultKind> {
@@ -24,20 +24,24 @@ pub(super) fn read(
         return Err(FaultKind::List(None));
     };
     let items: Vec<&RawValue> = serde_json::from_str(json).map_err(|_| FaultKind::List(None))?;
-    if items.len() > of.max.into() {
+    if items.len() > list_type.max.into() {
         return Err(FaultKind::List(Some(items.len() as u32)));
     }
+
     let field = &event.source.fields[slot];
-    let mut convert = |item: DecodedField<'_>| match (&item, of.item.domain()) {
+    let mut convert = |item: DecodedField<'_>| match (&item, list_type.item.domain()) {
         _ if !field.rules.nulls.is_empty() && item.is_listed_as_null(field) => Some(Value::Null),
         (DecodedField::Text(text) | DecodedField::Number(text), _) if text.len() > TABLE_TEXT_BYTES_MAX => None,
-        (DecodedField::Text(text), _) if of.item == ValueType::Text => Some(Value::Text((**text).into())),
+        (DecodedField::Text(text), _) if list_type.item == ValueType::Text => Some(Value::Text((**text).into())),
         (_, Some(domain)) if let ParsedNumber::Unscaled(unscaled) = item.number(domain) => {
             rounding.count(slot, unscaled.into(), || item.digits_beyond(domain.scale()));
             Some(Value::Int(unscaled.into()))
         }
-        _ => by_rules(&item, of.item, &field.rules, event.source.level).map(|cell| cell.to_value(of.item)),
+        _ => {
+            by_rules(&item, list_type.item, &field.rules, event.source.level).map(|cell| cell.to_value(list_type.item))
+        }
     };
+
     let items = (0..).zip(items).map(|(at, item)| convert(decoded(item)).ok_or(FaultKind::ListItem(at)));
     items.collect::<Result<_, _>>().map(Value::List)
 }

@@ -1,4 +1,5 @@
-//! Computes the key and the request values of a lookup from the fields of an event, by the rules of views.
+//! Computes the arguments of a lookup, which is the read of a table or view that enriches one event of a derived
+//! source. The key and the request values are computed from the event's fields, by the same rules as in views.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{FieldKind, LookupPlan, RequestValue, SourcePlan};
@@ -42,7 +43,8 @@ impl LookupArguments {
         Self { request: request.collect(), key, inputs }
     }
 
-    /// The key as `source` spells it, and the request values. `None` if the key is null or of a wrong type.
+    /// Returns the key as `source` spells it, and the request values. Returns `None` if the key is null or has the
+    /// wrong type.
     pub(crate) fn of_event(
         &self,
         source: &SourcePlan,
@@ -52,8 +54,10 @@ impl LookupArguments {
         let event = &ProjectionInput { source, fields, ts, place: RowPlace::of(0), id: Ok(None) };
         let mut faults = FieldFaults::default();
         let mut cells = RecordCells::new(&self.inputs, &mut faults);
+
         let mut key = Vec::new();
         encode_key(&self.key, &self.inputs, &mut cells, event, &mut key).ok()?;
+
         let mut typed = |value: &CompiledRequestValue| {
             cells.load(&value.needs, &self.inputs, event).ok()?;
             let computed = value.program.run(&cells.row(ts), |cell| cell.to_value(value.of));

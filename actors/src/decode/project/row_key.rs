@@ -1,4 +1,5 @@
-//! Finds the row of a record in a source with `row_key`, by the rules of views.
+//! For a source with `row_key` (change data capture), computes which row a record changes and whether the record
+//! deletes it. Keys and conditions are evaluated by the same rules as in views.
 
 use featuregrid_protocol::plan::RowKeyPlan;
 

@@ -1,4 +1,5 @@
-//! Turns the fields of a table's record into a version of its row.
+//! Turns the fields of a table's record into a *version*: a row's packed values, or its deletion, valid from some time
+//! on.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -21,18 +22,18 @@ pub(in crate::decode) const UNAVAILABLE: &str = "__debezium_unavailable_value";
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::decode) enum RowChange<'a> {
-    /// With the checksum of the record.
+    /// Inserts or replaces a row. Holds the checksum of the record.
     Put(u64),
-    /// Puts a row that has been in force `since` an earlier time in the place of a withdrawn one.
+    /// Replaces a withdrawn version with the previous row, which has been in force `since` an earlier time.
     Restore { checksum: u64, since: Timestamp },
-    /// With the canonical key, unless the fields have the key.
+    /// Deletes a row. Holds the canonical key, or `None` if the key is computed from the record's fields.
     Delete(Option<&'a [u8]>),
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct CompiledRow {
     delete_if: Option<Condition>,
-    /// Each with the slots that it reads.
+    /// The table's fields, each with the slots that it reads.
     values: Vec<(CompiledField, Vec<FieldSlot>)>,
 }
 
@@ -81,6 +82,7 @@ impl ViewProjector {
         ProjectionOutcome::Row
     }
 
+    /// Writes the key to `self.key` and the packed values to `self.row`, which stays empty for a deletion.
     fn pack_version<'r>(
         &mut self,
         cells: &mut RecordCells<'r>,
@@ -92,17 +94,22 @@ impl ViewProjector {
             RowChange::Delete(Some(key)) => key.clone_into(&mut self.key),
             _ => {
                 let encoded = self.encode_key(cells, event).and_then(|()| self.check_key_types(cells, event));
-                encoded.inspect_err(|_| self.key.clear())?;
+                if encoded.is_err() {
+                    self.key.clear();
+                    return encoded;
+                }
             }
         }
+
         let (RowChange::Put(checksum) | RowChange::Restore { checksum, .. }) = change else { return Ok(()) };
-        if self.table.delete_if.as_ref().map_or(Ok(false), |it| holds(it, &self.inputs, cells, event))? {
+        if self.table.delete_if.as_ref().map_or(Ok(false), |condition| holds(condition, &self.inputs, cells, event))? {
             return Ok(());
         }
+
         let mut packed = Vec::new();
         for (field, slots) in &self.table.values {
             let is_unavailable =
-                |slot: &&FieldSlot| matches!(&event.fields[**slot], DecodedField::Text(it) if it == UNAVAILABLE);
+                |slot: &&FieldSlot| matches!(&event.fields[**slot], DecodedField::Text(text) if text == UNAVAILABLE);
             let value = match slots.iter().find(is_unavailable) {
                 Some(slot) => Err((Some(slot), FaultKind::Unavailable)),
                 None => field.value(cells, &self.inputs, event).map_err(|fault| (slots.first(), fault)),
@@ -110,16 +117,21 @@ impl ViewProjector {
             if let Err((Some(slot), fault)) = value {
                 cells.faults.add(*slot, fault, event.fields);
             }
+
             pack_value(&value.unwrap_or(Value::Null), &mut packed);
             if packed.len() > TABLE_ROW_BYTES_MAX {
-                slots.iter().take(1).for_each(|slot| cells.faults.add(*slot, FaultKind::LargeRow, event.fields));
+                if let Some(slot) = slots.first() {
+                    cells.faults.add(*slot, FaultKind::LargeRow, event.fields);
+                }
                 return Err(WrongType::REJECTS);
             }
         }
+
         let mut faults = cells.faults.list.iter().filter(|fault| fault.kind != FaultKind::Rounded);
         if faults.any(|fault| event.source.fields[fault.slot].rules.on_error == ErrorPolicy::Reject) {
             return Err(WrongType::REJECTS);
         }
+
         if let RowChange::Restore { since, .. } = change {
             self.row.extend([RESTORED_ROW as i64, since.0]);
         }
@@ -127,13 +139,18 @@ impl ViewProjector {
         Ok(())
     }
 
-    /// No read would find a row whose key is declared as a number, and is none.
+    /// Rejects a key that is declared as a number but is not one, because no read would find its row.
     fn check_key_types(&self, cells: &mut RecordCells<'_>, event: &ProjectionInput<'_>) -> Result<(), WrongType> {
-        for part in self.keys.iter().filter(|_| event.source.level >= FormatLevel::FOUR) {
+        if event.source.level < FormatLevel::FOUR {
+            return Ok(());
+        }
+
+        for part in &self.keys {
             let CompiledKeyPart::Field(slot) = *part else { continue };
             let field = &event.source.fields[slot];
             let may_have_fraction = field.kind != Some(FieldKind::Number(NumericDomain::Int));
-            let fits = |key: &str| number::shortest(key).is_some_and(|it| may_have_fraction || !it.contains('.'));
+            let fits =
+                |key: &str| number::shortest(key).is_some_and(|digits| may_have_fraction || !digits.contains('.'));
             if field.scale().is_some() && !event.fields[slot].key(field).is_some_and(|key| fits(&key)) {
                 cells.faults.add(slot, FaultKind::KeyType, event.fields);
                 return Err(WrongType::REJECTS);
@@ -144,7 +161,7 @@ impl ViewProjector {
 }
 
 impl CompiledField {
-    /// An input of the wrong type is noted in `cells`, and the value is then null.
+    /// Computes the field's value. An input of the wrong type is recorded as a fault in `cells`, and yields null.
     fn value<'r>(
         &self,
         cells: &mut RecordCells<'r>,
@@ -173,7 +190,8 @@ impl CompiledField {
     }
 }
 
-/// Only the loader of files writes bytes. A number in a text is rounded from its digits, and so only one time.
+/// Parses a vector from a JSON list, or from little-endian bytes, which only the file loader writes. Text is parsed
+/// directly as `f32`, so each number is rounded only once.
 fn vector(field: &DecodedField<'_>, is_of_file: bool) -> Option<Box<[f32]>> {
     match field {
         DecodedField::Bytes(bytes) if is_of_file => {

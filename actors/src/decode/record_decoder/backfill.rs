@@ -1,4 +1,4 @@
-//! Decodes records for the prepared views of a backfill (PROTOCOLS G R3).
+//! Decodes records for *prepared views*, the hidden views that a backfill builds (PROTOCOLS G R3).
 //!
 //! The definitions that were in force at a record decide whether it is an event. A second decoder then projects it, so
 //! the prepared views affect no counter, dead letter or sink.
@@ -21,9 +21,17 @@ impl RecordDecoder {
         start: PartitionPosition,
     ) -> Self {
         let mut decoder = Self::new(Arc::new(backfill.decoding_plan(in_force)), partition, start);
-        let row_view = decoder.row_key.iter_mut().flat_map(|it| &mut it.row_view);
-        let indexes = decoder.projectors.iter_mut().map(|projector| &mut projector.index).chain(row_view);
-        indexes.for_each(|index| *index += backfill.first_view as u16);
+
+        // The indexes of prepared views follow those of the served views.
+        let first_view = backfill.first_view as u16;
+        for projector in &mut decoder.projectors {
+            projector.index += first_view;
+        }
+        if let Some(row_key) = &mut decoder.row_key
+            && let Some(row_view) = &mut row_key.row_view
+        {
+            *row_view += first_view;
+        }
         decoder
     }
 
@@ -39,14 +47,17 @@ impl RecordDecoder {
         self.prepared = Some(Box::new(decoder));
     }
 
+    /// Passes a record that this decoder has classified on to the decoder of the prepared views.
     pub(super) fn prepare(&mut self, record: &RawRecord<'_>, outcome: RecordOutcome, max_before: Timestamp) {
         // The size of the rows depends on the views, so the prepared ones judge that for themselves.
         let is_event = self.is_archived(outcome) || outcome == RecordOutcome::Dead(DeadReason::TooLarge);
         let Some(prepared) = self.prepared.as_mut().filter(|_| is_event) else { return };
+
         prepared.position.max = max_before;
+        // Lend the open batch to the other decoder, so that the rows of both end up in one chunk.
         std::mem::swap(&mut prepared.open.rows, &mut self.open.rows);
         prepared.record(&RawRecord { admit: true, ..*record });
-        // Before a cut, these are only the doubts about its ladders, which must hold after the switch.
+        // Before a cut, this map holds only the doubt counters of the prepared views, which must survive the switch.
         for (id, doubts) in std::mem::take(&mut prepared.open.deltas.views) {
             self.open.deltas.views.entry(id).or_default().rows += doubts.rows;
         }
@@ -59,7 +70,8 @@ impl RecordDecoder {
         self.position.max = self.position.max.max(cursor.max);
     }
 
-    /// The doubt counters that records of the past have raised. It must precede the cut. Live frames have all others.
+    /// Takes the doubt counters that past records have raised. A *doubt* is an event that an approximate lookup may
+    /// have assigned to the wrong entity. Live frames carry all other doubts. Call this before `cut`.
     pub(crate) fn take_past_doubts(&mut self) -> PartitionCounters {
         let mut doubts = PartitionCounters::default();
         if self.prepared.is_none() {
@@ -68,9 +80,11 @@ impl RecordDecoder {
         doubts
     }
 
-    /// The rows that prepared views have rejected since the last call. It must precede the cut.
+    /// The number of rows that prepared views have rejected since the last call. Call this before `cut`.
     pub(crate) fn take_rejected_rows(&mut self) -> u64 {
         let views = self.prepared.as_mut().map_or(&mut self.open.views, |prepared| &mut prepared.open.views);
-        views.iter_mut().map(|counters| std::mem::take(counters).rejected).sum()
+        let rejected = views.iter().map(|counters| counters.rejected).sum();
+        views.fill(Default::default());
+        rejected
     }
 }

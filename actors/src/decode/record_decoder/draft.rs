@@ -13,7 +13,7 @@ use featuregrid_protocol::time::epoch;
 
 use super::{ParsedRecord, RecordDecoder, RecordOutcome};
 
-/// The event times of a record about which there is nothing to report.
+/// The oldest and newest event time of a record that was drafted without any problem.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DraftTimes {
     pub(crate) oldest: Timestamp,
@@ -21,8 +21,8 @@ pub(crate) struct DraftTimes {
 }
 
 impl RecordDecoder {
-    /// Appends the rows that `decode` produces to `rows`, and returns to the start of the partition. `None` if the record
-    /// or one of its values is refused or suspicious; its rows are then meaningless.
+    /// Appends the rows that `decode` produces to `rows`, and resets the decoder to the start of the partition. Returns
+    /// `None` if the record or one of its values is refused or suspicious. The appended rows are then meaningless.
     #[inline]
     pub(crate) fn draft(
         &mut self,
@@ -32,10 +32,12 @@ impl RecordDecoder {
         std::mem::swap(&mut self.open.rows, rows);
         let outcome = decode(self);
         std::mem::swap(&mut self.open.rows, rows);
+
         self.position.next = 0;
         let oldest = std::mem::replace(&mut self.last_event_time, Timestamp::MIN);
         let newest = std::mem::replace(&mut self.position.max, Timestamp::MIN);
-        // The maximum of a table is not among the times of its rows.
+
+        // Tables cannot be drafted, because their maximum time is not one of the times of their rows.
         let is_used = !self.is_table
             && self.erased.is_none()
             && matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched));
@@ -55,8 +57,8 @@ impl RecordDecoder {
         std::mem::replace(&mut self.unseen, all)
     }
 
-    /// Counts a drafted record with these rows, which stay with the caller, and returns the maximum event time before it.
-    /// A late record is left unprocessed.
+    /// Counts a drafted record with these rows, which stay with the caller, and returns the maximum event time before
+    /// it. A late record is left unprocessed.
     #[inline]
     pub(crate) fn accept_draft(
         &mut self,
@@ -70,6 +72,7 @@ impl RecordDecoder {
                 self.open.views[at].rows += 1;
             }
         }
+
         let outcome = if rows.is_empty() { RecordOutcome::Unmatched } else { RecordOutcome::Routed(rows.len()) };
         self.process(record.offset, |_| outcome).map(|_| max_before)
     }

@@ -3,6 +3,10 @@
 //! The *remains* of a record are its place and its event times, which decide the lateness of later records and the
 //! clocks of other entities (trace X7). A decoder replaces a record by its remains, and so does the rewriting of a
 //! file. So a reader gets the same rows before and after that (trace X4).
+//!
+//! Two kinds of sources need extra care. With `row_key`, a *linked* change carries the version that it replaces in a
+//! header, and either version may be erased. In a derived source, a key may come from looked-up values, which a *fill*
+//! may have recomputed since the record was written.
 
 use std::sync::Arc;
 
@@ -21,21 +25,21 @@ use crate::decode::field::DecodedField;
 use crate::decode::headers::RecordHeaders;
 use crate::decode::project::ErasureFilter;
 
-/// The headers with which a change still retracts the version before it.
+/// The headers that an erased change needs in order to still retract the previous version.
 const LINK_HEADERS: [&str; 4] =
     [RecordHeaders::ROW_KEY, RecordHeaders::REPLACES, RecordHeaders::FIRST_TIMESTAMP, RecordHeaders::STAGE];
 
-/// What the events of one record have shown.
+/// The result of checking all events of one record against the erased keys.
 #[derive(Default)]
 struct RecordSurvey {
-    /// The latest one of any of their keys.
+    /// The latest erasure of any key in the record.
     erasure: Option<Arc<Erasure>>,
     /// Whether the record is from before an erasure of one of its keys.
     is_erased: bool,
     times: TimeRange,
-    /// Whether it is refused before its times are judged.
+    /// Whether the decoder would refuse the record before checking its times.
     is_unusable: bool,
-    /// The lookups in its header, if a fill has others. Its file is rewritten by these.
+    /// The lookups in the record's header, if a fill has replaced them. The rewrite of the record's file uses these.
     superseded: RecordLookups,
 }
 
@@ -50,26 +54,26 @@ impl RecordSurvey {
 }
 
 impl RawRecord<'_> {
-    /// Whether it is what remains of an erased record. No record of Kafka is, whatever its headers are.
+    /// Whether this is the remains of an erased record. A record from Kafka never is, whatever its headers say.
     #[must_use]
     pub fn is_erased(&self) -> bool {
         self.payload.is_none() && self.leader_epoch.is_none() && self.headers.last(RecordHeaders::ERASED).is_some()
     }
 
-    /// Whether it has [`RecordHeaders::REWRITTEN`], and so must feed no replica (trace X10).
+    /// Whether the record has [`RecordHeaders::REWRITTEN`], and so must not feed a replica (trace X10).
     #[must_use]
     #[inline]
     pub fn is_rewritten(&self) -> bool {
         self.leader_epoch.is_none() && self.headers.last(RecordHeaders::REWRITTEN).is_some()
     }
 
-    /// The record with another content at its place.
+    /// A record with the same offset and timestamp, but with the key, payload and headers of `content`.
     #[must_use]
     pub fn with_content<'c>(&self, content: &'c TableRecord) -> RawRecord<'c> {
         RawRecord { offset: self.offset, log_timestamp: self.log_timestamp, admit: self.admit, ..content.into() }
     }
 
-    /// The event times in remains.
+    /// The event times that are stored in the remains of an erased record.
     #[must_use]
     pub fn erased_times(&self) -> Option<TimeRange> {
         let (oldest, newest) = str::from_utf8(self.headers.last(RecordHeaders::ERASED)?).ok()?.split_once(' ')?;
@@ -86,14 +90,16 @@ impl RawRecord<'_> {
     }
 }
 
-/// The log of a source with `row_key` has deletions only for the rows that an erasure could recognize (trace X8).
+/// Builds the erasure filter of a partition. The log of a source with `row_key` is judged only by the keys declared at
+/// each erasure, because it has deletions only for the rows that the erasure could recognize (trace X8).
 pub(super) fn filter_of(plan: &Plan, partition: PartitionId) -> Option<Box<ErasureFilter>> {
     let source = source_of(plan, partition);
     ErasureFilter::new(plan, partition.source(), source.row_key().is_none() || source.past.keys.log.is_none())
 }
 
 impl RecordDecoder {
-    /// For records that have no place in the log yet. It skips none, but [`Self::erasure_of`] tells their keys.
+    /// Turns off the skipping of erased records, for records that are not in the log yet. [`Self::erasure_of`] still
+    /// recognizes their keys.
     #[must_use]
     pub fn without_erasures(self) -> Self {
         Self { erasures: ErasureFilter::new(&self.plan, self.partition.source(), true), skips_erased: false, ..self }
@@ -130,21 +136,24 @@ impl RecordDecoder {
         erasure.is_some_and(|erasure| self.precedes(erasure, event))
     }
 
-    /// The latest erasure of a key of the record, which may be older than the record. Its schemas must be loaded.
+    /// The latest erasure of any key of the record, even if the erasure precedes the record. The record's schemas must
+    /// be loaded.
     pub fn erasure_of(&mut self, record: &RawRecord<'_>) -> Option<Arc<Erasure>> {
-        self.has_erasures().then(|| self.survey(record).erasure)?
+        if self.has_erasures() { self.survey(record).erasure } else { None }
     }
 
-    /// What takes the place of a stored record; `None` if it stays as it is. Its schemas must be loaded. The position
-    /// of the decoder does not move.
+    /// The replacement for a stored record, or `None` if the record is unaffected. The record's schemas must be loaded.
+    /// The decoder's position does not move.
     pub fn remains(&mut self, record: &RawRecord<'_>) -> Option<TableRecord> {
         if !self.may_be_erased(record.offset, record.log_timestamp) {
             return None;
         }
-        let own = self.survey(record);
+
+        let survey = self.survey(record);
         let Some(old) = self.row_key.as_ref().and_then(|_| record.replaced()) else {
-            return own.is_erased.then(|| own.remains());
+            return survey.is_erased.then(|| survey.remains());
         };
+
         // The two versions in a change may belong to different keys.
         let is_old_erased = self.survey(&record.with_content(&old.record)).is_erased;
         let mut remains = record.content();
@@ -152,12 +161,14 @@ impl RecordDecoder {
             remains.headers.retain(|(name, _)| name == RecordHeaders::ERASED);
             return is_old_erased.then_some(remains);
         }
-        match (own.is_erased || is_old_erased && record.payload.is_none(), is_old_erased) {
+
+        let is_new_erased = survey.is_erased || (is_old_erased && record.payload.is_none());
+        match (is_new_erased, is_old_erased) {
             (false, false) => return None,
             (false, true) => remains.headers.retain(|(name, _)| name != RecordHeaders::REPLACES),
-            (true, true) => remains = own.remains(),
+            (true, true) => remains = survey.remains(),
             (true, false) => {
-                let headers = std::mem::replace(&mut remains, own.remains()).headers;
+                let headers = std::mem::replace(&mut remains, survey.remains()).headers;
                 remains.headers.extend(headers.into_iter().filter(|(name, _)| LINK_HEADERS.contains(&name.as_str())));
             }
         }
@@ -174,7 +185,9 @@ impl RecordDecoder {
         if !self.may_be_erased(event.offset, event.log_timestamp) {
             return None;
         }
-        self.lookups.iter_mut().for_each(|lookups| _ = lookups.begin_record(&RawRecord::default()));
+        if let Some(lookups) = &mut self.lookups {
+            _ = lookups.begin_record(&RawRecord::default());
+        }
         self.remains_of_fields(&ParsedRecord { fields: &self.all_fields(event), ..*event })
     }
 
@@ -184,28 +197,32 @@ impl RecordDecoder {
         survey.is_erased.then(|| survey.remains())
     }
 
+    /// Whether `event` is from before `erasure`.
     fn precedes(&self, erasure: &Erasure, event: &ParsedRecord<'_>) -> bool {
         let age = RecordKeys::deciding_time(self.partition, event.log_timestamp, event.event_time);
         self.source_plan().past.keys.precedes(erasure, self.partition, event.offset, age)
     }
 
-    /// Spares the records after the last erasure all further work.
+    /// A cheap pre-check, which excludes the records after the last erasure.
     fn may_be_erased(&self, offset: Offset, log_timestamp: Timestamp) -> bool {
         self.has_erasures() && self.skips_erased && self.plan.may_erase(self.partition, offset, log_timestamp)
     }
 
-    /// Unlike the classification, it also reads a record that is too large or has no time.
+    /// Checks a record against the erased keys. Unlike normal decoding, this also reads a record that is too large or
+    /// has no event time.
     fn survey(&mut self, record: &RawRecord<'_>) -> RecordSurvey {
         let mut survey = RecordSurvey { is_unusable: self.check_envelope(record).is_err(), ..RecordSurvey::default() };
         if record.is_erased() {
             return survey;
         }
+
         self.select_format(record.offset);
         if let Some(lookups) = &mut self.lookups {
             _ = lookups.begin_record(record);
             let superseded = lookups.superseded(record).and_then(|bytes| RecordLookups::decode(bytes).ok());
             survey.superseded = superseded.unwrap_or_default();
         }
+
         let mut fields = Vec::new();
         let rows = self.extractor.explodes().then(|| self.extractor.rows(record).ok()).flatten();
         if let Some(rows) = rows.filter(|rows| rows.len() > 0) {
@@ -217,7 +234,8 @@ impl RecordDecoder {
             }
             return survey;
         }
-        // Without a payload, the key or a header may still tell.
+
+        // Even without a readable payload, the record's key or a header may contain an erased key.
         let is_read = record.payload.is_some() && self.extractor.payload(record, &mut fields).is_ok();
         if !is_read {
             fields = vec![DecodedField::Missing; self.extractor.slots];
@@ -225,6 +243,8 @@ impl RecordDecoder {
         survey.is_unusable |= !is_read || self.extractor.explodes();
         self.extractor.complete(record, &mut fields);
         self.survey_event(&record.parsed(self.event_time(&fields), &fields), 0, &mut survey);
+
+        // A deletion in a table log may carry its key only in a header.
         if let Some(key) =
             record.headers.last(RecordHeaders::ROW_KEY).filter(|_| self.is_table && self.row_key.is_none())
         {
@@ -245,6 +265,7 @@ impl RecordDecoder {
             None => survey.is_unusable = true,
         }
         survey.is_erased |= self.lookups.as_ref().is_some_and(|lookups| lookups.is_erased());
+
         let lookups = self.lookups.as_ref().map_or(&[][..], |lookups| lookups.current.of_row(row));
         let source = source_of(&self.plan, self.partition);
         let Some(filter) = &mut self.erasures else { return };
@@ -260,18 +281,21 @@ impl RecordDecoder {
         survey.erasure = survey.erasure.iter().chain([erasure]).max_by_key(|erasure| erasure.index).cloned();
     }
 
-    /// `None` if the record is classified as usual. One with a single event is left to [`Self::skip_fields`], so that
-    /// it is not parsed twice.
+    /// Handles an erased record and returns its outcome, or `None` if the record must be classified as usual. A record
+    /// with a single event is left to [`Self::skip_fields`], so that it is not parsed twice.
     pub(super) fn skip_record(
         &mut self,
         record: &RawRecord<'_>,
         inspect: &mut dyn FnMut(&ParsedRecord<'_>),
     ) -> Option<RecordOutcome> {
         let is_single_event = !self.is_table && !self.extractor.explodes() && self.check_envelope(record).is_ok();
-        let has_unread_parts =
-            self.lookups.as_ref().is_some_and(|it| it.superseded(record).is_some() || record.repeats_rejected());
+        let has_unread_parts = self
+            .lookups
+            .as_ref()
+            .is_some_and(|lookups| lookups.superseded(record).is_some() || record.repeats_rejected());
         let remains = if is_single_event && !has_unread_parts { None } else { self.remains(record) };
         let remains = remains.or_else(|| record.is_erased().then(|| record.content()))?;
+
         let mut fields = Vec::new();
         let is_unlinked =
             self.row_key.is_some() && !record.is_erased() && record.headers.last(RecordHeaders::ROW_KEY).is_none();
@@ -282,8 +306,10 @@ impl RecordDecoder {
     }
 
     pub(super) fn skip_fields(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
-        let remains =
-            self.may_be_erased(event.offset, event.log_timestamp).then(|| self.remains_of_fields(event))??;
+        if !self.may_be_erased(event.offset, event.log_timestamp) {
+            return None;
+        }
+        let remains = self.remains_of_fields(event)?;
         Some(self.classify_remains(event, remains, &mut |_| {}))
     }
 
@@ -292,7 +318,8 @@ impl RecordDecoder {
         Some(self.classify_remains(&ParsedRecord { fields: &self.all_fields(event), ..*event }, remains, &mut |_| {}))
     }
 
-    /// Remains are never late or a dead letter. `original` has fields if it is a change that is not linked.
+    /// Processes `remains` in place of the `original` record. Remains are never late or dead-lettered. The fields of
+    /// `original` are needed only for a change that is not linked.
     #[cold]
     fn classify_remains(
         &mut self,
@@ -303,6 +330,7 @@ impl RecordDecoder {
         let ParsedRecord { offset, log_timestamp, admit, .. } = *original;
         let record = RawRecord { offset, log_timestamp, admit, ..(&remains).into() };
         let times = record.erased_times();
+
         let outcome = if self.row_key.is_some() {
             self.changed_row = None;
             self.advance_clock(&record.parsed(times.map(|times| times.newest), &[]));
@@ -312,13 +340,20 @@ impl RecordDecoder {
                 None => self.classify_unlinked(original, true),
             }
         } else if self.is_table {
-            self.projectors.iter_mut().for_each(|projector| projector.key.clear());
+            for projector in &mut self.projectors {
+                projector.key.clear();
+            }
             self.position.max = self.position.max.max(undated_time(log_timestamp));
             RecordOutcome::Unmatched
+        } else if let Some(times) = times {
+            match self.accept_times(self.source(), original, times.oldest, times.newest) {
+                Ok(_) => RecordOutcome::Unmatched,
+                Err(_) => RecordOutcome::Tombstone,
+            }
         } else {
-            let accepted = times.and_then(|it| self.accept_times(self.source(), original, it.oldest, it.newest).ok());
-            accepted.map_or(RecordOutcome::Tombstone, |_| RecordOutcome::Unmatched)
+            RecordOutcome::Tombstone
         };
+
         self.erased = record.is_erased().then_some(remains);
         outcome
     }

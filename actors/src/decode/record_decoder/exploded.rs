@@ -1,4 +1,4 @@
-//! Classifies a record of several rows (PROTOCOLS D).
+//! Classifies a record that `explode` splits into several rows (PROTOCOLS D).
 //!
 //! The record is accepted or refused as a whole: a dead letter has no row in any view, so its replay counts nothing
 //! twice.
@@ -22,6 +22,8 @@ impl RecordDecoder {
         if rows.len() > RECORD_ROWS_MAX {
             return RecordOutcome::Dead(DeadReason::TooLarge);
         }
+
+        // First pass: check the event times of all rows.
         let source = self.source();
         let mut fields = Vec::new();
         let mut times = Vec::with_capacity(rows.len());
@@ -33,6 +35,7 @@ impl RecordDecoder {
                 None => return self.without_time(&fields),
             }
         }
+
         let Some((&oldest, &newest)) = times.iter().min().zip(times.iter().max()) else {
             return RecordOutcome::Unmatched;
         };
@@ -49,6 +52,7 @@ impl RecordDecoder {
             }
         };
 
+        // Second pass: project the rows, and roll back if they become too large.
         let counters_before = self.open.views.clone();
         let rows_before = self.open.rows.len();
         let triggers_before = self.triggers.as_ref().map_or(0, |triggers| triggers.rows.len());
@@ -59,16 +63,21 @@ impl RecordDecoder {
             self.extractor.complete(record, &mut fields);
             self.write_lookups(row, &mut fields);
             let event = ParsedRecord { event_time: Some(ts), fields: &fields, ..whole };
-            is_rejected |= self.project(&event, ts, max_before, Some(row)) == RecordOutcome::Dead(DeadReason::Rejected);
+            let outcome = self.project(&event, ts, max_before, Some(row));
+            is_rejected |= outcome == RecordOutcome::Dead(DeadReason::Rejected);
             inspect(&event);
+
             if self.open.rows.bytes() - bytes_before > RECORD_ROW_BYTES_MAX {
                 // The maximum event time stays advanced: this size depends on the views, and lateness must not.
                 self.open.rows = first_rows(&self.open.rows, rows_before);
                 self.open.views = counters_before;
-                self.triggers.iter_mut().for_each(|it| it.rows = first_rows(&it.rows, triggers_before));
+                if let Some(triggers) = &mut self.triggers {
+                    triggers.rows = first_rows(&triggers.rows, triggers_before);
+                }
                 return RecordOutcome::Dead(DeadReason::TooLarge);
             }
         }
+
         match self.open.rows.len() - rows_before {
             0 if is_rejected => RecordOutcome::Dead(DeadReason::Rejected),
             0 => RecordOutcome::Unmatched,
@@ -90,7 +99,9 @@ pub(super) fn number_row(event: &mut ProjectionInput<'_>, row: usize) {
 
 fn first_rows(rows: &RowBatch, count: usize) -> RowBatch {
     let mut first = RowBatch::default();
-    rows.iter().take(count).for_each(|row| first.copy(&row));
+    for row in rows.iter().take(count) {
+        first.copy(&row);
+    }
     first
 }
 

@@ -1,4 +1,7 @@
-//! Keeps the last record until its chunk ends, so that a chunk needs one checksum. A copy is much cheaper.
+//! Buffers a copy of the most recently decoded record.
+//!
+//! A position includes a fingerprint of its last record, which reveals a truncated log. Copying every record is much
+//! cheaper than hashing it, so the fingerprint is computed only when a chunk of records ends.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::Offset;
@@ -7,7 +10,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::RawRecord;
 
-/// The buffer of a larger record is released with its chunk.
+/// The capacity to which the buffer shrinks when a chunk ends.
 const RETAINED_BYTES: usize = 4 << 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +40,7 @@ impl LastRecord {
             key_len: key.map(<[u8]>::len),
             has_payload: payload.is_some(),
         });
+
         self.bytes.clear();
         self.bytes.extend_from_slice(key.unwrap_or_default());
         self.bytes.extend_from_slice(payload.unwrap_or_default());
@@ -46,12 +50,13 @@ impl LastRecord {
         self.head.map(|head| head.leader_epoch)
     }
 
-    /// `None` if no record was set since the last call.
+    /// Returns the fingerprint of the buffered record, or `None` if no record was set since the last call.
     pub(super) fn take_fingerprint(&mut self, level: FormatLevel) -> Option<RecordFingerprint> {
         let RecordHead { offset, leader_epoch, timestamp, key_len, has_payload } = self.head.take()?;
         let (key, payload) = self.bytes.split_at(key_len.unwrap_or(0));
         let parts = [key_len.map(|_| key), has_payload.then_some(payload)];
         let fingerprint = RecordFingerprint::new(offset, leader_epoch, timestamp, parts, level);
+
         self.bytes.clear();
         self.bytes.shrink_to(RETAINED_BYTES);
         Some(fingerprint)

@@ -1,4 +1,9 @@
 //! Puts the looked-up values of a record into the fields of a derived source (PROTOCOLS L R3).
+//!
+//! A derived source has the records of its parent source, with the results of lookups in a header. For past records, a
+//! *fill* computes the results, which replace the header. A value that is approximate or absent has a *mark*. If a
+//! marked value decides which entity an event belongs to, the event is counted as a *doubt*, which flags reads of the
+//! view.
 
 use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::limits::LOOKUP_BYTES_MAX;
@@ -14,20 +19,22 @@ use crate::decode::DecodedField;
 #[derive(Debug)]
 pub(super) struct LookupSlots {
     inputs: Vec<LookupInput>,
-    /// Earlier records are the parent's, whose headers a producer has chosen (trace L4).
+    /// Where the derived log begins. Earlier records come from the parent, so a producer controls their headers, which
+    /// must be ignored (trace L4).
     start: LogCursor,
-    /// Takes the place of the header.
+    /// The encoded lookups from a fill, which replace the record's header.
     filled: Option<Vec<u8>>,
-    /// Those of the current record.
+    /// The lookups of the current record.
     pub(super) current: RecordLookups,
     doubt_rules: Vec<DoubtRule>,
     /// See [`DerivedPast::MARKED_EVENTS`].
     counts_marked: bool,
 }
 
-/// For a view in which lookups decide the entity of an event.
+/// How to count doubts for a view in which lookups decide the entity of an event.
 #[derive(Debug)]
 struct DoubtRule {
+    /// The lookups that the view's key or filter uses.
     by: Vec<LookupId>,
     doubt_counters: Vec<DoubtCounters>,
 }
@@ -36,7 +43,7 @@ impl LookupSlots {
     pub(super) fn new(plan: &Plan, partition: PartitionId) -> Option<Box<Self>> {
         let source = plan.source(partition.source())?;
         let derived = source.derived.as_ref()?;
-        let placed = plan.views.iter().filter(|view| view.source == partition.source()).map(|view| DoubtRule {
+        let rules = plan.views.iter().filter(|view| view.source == partition.source()).map(|view| DoubtRule {
             by: derived.inputs_of_measure(view, 0).iter().map(|input| input.id).collect(),
             doubt_counters: view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)).collect(),
         });
@@ -50,22 +57,23 @@ impl LookupSlots {
             },
             filled: None,
             current: RecordLookups::default(),
-            doubt_rules: placed.collect(),
+            doubt_rules: rules.collect(),
             counts_marked: source.past.derived.is_recorded,
         }))
     }
 
-    /// The error is the outcome of a record that has no events here.
+    /// Loads the lookups of `record`. The error is the outcome of a record that yields no events in the derived source.
     pub(super) fn begin_record(&mut self, record: &RawRecord<'_>) -> Result<(), RecordOutcome> {
         self.current = RecordLookups::default();
         if record.repeats_rejected() {
             return Err(RecordOutcome::Unmatched);
         }
+
         let bytes = self.filled.as_deref().or_else(|| self.recorded(record)).unwrap_or_default();
         if bytes.len() > LOOKUP_BYTES_MAX {
             return Err(RecordOutcome::Dead(DeadReason::TooLarge));
         }
-        // Without values, all count as unfilled.
+        // If the values are absent or undecodable, all lookups are treated as unfilled.
         self.current = RecordLookups::decode(bytes).unwrap_or_default();
         Ok(())
     }
@@ -74,12 +82,13 @@ impl LookupSlots {
         record.headers.last(RecordLookups::HEADER).filter(|_| record.offset >= self.start.next)
     }
 
-    /// The encoded lookups of a record whose place a fill has taken.
+    /// The encoded lookups in the record's header, if a fill has replaced them.
     pub(super) fn superseded<'r>(&self, record: &RawRecord<'r>) -> Option<&'r [u8]> {
         self.filled.as_ref().and_then(|_| self.recorded(record))
     }
 
-    /// Whether an erasure has emptied the entry of the next record in its fill. The values told to whom it belongs.
+    /// Whether an erasure has emptied the fill's entry for the next record, because its values identified an erased
+    /// key.
     pub(super) fn is_erased(&self) -> bool {
         self.filled.as_ref().is_some_and(Vec::is_empty)
     }
@@ -89,14 +98,15 @@ impl LookupSlots {
     }
 
     fn flagged_mark(&self, row: usize, id: LookupId) -> Option<LookupMark> {
-        self.find(row, id).map_or(Some(LookupMark::Unfilled), |it| it.mark).filter(|mark| mark.is_flagged())
+        self.find(row, id).map_or(Some(LookupMark::Unfilled), |lookup| lookup.mark).filter(|mark| mark.is_flagged())
     }
 
+    /// Writes each looked-up value to its slot, and the name of its mark to the following slot.
     fn write(&self, row: usize, fields: &mut [DecodedField<'_>]) {
         for &LookupInput { id, slot, .. } in &self.inputs {
             let found = self.find(row, id);
             let mark = self.flagged_mark(row, id);
-            fields[slot] = found.map_or(DecodedField::Null, |it| DecodedField::of_value(&it.value));
+            fields[slot] = found.map_or(DecodedField::Null, |lookup| DecodedField::of_value(&lookup.value));
             fields[slot + 1] = mark.map_or(DecodedField::Null, |mark| DecodedField::Text(mark.name().into()));
         }
     }
@@ -104,12 +114,12 @@ impl LookupSlots {
     pub(super) fn count_doubts(&self, row: usize, time: Timestamp, counters: &mut PartitionCounters) {
         let mut count = |id: ViewId| counters.views.entry(id).or_default().rows += 1;
         for DoubtRule { by, doubt_counters } in &self.doubt_rules {
-            match by.iter().filter_map(|id| self.flagged_mark(row, *id)).max() {
-                Some(mark) if mark.needs_repair() => doubt_counters.iter().for_each(|it| count(it.until_repair())),
-                Some(_) => doubt_counters.iter().for_each(|it| count(it.of_day(time))),
-                None => {}
+            let Some(mark) = by.iter().filter_map(|id| self.flagged_mark(row, *id)).max() else { continue };
+            for ids in doubt_counters {
+                count(if mark.needs_repair() { ids.until_repair() } else { ids.of_day(time) });
             }
         }
+
         let needs_repair = |input: &LookupInput| self.flagged_mark(row, input.id).is_some_and(LookupMark::needs_repair);
         if self.counts_marked && self.inputs.iter().any(needs_repair) {
             count(DerivedPast::MARKED_EVENTS);
@@ -118,15 +128,16 @@ impl LookupSlots {
 }
 
 impl RawRecord<'_> {
-    /// Whether it is the replay of a record that the views of its source rejected. Derived sources have the original
-    /// (trace L3).
+    /// Whether this is the replay of a record that the views of its source rejected. Derived sources already include
+    /// the original (trace L3).
     pub(crate) fn repeats_rejected(&self) -> bool {
         self.headers.rejected_offset().is_some() && !enabled(Mutation::L3CopiesReplay)
     }
 }
 
 impl RecordDecoder {
-    /// For a derived source: the encoded lookups that the next records have instead of their own.
+    /// Sets the encoded lookups that replace the headers of the next records. Has no effect unless the source is
+    /// derived.
     pub fn set_filled_lookups(&mut self, filled: Option<&[u8]>) {
         if let Some(lookups) = &mut self.lookups {
             lookups.filled = filled.map(<[u8]>::to_vec);
@@ -139,7 +150,7 @@ impl RecordDecoder {
         self.lookups.as_ref().is_some_and(|lookups| lookups.filled.is_some() && !lookups.is_erased())
     }
 
-    /// Those of the last record, if it was accepted.
+    /// Takes the lookups of the last record, which must have been accepted.
     pub fn take_lookups(&mut self) -> RecordLookups {
         self.lookups.as_mut().map(|lookups| std::mem::take(&mut lookups.current)).unwrap_or_default()
     }
@@ -151,7 +162,8 @@ impl RecordDecoder {
         }
     }
 
-    /// A derived log has no records before its start, but continues the event time of the parent's (trace L6).
+    /// Adopts the parent's maximum event time when `offset` reaches the start of the derived log, which has no earlier
+    /// records of its own (trace L6).
     #[inline]
     pub(super) fn pass_start(&mut self, offset: Offset) {
         if let Some(lookups) = &self.lookups
@@ -162,7 +174,8 @@ impl RecordDecoder {
         }
     }
 
-    /// Like [`Self::advance_to`], also if a `later` plan adds a removed source again at `next`.
+    /// Like [`Self::advance_to`], but also adopts the starting event time if the `later` plan re-adds a removed source
+    /// at `next`.
     pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
         let start = later.source(self.partition.source()).map(|source| source.past.derived.start_of(self.partition));
         match start.filter(|start| start.next == next && self.position.next < next) {
@@ -172,10 +185,12 @@ impl RecordDecoder {
     }
 
     pub(super) fn classify_with_lookups(&mut self, event: &ParsedRecord<'_>, ts: Timestamp) -> RecordOutcome {
-        match self.lookups.as_mut().map(|lookups| lookups.begin_record(&RawRecord::default())) {
-            Some(Err(outcome)) => outcome,
-            _ => self.classify_event(self.source(), &ParsedRecord { fields: &self.all_fields(event), ..*event }, ts),
+        if let Some(lookups) = &mut self.lookups
+            && let Err(outcome) = lookups.begin_record(&RawRecord::default())
+        {
+            return outcome;
         }
+        self.classify_event(self.source(), &ParsedRecord { fields: &self.all_fields(event), ..*event }, ts)
     }
 
     /// The fields of the last [`Self::event`] as views see them, with its lookups.
@@ -186,6 +201,7 @@ impl RecordDecoder {
         let mut fields = inherited.to_vec();
         fields.resize(source.fields.len(), DecodedField::Missing);
         fields.extend_from_slice(rest);
+
         self.extractor.rewrite(&mut fields);
         self.write_lookups(0, &mut fields);
         fields

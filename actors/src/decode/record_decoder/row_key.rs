@@ -1,4 +1,5 @@
-//! Classifies the records of a source with `row_key` (PROTOCOLS U R3).
+//! Classifies the records of a source with `row_key` (change data capture, PROTOCOLS U R3). A change retracts the old
+//! version of a row from the aggregates and adds the new one. A hidden *row view* stores the newest record of each key.
 //!
 //! A record of the table log is *linked*: its headers name its row and the version that it replaces. That version is
 //! decoded again as it was at its own load, so it is retracted exactly where it was added. A record of a topic or a
@@ -25,7 +26,7 @@ pub struct ChangedRow {
     /// Canonical key bytes.
     pub key: Vec<u8>,
     pub is_deleted: bool,
-    /// When the change was made; [`Timestamp::MIN`] if the record does not tell.
+    /// When the change was made, or [`Timestamp::MIN`] if the record has no timestamp.
     pub since: Timestamp,
     /// Whether the rows of the record include its retractions.
     pub is_linked: bool,
@@ -34,7 +35,7 @@ pub struct ChangedRow {
 #[derive(Debug)]
 pub(super) struct RowKeyDecoder {
     projector: RowKeyProjector,
-    /// The index of the row view, if that gets rows.
+    /// The index of the row view, or `None` if this decoder produces no rows for it.
     pub(super) row_view: Option<u16>,
 }
 
@@ -52,7 +53,7 @@ impl RawRecord<'_> {
         RecordVersion::decode(self.headers.last(RecordHeaders::REPLACES)?).ok()
     }
 
-    /// Its size without the headers of a loader.
+    /// The size of the record, without the headers that a loader added.
     pub(in crate::decode) fn own_bytes(&self) -> usize {
         let mut bytes = [self.key, self.payload].into_iter().flatten().map(<[u8]>::len).sum();
         self.headers.for_each(|name, value| {
@@ -67,10 +68,12 @@ fn is_in_future(source: &SourcePlan, time: Timestamp, load_time: Timestamp) -> b
 }
 
 impl RecordDecoder {
-    /// For a caller that has only [`Plan::views`].
+    /// Stops producing rows for the row view, for callers that handle only [`Plan::views`].
     #[must_use]
     pub fn without_row_view(mut self) -> Self {
-        self.row_key.iter_mut().for_each(|it| it.row_view = None);
+        if let Some(row_key) = &mut self.row_key {
+            row_key.row_view = None;
+        }
         self
     }
 
@@ -96,17 +99,20 @@ impl RecordDecoder {
         let RawRecord { offset, log_timestamp, admit, .. } = *record;
         let event =
             ParsedRecord { offset, log_timestamp, admit, event_time: self.event_time(&fields), fields: &fields };
+
+        // An unlinked record has no key header. An empty key marks a record that the loader refused.
         let outcome = match (record.headers.last(RecordHeaders::ROW_KEY), extracted) {
             _ if self.is_unserved(record) => RecordOutcome::Unmatched,
             (None | Some([]), Err(reason)) => RecordOutcome::Dead(reason),
             (None, Ok(())) => self.classify_unlinked(&event, record.payload.is_none()),
             (Some([]), Ok(())) => match self.find_row(&event, record.payload.is_none()) {
-                // Only later definitions can read it.
+                // The record is readable only under definitions that are newer than its load, so it changes no row.
                 Some(_) => RecordOutcome::Unmatched,
                 None => RecordOutcome::Dead(DeadReason::Rejected),
             },
             (Some(key), _) => self.classify_linked(record, &event, key),
         };
+
         if self.is_archived(outcome) {
             self.advance_clock(&event);
             inspect(&ParsedRecord { event_time: event.event_time.or(Some(undated_time(log_timestamp))), ..event });
@@ -123,7 +129,7 @@ impl RecordDecoder {
         self.classify_unlinked(&ParsedRecord { fields: &fields, ..*event }, false)
     }
 
-    /// After an error, all fields are missing.
+    /// Extracts the record's fields. After an error, all fields are `Missing`.
     pub(super) fn extract_row<'r>(
         &self,
         record: &RawRecord<'r>,
@@ -139,18 +145,24 @@ impl RecordDecoder {
         }
         fields.resize(self.extractor.slots, DecodedField::Missing);
         extracted?;
+
         self.extractor.complete(record, fields);
         invalidate_placeholders(fields);
         Ok(())
     }
 
-    /// T is the greatest load time or time of a row that counts.
+    /// Raises the partition's maximum event time (T) to the record's load time, and to its event time unless that is
+    /// too far in the future.
     pub(super) fn advance_clock(&mut self, event: &ParsedRecord<'_>) {
-        let own = event.event_time.filter(|time| !is_in_future(self.source_plan(), *time, event.log_timestamp));
-        self.position.max = own.into_iter().fold(undated_time(event.log_timestamp), Ord::max).max(self.position.max);
+        self.position.max = self.position.max.max(undated_time(event.log_timestamp));
+        if let Some(time) = event.event_time
+            && !is_in_future(self.source_plan(), time, event.log_timestamp)
+        {
+            self.position.max = self.position.max.max(time);
+        }
     }
 
-    /// `None` if the row key or an input of `delete_if` is unusable.
+    /// Determines the row that an event changes. Returns `None` if the row key or an input of `delete_if` is unusable.
     fn find_row(&mut self, event: &ParsedRecord<'_>, is_tombstone: bool) -> Option<ChangedRow> {
         let projector = &self.row_key.as_ref()?.projector;
         let input = ProjectionInput {
@@ -179,16 +191,22 @@ impl RecordDecoder {
 
     fn classify_linked(&mut self, record: &RawRecord<'_>, event: &ParsedRecord<'_>, key: &[u8]) -> RecordOutcome {
         let rows_before = self.open.rows.len();
-        if !self.projectors.is_empty() {
-            record.replaced().inspect(|old| self.retract(old, event));
+        if !self.projectors.is_empty()
+            && let Some(old) = record.replaced()
+        {
+            self.retract(&old, event);
         }
+
         self.last_event_time = record.log_timestamp;
-        let added = record.payload.map(|_| self.add_row(event));
+        let added = if record.payload.is_some() { Some(self.add_row(event)) } else { None };
         let since = record.headers.first_timestamp().unwrap_or(record.log_timestamp);
         let row = ChangedRow { key: key.to_vec(), is_deleted: added.is_none(), since, is_linked: true };
         self.store_record(record, &row);
         self.changed_row = Some(row);
-        added.filter(|it| it.refusal().is_some()).unwrap_or(RecordOutcome::Routed(self.open.rows.len() - rows_before))
+
+        added
+            .filter(|outcome| outcome.refusal().is_some())
+            .unwrap_or(RecordOutcome::Routed(self.open.rows.len() - rows_before))
     }
 
     fn add_row(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
@@ -200,33 +218,37 @@ impl RecordDecoder {
         self.project(event, time, self.position.max, Some(RowPlace::ADDITION))
     }
 
-    /// Whatever is wrong with the old version was reported when it was added.
+    /// Appends the retractions of the `old` version. Faults are discarded, because they were reported when that version
+    /// was added.
     fn retract(&mut self, old: &RecordVersion, new: &ParsedRecord<'_>) {
         let source = source_of(&self.plan, self.partition);
         let mut fields = Vec::new();
         let time = self.extract_row(&(&old.record).into(), &mut fields).ok().and_then(|()| self.event_time(&fields));
         let load_time = old.load_time.unwrap_or(new.log_timestamp);
-        let counts = |time: &Timestamp| !is_in_future(source, *time, load_time) || enabled(Mutation::U3RetractsFuture);
-        let Some(time) = time.filter(counts) else { return };
+        let was_added =
+            |time: &Timestamp| !is_in_future(source, *time, load_time) || enabled(Mutation::U3RetractsFuture);
+        let Some(time) = time.filter(was_added) else { return };
+
         let ts = new.event_time.filter(|_| enabled(Mutation::U4RetractsAtNewTime)).unwrap_or(time);
         let place = RowPlace::of_row(new.offset, RowPlace::RETRACTION);
         let input = ProjectionInput { source, fields: &fields, ts, place, id: Ok(None) };
         let faults = &mut FieldFaults::default();
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
-            counters.rows +=
-                u64::from(projector.project(&input, &mut self.open.rows, faults) == ProjectionOutcome::Row);
+            let outcome = projector.project(&input, &mut self.open.rows, faults);
+            counters.rows += u64::from(outcome == ProjectionOutcome::Row);
         }
     }
 
     /// Appends the row of the row view.
     fn store_record(&mut self, record: &RawRecord<'_>, row: &ChangedRow) {
-        let Some(view) = self.row_key.as_ref().and_then(|it| it.row_view) else { return };
+        let Some(view) = self.row_key.as_ref().and_then(|row_key| row_key.row_view) else { return };
         let ts = record.log_timestamp;
         let mut words = Vec::new();
         if !row.is_deleted {
             let version = RecordVersion { load_time: Some(ts), record: record.without_loader_headers() };
             words.extend(row_words(checksum(record), &version.encode()));
         }
+
         let hash = KeyHash::of(&row.key);
         let place = RowPlace::of_row(record.offset, RowPlace::ADDITION);
         let head = RowHead { hash, ts, place, present: 1, bad: 0, view, key_len: 0, number_len: 0 };
@@ -234,9 +256,9 @@ impl RecordDecoder {
     }
 }
 
-/// The real value is unknown, so a filter must not take the placeholder for it.
+/// Marks Debezium's placeholders for unavailable values as invalid, so that no filter mistakes one for the real value.
 fn invalidate_placeholders(fields: &mut [DecodedField<'_>]) {
-    for field in fields.iter_mut().filter(|it| matches!(it, DecodedField::Text(text) if text == UNAVAILABLE)) {
+    for field in fields.iter_mut().filter(|field| matches!(field, DecodedField::Text(text) if text == UNAVAILABLE)) {
         *field = DecodedField::Invalid(UNAVAILABLE.into());
     }
 }

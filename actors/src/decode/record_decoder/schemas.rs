@@ -12,8 +12,8 @@ use crate::decode::formats::FormatDecoder;
 use crate::schemas::NeededSchema;
 
 impl RecordDecoder {
-    /// Must precede [`Self::record`] if the source takes schemas from a registry: a schema that is not loaded counts
-    /// as unknown.
+    /// Loads the record's missing schemas through `get`. Call this before [`Self::record`] if the source uses a schema
+    /// registry, because a schema that is not loaded is treated as unknown.
     #[inline]
     pub fn load_schemas<E>(
         &mut self,
@@ -27,7 +27,8 @@ impl RecordDecoder {
         Ok(())
     }
 
-    /// A training set reads the history under one plan, but each record with the columns or schemas of its time.
+    /// Switches to the record format that was in force at `offset`. A training set reads the whole history under one
+    /// plan, but needs the columns or schemas that each record was written with.
     #[inline]
     pub(super) fn select_format(&mut self, offset: Offset) {
         if !self.format_offsets.contains(&offset) {
@@ -38,12 +39,13 @@ impl RecordDecoder {
     #[cold]
     fn change_format(&mut self, offset: Offset) {
         let earlier = &source_of(&self.plan, self.plan.root_partition(self.partition)).past.earlier_formats;
-        let end = |it: &EarlierFormat| it.ends.get(&self.partition.number()).copied().unwrap_or(0);
-        let (passed, left) = earlier.split_at(earlier.partition_point(|it| end(it) <= offset));
-        self.format_offsets = passed.last().map_or(0, end)..left.first().map_or(Offset::MAX, end);
+        let end = |old: &EarlierFormat| old.ends.get(&self.partition.number()).copied().unwrap_or(0);
+        let (passed, remaining) = earlier.split_at(earlier.partition_point(|old| end(old) <= offset));
+        self.format_offsets = passed.last().map_or(0, end)..remaining.first().map_or(Offset::MAX, end);
+
         if !earlier.is_empty() {
             let source = source_of(&self.plan, self.partition);
-            let format = left.first().map_or(&source.format, |it| &it.format).clone();
+            let format = remaining.first().map_or(&source.format, |old| &old.format).clone();
             self.extractor = FieldExtractor::new(&SourcePlan { format, ..source.clone() }, self.partition);
         }
     }
@@ -56,10 +58,16 @@ impl RecordDecoder {
         if record.offset < self.position.next {
             return None;
         }
-        let of_replaced = || decoder.missing(&(&self.row_key.as_ref().and_then(|_| record.replaced())?.record).into());
-        let Some((id, is_key)) = decoder.missing(record).or_else(of_replaced) else {
+
+        // A change of a row also carries the record that it replaces, which may have another schema.
+        let missing_in_replaced = || {
+            let replaced = self.row_key.as_ref().and_then(|_| record.replaced())?;
+            decoder.missing(&RawRecord::from(&replaced.record))
+        };
+        let Some((id, is_key)) = decoder.missing(record).or_else(missing_in_replaced) else {
             return self.prepared.as_ref()?.missing_schema(record);
         };
+
         let source = self.source_plan();
         Some(NeededSchema {
             source: self.partition.source(),
@@ -70,7 +78,7 @@ impl RecordDecoder {
         })
     }
 
-    /// The schema of the last payload, if no earlier one had it.
+    /// The schema of the last payload, if no earlier payload used it.
     #[inline]
     #[must_use]
     pub fn new_schema(&self) -> Option<(SchemaId, &ParsedSchema)> {
@@ -87,7 +95,7 @@ impl RecordDecoder {
         }
     }
 
-    /// `None` for JSON payloads.
+    /// The decoder of the payload format, or `None` for JSON.
     pub(in crate::decode) fn format_decoder(&self) -> Option<&FormatDecoder> {
         self.extractor.format.as_ref()
     }

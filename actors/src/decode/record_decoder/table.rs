@@ -1,4 +1,7 @@
-//! Classifies the records of a table log. Each is a version of one row, and none is late (PROTOCOLS T R6).
+//! Classifies the records of a table log, the copy of a table's source in the object store. Each record is a version of
+//! one row, and is never late (PROTOCOLS T R6).
+//!
+//! In a *dated* table, a version is valid from its timestamp field plus `delay`. Otherwise the loader assigns the time.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
@@ -20,21 +23,25 @@ impl RecordDecoder {
         record: &RawRecord<'_>,
         inspect: &mut dyn FnMut(&ParsedRecord<'_>),
     ) -> RecordOutcome {
-        self.projectors.iter_mut().for_each(|projector| projector.key.clear());
+        for projector in &mut self.projectors {
+            projector.key.clear();
+        }
+
         let time_slot = self.source().fields;
         let mut fields = vec![DecodedField::Missing; self.extractor.slots];
         let change = self.extract_version(record, &mut fields);
-        let own_time = if self.dated_rows().is_some() {
+        let row_time = if self.dated_rows().is_some() {
             self.event_time(&fields)
         } else {
             let time = record.headers.first_timestamp().unwrap_or_else(|| undated_time(record.log_timestamp));
             fields[time_slot] = DecodedField::Time { count: time.0, unit: TimeUnit::Micros };
             Some(time)
         };
+
         let RawRecord { offset, log_timestamp, admit, .. } = *record;
-        let mut event = ParsedRecord { offset, log_timestamp, admit, event_time: own_time, fields: &fields };
+        let mut event = ParsedRecord { offset, log_timestamp, admit, event_time: row_time, fields: &fields };
         let outcome = match change {
-            // Other definitions may be able to read it, so it must reach the history and the prepared view.
+            // Other definitions may be able to read the record, so it must reach the history and the backfill's view.
             _ if self.is_unserved(record) => {
                 self.position.max = self.position.max.max(undated_time(log_timestamp));
                 event.event_time.get_or_insert(undated_time(log_timestamp));
@@ -46,6 +53,7 @@ impl RecordDecoder {
             }
             Err(reason) => RecordOutcome::Dead(reason),
         };
+
         if outcome.is_accepted() {
             inspect(&event);
         }
@@ -63,6 +71,8 @@ impl RecordDecoder {
             Some(_) => self.extractor.payload(record, fields).map(|()| RowChange::Put(checksum(record)))?,
         };
         self.extractor.complete(record, fields);
+
+        // The file loader stores vectors in headers, as raw bytes.
         let source = self.source_plan();
         for (field, value) in source.fields.iter().zip(fields).filter(|_| source.files().is_some()) {
             if let (Some(FieldKind::Vector(_)), [PathStep::Name(column)]) = (field.kind, &field.path[..])
@@ -74,13 +84,14 @@ impl RecordDecoder {
         Ok(change)
     }
 
-    /// Whether the record was staged for a backfill that has not switched (PROTOCOLS T R11).
+    /// Whether the record was loaded for a backfill whose definitions are not served (PROTOCOLS T R11).
     pub(super) fn is_unserved(&self, record: &RawRecord<'_>) -> bool {
         let stage = record.headers.number(RecordHeaders::STAGE).map(ControlIndex);
         stage.is_some_and(|stage| self.source_plan().past.unserved_stages.contains(&stage))
     }
 
-    /// Gives a withdrawal the time of the version that it replaces (PROTOCOLS T R10).
+    /// If the record withdraws a version that its file no longer contains, moves `event` to that version's time. The
+    /// record then restores the previous row, or else deletes the key (PROTOCOLS T R10).
     fn redirect_withdrawal<'r>(
         &self,
         record: &RawRecord<'_>,
@@ -90,8 +101,10 @@ impl RecordDecoder {
         let Some((dated, withdrawn)) = self.dated_rows().zip(record.headers.number(RecordHeaders::WITHDRAWS)) else {
             return change;
         };
-        match (change, event.event_time.replace(Timestamp(withdrawn))) {
-            (RowChange::Put(checksum), Some(own)) => RowChange::Restore { checksum, since: own + dated.delay },
+
+        let original_time = event.event_time.replace(Timestamp(withdrawn));
+        match (change, original_time) {
+            (RowChange::Put(checksum), Some(time)) => RowChange::Restore { checksum, since: time + dated.delay },
             (RowChange::Put(_), None) => RowChange::Delete(None),
             _ => change,
         }
@@ -107,17 +120,20 @@ impl RecordDecoder {
         if time - event.log_timestamp > source.max_skew && source.level < FormatLevel::FOUR {
             return RecordOutcome::Dead(DeadReason::Future);
         }
+
         self.position.max = self.position.max.max(undated_time(event.log_timestamp));
         self.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
         let (Some(projector), Some(counters)) = (self.projectors.first_mut(), self.open.views.first_mut()) else {
             return RecordOutcome::Unmatched;
         };
+
         let ts = dated.map_or(time, |dated| time + dated.delay);
         let input =
             ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id: Ok(None) };
         self.faults.rounding.begin_event();
         counters.rows += 1;
-        if projector.project_version(&input, change, &mut self.open.rows, &mut self.faults) == ProjectionOutcome::Row {
+        let outcome = projector.project_version(&input, change, &mut self.open.rows, &mut self.faults);
+        if outcome == ProjectionOutcome::Row {
             return RecordOutcome::Routed(1);
         }
         counters.rejected += 1;
@@ -144,12 +160,13 @@ impl RecordDecoder {
     }
 }
 
-/// A record of a file may have no timestamp.
+/// The time of an undated row: its log timestamp, or the Unix epoch for a record from a file that has none.
 pub(super) fn undated_time(log_timestamp: Timestamp) -> Timestamp {
     if log_timestamp == Timestamp::MAX { Timestamp(0) } else { log_timestamp }
 }
 
-/// Stored in pages. A record has the same checksum in its source and in the table log.
+/// The checksum that is stored with a row. Loader headers are excluded, so a record has the same checksum in its source
+/// and in the table log.
 pub(crate) fn checksum(record: &RawRecord<'_>) -> u64 {
     // For short records, a copy costs much less than the state of a streaming hash.
     let mut all = SmallVec::<[u8; 512]>::new();
@@ -157,6 +174,7 @@ pub(crate) fn checksum(record: &RawRecord<'_>) -> u64 {
         all.extend_from_slice(&bytes.map_or(u64::MAX, |bytes| bytes.len() as u64).to_le_bytes());
         all.extend_from_slice(bytes.unwrap_or_default());
     };
+
     add(record.key);
     add(record.payload);
     record.headers.for_each(|name, value| {

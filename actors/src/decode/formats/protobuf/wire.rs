@@ -12,7 +12,7 @@ const GROUP_START: u8 = 3;
 const GROUP_END: u8 = 4;
 const FIXED_32: u8 = 5;
 
-/// One occurrence of a field. The default is the default value of every type.
+/// One occurrence of a field. `WireValue::default()` decodes to the default value of any Protobuf type.
 #[derive(Clone, Copy, Default)]
 pub(super) struct WireValue<'a> {
     pub(super) number: u32,
@@ -22,7 +22,7 @@ pub(super) struct WireValue<'a> {
 }
 
 impl<'a> WireValue<'a> {
-    /// `None` at the end of the input too.
+    /// Reads the next value. Returns `None` if the input is malformed or exhausted.
     #[inline]
     pub(super) fn read(input: &mut &'a [u8]) -> Option<Self> {
         Self::read_at_depth(input, 0)
@@ -30,6 +30,7 @@ impl<'a> WireValue<'a> {
 
     #[inline(always)]
     fn read_at_depth(input: &mut &'a [u8], depth: usize) -> Option<Self> {
+        // A tag is a non-zero field number, followed by three bits for the wire type.
         let tag = u32::try_from(varint(input)?).ok().filter(|tag| tag >> 3 != 0)?;
         let mut value = Self { number: tag >> 3, wire_type: (tag & 7) as u8, ..Self::default() };
         match value.wire_type {
@@ -51,6 +52,7 @@ impl<'a> WireValue<'a> {
             visit(self);
             return Some(());
         }
+
         let mut input = self.bytes;
         while !input.is_empty() {
             visit(Self { bits: bits(&mut input, expected)?, ..self });
@@ -75,6 +77,7 @@ fn group<'a>(input: &mut &'a [u8], number: u32, depth: usize) -> Option<&'a [u8]
     if depth > RECORD_DEPTH_MAX {
         return None;
     }
+
     let start = *input;
     loop {
         let content = &start[..start.len() - input.len()];
@@ -102,7 +105,8 @@ pub(super) fn field_of(message: &ProtobufMessage, number: u32) -> Option<&Protob
     direct.or_else(|| message.fields.get(message.fields.binary_search_by_key(&number, |field| field.number).ok()?))
 }
 
-/// Unknown fields are valid. A known field of another wire type is not: it would silently be read as its default.
+/// Returns `None` if `input` is not a valid `message`. Unknown fields are valid. A known field with the wrong wire type
+/// is not, because it would silently be read as its default.
 pub(super) fn validate(schema: &ProtobufSchema, message: usize, mut input: &[u8], depth: usize) -> Option<()> {
     let message = schema.messages.get(message).filter(|_| depth < RECORD_DEPTH_MAX)?;
     while !input.is_empty() {

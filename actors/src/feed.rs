@@ -1,5 +1,9 @@
 //! Protocol A: the replication feed, with its subscriptions, generations and frames.
 //!
+//! One node, the *log reader*, decodes a partition and sends the rows to the nodes with replicas, the *receivers*. A
+//! receiver subscribes for a set of key ranges, under a unique id called a *generation*. A *frame* holds all rows of an
+//! interval of offsets for that set.
+//!
 //! ```text
 //!   log reader's node                                 receiver's node
 //!   log -> chunk -> [sender: ring, subscriptions] --- Frame, Included --> [receiver: groups] -> Apply -> shards

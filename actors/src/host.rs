@@ -1,5 +1,6 @@
-//! Runs shards as ractor actors. This is the only module of the crate that uses an async runtime. Its parts are the
-//! actor (`shard`), its `handle` and `mailbox`, its `message` types, the `meter` of answers and the `supervisor`.
+//! Runs shards as ractor actors. This is the only module of the crate that uses an async runtime. The submodules are
+//! the actor (`shard`), its `handle` and `mailbox`, its `message` types, the memory `meter` for replies and the
+//! `supervisor`.
 //!
 //! ```text
 //!   reader thread --(permit, batch)--> [shard actor] <--(permit, read)-- a request

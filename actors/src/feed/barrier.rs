@@ -1,5 +1,8 @@
 //! The activation barrier (PROTOCOLS B2): stops all log readers of a node between two iterations of their loops, and
 //! collects their offsets. A stopped reader does not call its feeds.
+//!
+//! New definitions take effect at the same offsets on all nodes. The barrier keeps the readers from passing these
+//! offsets while the cluster agrees on them.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +15,7 @@ pub struct BarrierSlot(u64);
 
 #[derive(Debug, Default)]
 pub struct ActivationBarrier {
-    /// While closed: the last reader that had joined before.
+    /// While the barrier is closed, the last reader that joined before it closed. `None` while the barrier is open.
     closed_after: Option<BarrierSlot>,
     last: BarrierSlot,
     /// Per reader, while it is stopped: the next offsets after everything that it has read or applied.
@@ -36,7 +39,9 @@ impl ActivationBarrier {
 
     pub fn open(&mut self) {
         self.closed_after = None;
-        self.readers.values_mut().for_each(|reached| *reached = None);
+        for reached in self.readers.values_mut() {
+            *reached = None;
+        }
     }
 
     /// Whether the reader must skip this iteration. If so, `reached` is recorded.
@@ -52,12 +57,15 @@ impl ActivationBarrier {
     #[must_use]
     pub fn reached(&self) -> Option<ActivationPoint> {
         self.closed_after?;
+
         let mut reached = ActivationPoint::default();
         for reader in self.readers.values() {
             reached.raise(reader.as_ref()?);
         }
         if enabled(Mutation::B2ReportsLargest) {
-            reached.offsets.0.values_mut().for_each(|next| *next = next.saturating_sub(1));
+            for next in reached.offsets.0.values_mut() {
+                *next = next.saturating_sub(1);
+            }
         }
         Some(reached)
     }

@@ -1,4 +1,4 @@
-//! A consumer's place in one partition, and the check that the log there is still the one that it has read.
+//! Tracks a consumer's position in one partition, and detects whether the log has changed under the consumer.
 //!
 //! A log can lose its end and be refilled, so an offset alone proves nothing. Every new fetch therefore starts at the
 //! last delivered record, and a new consumer at the last record of its position (PROTOCOLS A6).
@@ -22,7 +22,7 @@ pub struct PartitionCursor {
     start: StartCheck,
 }
 
-/// The comparison of the record at which the cursor began.
+/// The state of the check that the log still contains the last record before the cursor's starting position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StartCheck {
     Pending,
@@ -39,13 +39,13 @@ impl PartitionCursor {
         Self { next, last, start: last.map_or(StartCheck::Ended, |_| StartCheck::Pending) }
     }
 
-    /// Whether it can continue for a reader that is there.
+    /// Whether the cursor is at this position, so that a reader there can reuse it.
     #[must_use]
     pub fn is_at(&self, next: Offset, last: Option<RecordFingerprint>) -> bool {
-        self.next == next && last.is_none_or(|last| self.last.is_some_and(|own| own.matches(last)))
+        self.next == next && last.is_none_or(|last| self.last.is_some_and(|delivered| delivered.matches(last)))
     }
 
-    /// Whether the last record of the start has turned out to be missing since the last call.
+    /// Returns true a single time if the starting position could not be verified, because its last record is gone.
     pub fn take_unverified(&mut self) -> bool {
         let is_unverified = self.start == StartCheck::Impossible;
         if is_unverified {
@@ -65,7 +65,7 @@ impl PartitionCursor {
         self.last.map_or(self.next, |last| last.offset)
     }
 
-    /// All records before `next` were delivered.
+    /// Records that all records before `next` were delivered.
     pub fn advance_to(&mut self, next: Offset) {
         if next >= self.next {
             self.next = next;
@@ -75,7 +75,8 @@ impl PartitionCursor {
         }
     }
 
-    /// A fetch has reached the end of the log. A new leader may report an earlier one for a moment (trace A10).
+    /// Records that a fetch has reached the `end` of the log. An end before the cursor is not an error, because a new
+    /// leader may report one for a moment (trace A10).
     pub fn reach_end(&mut self, end: Offset) -> Result<(), LogChange> {
         if end < self.next && enabled(Mutation::A10LowEndHalts) {
             return Err(LogChange::Truncated { end });
@@ -111,8 +112,10 @@ impl PartitionCursor {
         if self.next < earliest {
             return Err(LogChange::Expired { earliest });
         }
+
         // If retention deleted the last record, that explains the failed fetch, and nothing is left to compare.
-        if self.last.take_if(|last| last.offset < earliest).is_none() && self.next > end {
+        let deleted_last = self.last.take_if(|last| last.offset < earliest);
+        if deleted_last.is_none() && self.next > end {
             return Err(LogChange::Truncated { end });
         }
         Ok(())

@@ -13,7 +13,7 @@ pub enum HaltReason {
     /// Two local ranges are at the same offset with different positions.
     #[error("{partition}: ranges {one} and {other} are at offset {next} with different maximum event times; {}", self.advice())]
     PositionsDiffer { partition: PartitionId, next: Offset, one: RangeId, other: RangeId },
-    /// Local ranges have applied another record than the log has, or than other local ranges have.
+    /// The record that local ranges applied at `offset` differs from the one in the log, or in other local ranges.
     #[error("{partition} was truncated and refilled: offset {offset} holds another record than was read; {}", self.advice())]
     LogReplaced { partition: PartitionId, offset: Offset },
     /// Retention has deleted the next record.

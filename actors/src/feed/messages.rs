@@ -1,4 +1,5 @@
-//! Messages between receivers and log readers. Any message may be lost, duplicated, delayed or reordered.
+//! Messages between a log reader, which decodes a partition, and the receivers to which it sends frames of rows. Any
+//! message may be lost, duplicated, delayed or reordered.
 
 use featuregrid_protocol::codec::FingerprintList;
 use featuregrid_protocol::frame::{DecodedChunk, Frame};
@@ -138,13 +139,13 @@ impl FeedMessage {
         }
     }
 
-    /// That of a frame.
+    /// The decoded chunk, if this message is a frame.
     #[must_use]
     pub fn chunk(&self) -> Option<&DecodedChunk> {
         if let Self::ToReceiver { message: ToReceiver::Frame(frame), .. } = self { Some(&frame.chunk) } else { None }
     }
 
-    /// The contents of [`Self::fingerprint_slots`], which are not part of its encoding.
+    /// The record fingerprints in [`Self::fingerprint_slots`], which the message's own encoding omits.
     #[must_use]
     pub fn fingerprints(&self) -> FingerprintList {
         match self {

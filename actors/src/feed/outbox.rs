@@ -10,15 +10,16 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::{FeedMessage, FrameAck, ToReader};
 
-/// The rows after which a bundle ends.
+/// The size of the rows at which a bundle is full.
 const BUNDLE_BYTES: usize = 256 << 10;
-/// The messages after which it ends.
+/// The number of messages at which a bundle is full.
 const BUNDLE_MESSAGES: usize = 64;
-/// So a thread that is at the end of the log sends about a thousand bundles of frames a second.
+/// The pause for each node that was sent frames. A thread at the end of the log thus sends about a thousand bundles a
+/// second.
 const PAUSE_PER_NODE: Span = Span::millis(1);
 /// Bounds what the pauses add to the age of an event.
 const PAUSE_MAX: Span = Span::millis(20);
-/// The pauses that a thread may omit after a quiet time, so that occasional events never wait.
+/// How much pause time a thread may skip after a quiet period, so that occasional events never wait.
 const BURST: Span = Span::millis(100);
 
 /// Messages that travel to a node together.
@@ -31,7 +32,7 @@ pub struct FeedBundle {
 #[derive(Debug)]
 struct DelayedAck {
     latest: FrameAck,
-    /// How many acknowledgements it replaces, with itself.
+    /// How many acknowledgements `latest` represents, including itself.
     count: usize,
 }
 
@@ -57,23 +58,29 @@ impl FeedOutbox {
     pub fn push(&mut self, to: NodeId, message: FeedMessage) {
         let PendingMessages { acks, others } = self.pending.entry(to).or_default();
         let FeedMessage::ToReader(ToReader::Ack(latest)) = message else { return others.push(message) };
-        match acks.iter_mut().find(|it| it.latest == FrameAck { next: it.latest.next, ..latest }) {
+
+        // Acknowledgements are cumulative, so only the latest one of each subscription is sent.
+        let is_same_subscription =
+            |ack: &FrameAck| ack.partition == latest.partition && ack.generation == latest.generation;
+        match acks.iter_mut().find(|delayed| is_same_subscription(&delayed.latest)) {
             Some(earlier) => *earlier = DelayedAck { latest, count: earlier.count + 1 },
             None => acks.push(DelayedAck { latest, count: 1 }),
         }
     }
 
-    /// The bundles that cannot wait. Acknowledgements do, until half of a sender's credit is used.
+    /// Takes the bundles that must be sent now. Acknowledgements alone wait until half of a sender's credit is used.
     pub fn take_urgent(&mut self, now: Timestamp) -> Vec<FeedBundle> {
-        self.take(now, |it| !it.others.is_empty() || it.acks.iter().any(|ack| ack.count >= FRAME_CREDITS / 2))
+        self.take(now, |pending| {
+            !pending.others.is_empty() || pending.acks.iter().any(|ack| ack.count >= FRAME_CREDITS / 2)
+        })
     }
 
-    /// Call it with each tick of the feeds.
+    /// Takes all pending bundles. Call this on each tick of the feeds.
     pub fn take_all(&mut self, now: Timestamp) -> Vec<FeedBundle> {
         self.take(now, |_| true)
     }
 
-    /// For how long records should collect in the log, unless there is a backlog.
+    /// How long to wait before the next read of the log, so that records accumulate. Does not apply during a backlog.
     #[must_use]
     pub fn pause(&self, now: Timestamp) -> Option<Span> {
         (now < self.next_read).then(|| self.next_read - now)
@@ -83,8 +90,10 @@ impl FeedOutbox {
         let mut bundles = Vec::new();
         let mut fed_nodes = 0;
         for (to, PendingMessages { acks, others }) in self.pending.extract_if(.., |_, pending| is_due(pending)) {
-            fed_nodes += i64::from(others.iter().filter_map(FeedMessage::chunk).any(|it| it.from < it.to));
-            let mut messages: Vec<_> = acks.iter().map(|it| FeedMessage::ToReader(ToReader::Ack(it.latest))).collect();
+            fed_nodes += i64::from(others.iter().filter_map(FeedMessage::chunk).any(|chunk| chunk.from < chunk.to));
+
+            let mut messages: Vec<_> =
+                acks.iter().map(|ack| FeedMessage::ToReader(ToReader::Ack(ack.latest))).collect();
             let mut bytes = 0;
             for message in others {
                 let added = message.chunk().map_or(0, |chunk| chunk.rows.bytes());
@@ -97,6 +106,7 @@ impl FeedOutbox {
             }
             bundles.push(FeedBundle { to, messages });
         }
+
         if fed_nodes > 0 {
             let pause = Span(PAUSE_PER_NODE.0 * fed_nodes).min(PAUSE_MAX);
             self.next_read = self.next_read.clamp(now - BURST, now) + pause;

@@ -1,5 +1,5 @@
 //! The feed of one partition on one node: the receiver for local ranges and, while there are subscribers, a decoder and
-//! a sender. It does no I/O and returns each required action as a [`FeedAction`].
+//! a sender. The feed does no I/O, and returns each required action as a [`FeedAction`].
 //!
 //! ```text
 //! log -> decoder -> sender -+-> receiver -> shards      this node reads the partition
@@ -46,7 +46,7 @@ pub enum FeedAction {
     OpenReplay {
         id: ReplayId,
         from: PartitionPosition,
-        /// Its last chunk ends exactly here.
+        /// The offset at which the replay's last chunk must end.
         until: Offset,
     },
     /// Decode one chunk of a replay and hand it to [`PartitionFeed::replayed`].
@@ -108,7 +108,7 @@ impl PartitionFeed {
         self.local_reader.as_mut().map(|local_reader| &mut local_reader.sender)
     }
 
-    /// The counts since the last call, by name. Call it before each tick, which may end the sender.
+    /// The non-zero counters since the last call, by name. Call this before each tick, which may drop the sender.
     pub fn take_statistics(&mut self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
         let both = self.sender().map(FeedSender::take_statistics).into_iter().chain([self.receiver.take_statistics()]);
         both.flat_map(FeedStatistics::by_name).filter(|(_, count)| *count > 0)
@@ -118,12 +118,12 @@ impl PartitionFeed {
         self.receiver.position(range).is_some()
     }
 
-    /// The ranges that it feeds, by group.
+    /// The ranges that this feed supplies, grouped by position.
     pub fn attached(&self) -> impl Iterator<Item = &RangeSet> {
         self.receiver.groups().map(|(_, set, _)| set)
     }
 
-    /// How far it has fed each range.
+    /// The position up to which each range has been fed.
     pub fn positions(&self) -> impl Iterator<Item = (RangeId, &PartitionPosition)> {
         self.receiver.groups().flat_map(|(_, set, position)| set.iter().map(move |range| (range, position)))
     }
@@ -182,7 +182,8 @@ impl PartitionFeed {
     /// Takes a decoded chunk, in order, once its dead letters are written.
     pub fn chunk(&mut self, now: Timestamp, chunk: DecodedChunk, actions: &mut Vec<FeedAction>) {
         self.with_sender(now, actions, |sender, out| sender.on_chunk(now, chunk, out));
-        if std::mem::take(&mut self.is_switching_to_local) {
+        if self.is_switching_to_local {
+            self.is_switching_to_local = false;
             self.subscribe_to(now, self.me.node, actions);
         }
     }
@@ -223,20 +224,26 @@ impl PartitionFeed {
         actions: &mut Vec<FeedAction>,
     ) {
         self.with_sender(now, actions, |sender, out| sender.on_tick(now, out));
-        let asked = self.receiver.reader().unwrap_or(self.me.node);
-        let standing = SelectionInput {
-            current: asked,
-            stays: candidates.iter().any(|it| it.node == asked),
+
+        let current_reader = self.receiver.reader().unwrap_or(self.me.node);
+        let input = SelectionInput {
+            current: current_reader,
+            stays: candidates.iter().any(|candidate| candidate.node == current_reader),
             placed: reader_of(self.origin.partition, candidates),
             next: self.receiver.frontier().map_or(Offset::MAX, |position| position.next),
             end,
             is_joined: self.receiver.is_joined(),
         };
-        let wanted = self.selection.tick(standing);
-        self.is_switching_to_local =
-            wanted == self.me.node && standing.current != wanted && !self.prepare_local_reader(end, actions);
-        self.subscribe_to(now, if self.is_switching_to_local { standing.current } else { wanted }, actions);
+        let wanted = self.selection.tick(input);
+
+        self.is_switching_to_local = false;
+        if wanted == self.me.node && input.current != wanted {
+            let is_ready = self.prepare_local_reader(end, actions);
+            self.is_switching_to_local = !is_ready;
+        }
+        self.subscribe_to(now, if self.is_switching_to_local { input.current } else { wanted }, actions);
         self.with_receiver(now, actions, |receiver, out| receiver.on_tick(now, end, out));
+
         if !self.is_switching_to_local
             && self.local_reader.as_ref().is_some_and(|local_reader| local_reader.sender.subscriptions() == 0)
         {
@@ -273,6 +280,7 @@ impl PartitionFeed {
                 None => groups.push((position, RangeSet::from_iter([*range]))),
             }
         }
+
         // The receiver's frontier is the group that comes first.
         groups.sort_by_key(|(position, _)| position.next);
         self.with_receiver(now, actions, |receiver, out| {
@@ -364,7 +372,7 @@ impl PartitionFeed {
         match effect {
             ReceiverEffect::Send { to, message } if to == self.me.node => self.on_to_reader(now, message, actions),
             ReceiverEffect::Send { to, message } => actions.push(FeedAction::Send(to, FeedMessage::ToReader(message))),
-            // This node's own reader decides who is right.
+            // Either side may be wrong, so read the log locally to find out.
             ReceiverEffect::Mismatch(_) if self.is_fed_remotely() => {
                 actions.push(FeedAction::Warn(
                     "the reader of this partition has a different history; this node reads the partition itself",
@@ -378,13 +386,14 @@ impl PartitionFeed {
         }
     }
 
-    /// A node starts reading the partition for any subscriber.
+    /// Handles a message from a receiver. Any subscription makes this node start reading the partition.
     fn on_to_reader(&mut self, now: Timestamp, message: ToReader, actions: &mut Vec<FeedAction>) {
         if let (None, ToReader::Subscribe(subscribe)) = (&self.local_reader, &message) {
             self.local_reader =
                 self.start_local_reader(Some(subscribe).filter(|subscribe| subscribe.subscriber != self.me));
             actions.push(FeedAction::Read);
         }
+
         let Some(local_reader) = &mut self.local_reader else { return };
         let mut out = Vec::new();
         local_reader.sender.on_message(now, message, &mut out);
@@ -393,13 +402,15 @@ impl PartitionFeed {
 
     /// Starts at the remote subscriber's position, or else at the lowest position of the local ranges.
     fn start_local_reader(&self, other: Option<&SubscribeRequest>) -> Option<LocalReader> {
-        let own = || self.receiver.groups().map(|(_, _, at)| at).filter(|_| other.is_none());
-        let start = own().min_by_key(|position| position.next).or(other.map(|other| &other.position))?.clone();
+        let local_positions = || self.receiver.groups().map(|(_, _, at)| at).filter(|_| other.is_none());
+        let start =
+            local_positions().min_by_key(|position| position.next).or(other.map(|other| &other.position))?.clone();
+
         let latest = self.history.latest();
         let FeedOrigin { partition, .. } = self.origin;
         let sender = FeedSender::new(self.me, self.origin, &start, latest.index, latest.at.get(partition));
         let decoder = PartitionDecoder::new(Arc::clone(&self.history), partition, sender.head().clone())
-            .ending_at(own().map(|position| position.next));
+            .ending_at(local_positions().map(|position| position.next));
         Some(LocalReader { decoder, sender })
     }
 }

@@ -1,4 +1,5 @@
-//! Decodes the records of one partition into chunks, starting at any position.
+//! Decodes the records of one partition into chunks (the rows of consecutive offsets), starting at any position. When
+//! the definitions change, the decoder ends its chunk and switches plans at the change's *activation offset*.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ pub struct PartitionDecoder {
     next_switch: Option<(Offset, ControlIndex)>,
     /// Offsets of ranges that are ahead, the nearest last. A chunk ends exactly at each, so that they can join there.
     boundaries: Vec<Offset>,
-    /// The nearer of the next plan switch and the next such offset.
+    /// The offset of the next plan switch or boundary, whichever comes first.
     next_end: Offset,
     ready: Vec<DecodedChunk>,
     /// While the next record waits for a schema, all input is ignored.
@@ -36,7 +37,10 @@ impl PartitionDecoder {
         let next_switch = history.next_switch(partition, start.next);
         let mut interpreter = RecordDecoder::new(Arc::clone(&plan), partition, start).of_log();
         interpreter.enable_triggers();
-        plan.backfill().inspect(|backfill| interpreter.enable_backfill(backfill));
+        if let Some(backfill) = plan.backfill() {
+            interpreter.enable_backfill(backfill);
+        }
+
         let next_end = next_switch.map_or(Offset::MAX, |(at, _)| at);
         Self {
             history,
@@ -60,6 +64,7 @@ impl PartitionDecoder {
             // The new definitions may contain the schema.
             self.resume();
         }
+
         self.next_switch = history.next_switch(self.partition, next);
         self.history = history;
         self.next_end = self.nearest_end();
@@ -91,6 +96,7 @@ impl PartitionDecoder {
         if self.needed_schema.is_some() {
             return None;
         }
+
         self.pass_ends(record.offset);
         if let Err(needed) =
             self.interpreter.load_schemas(record, |needed| schemas(needed).ok_or_else(|| needed.clone()))
@@ -99,6 +105,8 @@ impl PartitionDecoder {
             self.needed_schema = Some(needed);
             return None;
         }
+
+        // A chunk never spans a change of the leader epoch.
         if self.interpreter.leader_epoch().is_some_and(|epoch| Some(epoch) != record.leader_epoch) {
             self.cut();
         }
@@ -134,7 +142,7 @@ impl PartitionDecoder {
         }
     }
 
-    /// For the details of the last record.
+    /// The underlying decoder, which has the details of the last record.
     #[must_use]
     pub fn record_decoder(&self) -> &RecordDecoder {
         &self.interpreter
@@ -165,7 +173,7 @@ impl PartitionDecoder {
         self.interpreter.position().next
     }
 
-    /// The current position. Its counters and its last record are those of the last cut.
+    /// The current position. The counters and the last record's fingerprint are updated only when a chunk ends.
     #[must_use]
     pub fn position(&self) -> &PartitionPosition {
         self.interpreter.position()
@@ -194,7 +202,9 @@ impl PartitionDecoder {
     fn switch(&mut self, plan: Arc<Plan>) {
         self.ready.extend(self.interpreter.switch(Arc::clone(&plan)));
         self.interpreter.enable_triggers();
-        plan.backfill().inspect(|backfill| self.interpreter.enable_backfill(backfill));
+        if let Some(backfill) = plan.backfill() {
+            self.interpreter.enable_backfill(backfill);
+        }
     }
 
     fn nearest_end(&self) -> Offset {

@@ -1,4 +1,5 @@
-//! Selects the log reader of a partition: the node that placement assigns, or the local node.
+//! Selects the log reader of a partition, which is the node that decodes the partition and sends this node its rows.
+//! The choice is between the node that placement assigns and the local node.
 //!
 //! A node reads a partition itself while it lags (a remote reader would have to read the log twice), when its reader
 //! leaves, and when no frames arrive. So no node waits for a failed, slow or unreachable reader, and a wrong placement
@@ -52,10 +53,10 @@ pub struct SelectionInput {
 impl ReaderSelection {
     #[must_use]
     pub fn new(me: NodeId, partition: PartitionId, settle_ticks: u32) -> Self {
-        let settled = settle_ticks + me.0.wrapping_add(partition.0.wrapping_mul(17)) % settle_ticks;
+        let jitter = me.0.wrapping_add(partition.0.wrapping_mul(17)) % settle_ticks;
         Self {
             me,
-            settle_ticks: settled,
+            settle_ticks: settle_ticks + jitter,
             assigned: None,
             assigned_ticks: 0,
             next: 0,
@@ -67,29 +68,33 @@ impl ReaderSelection {
     /// Returns the reader to use from now on. Call it every
     /// [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY) while the node accepts frames.
     pub fn tick(&mut self, input: SelectionInput) -> NodeId {
-        let SelectionInput { current: asked, stays, placed, next, end, is_joined } = input;
+        let SelectionInput { current, stays, placed, next, end, is_joined } = input;
         self.assigned_ticks = if placed == self.assigned { self.assigned_ticks.saturating_add(1) } else { 0 };
         self.stalled_ticks = if next != self.next || next >= end { 0 } else { self.stalled_ticks + 1 };
         self.backoff_ticks = self.backoff_ticks.saturating_sub(1);
-        (self.assigned, self.next) = (placed, next);
-        if asked != self.me && self.stalled_ticks >= STALL_TICKS_MAX {
+        self.assigned = placed;
+        self.next = next;
+
+        if current != self.me && self.stalled_ticks >= STALL_TICKS_MAX {
             self.back_off();
             return self.me;
         }
+
         let is_ready = self.assigned_ticks >= self.settle_ticks
             && self.backoff_ticks == 0
             && is_joined
             && next.saturating_add(LAG_MAX) >= end;
         match placed {
-            Some(other) if other == self.me || other == asked || is_ready => other,
-            Some(_) if stays => asked,
+            Some(other) if other == self.me || other == current || is_ready => other,
+            Some(_) if stays => current,
             _ => self.me,
         }
     }
 
     /// Starts a backoff during which no new remote reader is selected.
     pub fn back_off(&mut self) {
-        (self.stalled_ticks, self.backoff_ticks) = (0, BACKOFF_TICKS);
+        self.stalled_ticks = 0;
+        self.backoff_ticks = BACKOFF_TICKS;
     }
 }
 

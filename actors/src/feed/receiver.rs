@@ -1,6 +1,8 @@
 //! The receiving side of a partition's feed: tracks the positions of the node's ranges and decides to which ranges a
 //! frame applies.
 //!
+//! A *frame* holds all rows of an interval of offsets for a set of ranges, and a *generation* is the id of that set.
+//!
 //! Ranges at the same offset form a *group* with one generation, so the cost does not grow with the number of ranges.
 //! One group is the node's frontier. Ranges added at another position form their own groups, which join the frontier
 //! when the offsets are equal. A group advances only by frames of its own generation, because a frame of an older one
@@ -62,7 +64,7 @@ pub struct FeedReceiver {
     shared: Option<Generation>,
     joining: join::JoinState,
     mismatch_throttle: RequestThrottle,
-    /// The largest `to` seen; used only by a mutation.
+    /// The largest end offset of any frame so far. Used only by a mutation (a deliberate bug for tests).
     to_largest: Offset,
     halted: Option<HaltReason>,
     statistics: FeedStatistics,
@@ -96,12 +98,12 @@ impl FeedReceiver {
     /// The node's frontier: the position that most of its ranges share.
     #[must_use]
     pub fn frontier(&self) -> Option<&PartitionPosition> {
-        self.shared.and_then(|name| self.groups.get(&name)).map(|group| &group.position)
+        self.shared.and_then(|generation| self.groups.get(&generation)).map(|group| &group.position)
     }
 
     /// All groups, including the frontier.
     pub fn groups(&self) -> impl Iterator<Item = (Generation, &RangeSet, &PartitionPosition)> {
-        self.groups.iter().map(|(name, group)| (*name, &*group.set, &group.position))
+        self.groups.iter().map(|(generation, group)| (*generation, &*group.set, &group.position))
     }
 
     /// Whether all ranges are at the node's frontier.

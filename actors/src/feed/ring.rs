@@ -1,4 +1,5 @@
-//! A ring buffer of the most recent decoded chunks of a partition.
+//! A ring buffer of the most recent decoded chunks of a partition. A subscriber whose position is inside the buffer is
+//! served from memory, without a replay of the log.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use featuregrid_protocol::row::RowBatch;
 
 use crate::decode::DecodedChunk;
 
-/// Retained whatever their size, so that a subscriber that waits for credit needs no replay.
+/// The number of chunks that are retained regardless of size, so that a subscriber waiting for credit needs no replay.
 const CHUNKS_MIN: usize = 2 * FRAME_CREDITS;
 
 /// Contiguous chunks from `tail` to `head`.
@@ -21,7 +22,7 @@ pub(super) struct ChunkRing {
     tail: PartitionPosition,
     head: PartitionPosition,
     chunks: VecDeque<Arc<DecodedChunk>>,
-    /// Of their rows.
+    /// The total size of the chunks' rows.
     pub(super) bytes: usize,
     pub(super) bytes_max: usize,
 }
@@ -51,6 +52,7 @@ impl ChunkRing {
             self.bytes -= oldest.rows.bytes();
             oldest.advance(&mut self.tail);
         }
+
         chunk.advance(&mut self.head);
         self.chunks.push_back(chunk);
     }
@@ -60,8 +62,8 @@ impl ChunkRing {
     }
 
     /// The remainder of the chunk that contains `position`. A chunk can be split anywhere, because the position
-    /// supplies the preceding maximum event time and counters. `None` if they contradict the chunk, or outside the
-    /// buffer.
+    /// supplies the preceding maximum event time and counters. Returns `None` if the position contradicts the chunk or
+    /// is outside the buffer.
     pub(super) fn remainder(&self, position: &PartitionPosition) -> Option<Arc<DecodedChunk>> {
         let index = self.chunks.partition_point(|chunk| chunk.to <= position.next);
         let chunk = self.chunks.get(index)?;
@@ -72,9 +74,13 @@ impl ChunkRing {
         if !fits && !mutations::enabled(Mutation::A2IncludedFrom) {
             return None;
         }
+
         let mut end = self.tail.clone();
-        self.chunks.range(..=index).for_each(|chunk| chunk.advance(&mut end));
+        for buffered in self.chunks.range(..=index) {
+            buffered.advance(&mut end);
+        }
         let deltas = end.counters.since(&position.counters)?;
+
         let mut rows = RowBatch::default();
         for row in chunk.rows.iter().filter(|row| row.head.place.offset() >= position.next) {
             rows.copy(&row);
@@ -98,8 +104,11 @@ impl ChunkRing {
         if self.head.next <= at {
             return false;
         }
+
         let retained = self.chunks.partition_point(|chunk| chunk.to <= at);
-        self.bytes -= self.chunks.drain(retained..).map(|chunk| chunk.rows.bytes()).sum::<usize>();
+        for dropped in self.chunks.drain(retained..) {
+            self.bytes -= dropped.rows.bytes();
+        }
         self.head = self.tail.clone();
         for chunk in &self.chunks {
             chunk.advance(&mut self.head);
@@ -108,7 +117,8 @@ impl ChunkRing {
     }
 }
 
-/// The last record before a position inside the chunk. Of a record in its middle, the chunk knows only the leader epoch.
+/// The fingerprint of the last record before a position inside the chunk. For a record in the middle of the chunk, only
+/// the leader epoch is known, so the rest is taken from the position.
 fn last_before(chunk: &DecodedChunk, position: &PartitionPosition) -> Option<RecordFingerprint> {
     match (chunk.last_after?, position.last?) {
         (last, _) if last.offset < position.next => Some(last),

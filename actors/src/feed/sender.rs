@@ -8,7 +8,8 @@
 //! counters. A replay ends at a chunk boundary of the ring buffer, where the subscription becomes live without gap or
 //! overlap.
 //!
-//! Nothing blocks: a subscriber without credit gets no rows, and needs a replay once its cursor has left the buffer.
+//! The *credit* limits a subscription's unacknowledged frames. Nothing blocks: a subscriber without credit gets no
+//! rows, and needs a replay once its cursor has left the buffer.
 //!
 //! Parts: `subscription`, `messages`, `live`, `replay`, `switch` (activations), `tick` and `effect`.
 

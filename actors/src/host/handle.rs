@@ -1,4 +1,7 @@
 //! The handle for sending messages to a shard actor, with permits for backpressure.
+//!
+//! A shard holds the entities of several key ranges. Long operations run in *slices* of one message each, so that reads
+//! and frames of new rows are handled in between.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -36,7 +39,7 @@ pub struct ShardHandle {
     mailbox: Arc<ShardMailbox>,
     rows: Arc<Semaphore>,
     reads: Arc<Semaphore>,
-    /// For all other requests with a permit, so that they do not wait in line with reads.
+    /// The permits for all other requests, so that these do not queue behind reads.
     queries: Arc<Semaphore>,
     bytes: Arc<AtomicUsize>,
 }
@@ -52,8 +55,8 @@ impl ShardHandle {
         }
     }
 
-    /// A handle with a buffer and permits for frames of its own, so that other handles never wait for its thread. Their
-    /// requests do not see what is still in that buffer: use it only for ranges that serve no reads.
+    /// A handle with its own frame buffer and frame permits, so that other handles never wait for its thread. Requests
+    /// through other handles do not see the frames in that buffer, so use this only for ranges that serve no reads.
     #[must_use]
     pub fn with_own_buffer(&self) -> Self {
         Self {
@@ -63,13 +66,14 @@ impl ShardHandle {
         }
     }
 
-    /// Enqueues the share of a frame, after waiting for a permit if it needs one. It is applied before any later
-    /// request, and otherwise when its batch is full or at [`Self::flush`].
+    /// Enqueues this shard's share of a frame, and waits for a permit if necessary. The frame is applied before any
+    /// later request, and otherwise when its batch is full or at [`Self::flush`].
     ///
     /// # Errors
     /// [`ShardStopped`]: the frame was not applied here.
     pub async fn apply(&self, share: FrameShare<'_>) -> Result<(), ShardStopped> {
-        if !self.try_apply(share)? {
+        let is_enqueued = self.try_apply(share)?;
+        if !is_enqueued {
             let permit = permit(&self.rows).await?;
             self.mailbox.push(share, || Some(permit))?;
         }
@@ -102,8 +106,8 @@ impl ShardHandle {
         self.call(|reply| ShardMessage::Read(read, permit, reply)).await
     }
 
-    /// Omits ranges that are absent, behind or under other definitions. A sink has one request per shard in flight, so
-    /// it takes no permit.
+    /// Computes the records of a sink, omitting ranges that are absent, behind or under other definitions. No permit is
+    /// needed, because a sink has only one request per shard in flight.
     pub async fn evaluate(
         &self,
         sink: Arc<SinkEvaluator>,
@@ -117,14 +121,15 @@ impl ShardHandle {
         self.call_with_permit(|permit, reply| ShardMessage::Pages(view, range, permit, reply)).await
     }
 
-    /// The rows of an undated table in ascending order; `None` if the range is absent or behind. It asks for one slice
-    /// at a time, so that reads and frames come between them.
+    /// The rows of an undated table in ascending order, or `None` if the range is absent or behind. The rows are
+    /// fetched in slices.
     ///
     /// # Errors
     /// [`ShardStopped`].
     pub async fn stored_keys(&self, section: TableSection) -> Result<Option<Vec<StoredKey>>, ShardStopped> {
         let hashes = self.call_with_permit(|permit, reply| ShardMessage::RowHashes(section, permit, reply)).await?;
         let Some(hashes) = hashes.map(ascending) else { return Ok(None) };
+
         let mut keys = Vec::with_capacity(hashes.len());
         for slice in hashes.chunks(RELOAD_BATCH_MAX) {
             let message = |permit, reply| ShardMessage::StoredKeys(section, slice.to_vec(), permit, reply);
@@ -146,7 +151,8 @@ impl ShardHandle {
         Ok(Some(all))
     }
 
-    /// The pages of all views of a range or its children, each as it is when its slice is read. It reloads none.
+    /// The pages of all views in a range or its children, each as of the moment its slice is read. Evicted entities
+    /// stay evicted.
     pub async fn all_pages(&self, range: RangeId) -> Result<Vec<SnapshotPage>, ShardStopped> {
         let hashes = self.call_with_permit(|permit, reply| ShardMessage::Hashes(range, permit, reply)).await?;
         let mut pages = Vec::with_capacity(hashes.len());
@@ -173,7 +179,8 @@ impl ShardHandle {
         self.call_with_permit(|permit, reply| ShardMessage::Inspect(view, key, permit, reply)).await
     }
 
-    /// `None` if the shard lacks the range, or has it under another plan than that of `index`.
+    /// Explains one view of an entity. Returns `None` if the shard lacks the range, or if the range's plan is not
+    /// `index`.
     pub async fn explain(
         &self,
         index: ControlIndex,

@@ -1,7 +1,8 @@
 //! The mailbox of a shard actor, with a write buffer for frames.
 //!
-//! Waking a shard costs as much as applying dozens of rows. So frames collect in an open batch, which is sent when it is
-//! full or ahead of any other message. Every message therefore sees all frames before it, as if there were no buffer.
+//! Waking a shard costs as much as applying dozens of rows. So frames collect in an open batch, which is sent when it
+//! is full or ahead of any other message. Every message therefore sees all frames before it, as if there were no
+//! buffer.
 
 use std::sync::{Arc, Weak};
 
@@ -34,7 +35,7 @@ impl ShardMailbox {
         Self { actor, buffer: Mutex::default() }
     }
 
-    /// Adds to the open batch, or opens one if `permit` has one. Returns whether it did.
+    /// Adds `share` to the open batch. Opening a new batch needs a permit, so returns `false` if `permit` yields none.
     pub(super) fn push(
         &self,
         share: FrameShare<'_>,
@@ -45,6 +46,7 @@ impl ShardMailbox {
             buffer.open = permit().map(|permit| (FrameBatch::default(), permit));
         }
         let Some((batch, _)) = &mut buffer.open else { return Ok(false) };
+
         batch.push(share);
         if batch.is_full() || buffer.is_awaited(share.frame) {
             self.send_batch(&mut buffer)?;

@@ -1,4 +1,5 @@
-//! The requests and replies of a shard actor.
+//! The requests and replies of a shard actor, which holds the entities of several key ranges. A *page* is the state of
+//! one entity, and a *slice* is one step of a long operation. A permit in a message provides backpressure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub struct ShardReadItem {
     pub entity: usize,
     /// Index into [`ShardRead::selections`].
     pub selection: usize,
-    /// Of the entity's key.
+    /// The hash of the entity's key.
     pub hash: KeyHash,
 }
 
@@ -51,7 +52,7 @@ pub struct ShardRead {
     pub selections: Arc<[ResultSelection]>,
     /// The request values per selection. Missing entries count as empty.
     pub sent: Arc<[TypedRequestColumns]>,
-    /// Shared by all shards of a read.
+    /// The requested entities, shared by all shards of a read.
     pub entities: Arc<[EntityLookup]>,
     pub items: Arc<[ShardReadItem]>,
     /// The offsets that the state must have reached.
@@ -70,7 +71,7 @@ pub struct ShardReadReply {
 /// The outcome of one item.
 #[derive(Clone, Copy, Debug)]
 pub enum ShardReadOutcome {
-    /// Its row in [`ShardReadReply::answers`].
+    /// The index of the item's row in [`ShardReadReply::answers`].
     Answered(usize),
     /// The state has not reached the required offsets.
     Behind,
@@ -80,7 +81,7 @@ pub enum ShardReadOutcome {
     Redefined,
     /// The meter of the read has no room for the answers.
     NoMemory,
-    /// Its expressions have taken more steps than a read may.
+    /// The read's expressions have exceeded the step limit.
     TooManySteps,
 }
 
@@ -112,22 +113,22 @@ pub struct ShardStatus {
     pub rows: BTreeMap<ViewId, RowCounts>,
     /// Keys that have a page, counted once for each view.
     pub entities: usize,
-    /// The number of those that are evicted to disk.
+    /// The number of entities that are evicted to disk.
     pub evicted: usize,
     /// Bytes evicted to disk.
     pub evicted_bytes: u64,
     /// How many times an evicted entity was brought back into memory.
     pub reloaded: u64,
-    /// How many times one was read for a snapshot.
+    /// How many times an evicted entity was read for a snapshot.
     pub scanned_evicted: u64,
     /// Bytes of pages and index in memory.
     pub bytes: usize,
-    /// The part of them that cannot be evicted.
+    /// The part of `bytes` that cannot be evicted.
     pub index_bytes: usize,
     /// How many times reads have merged the collections of a closed tile.
     pub merged_tiles: u64,
     pub unmatched_retractions: u64,
-    /// How many batches of reads it has worked on.
+    /// How many read batches the shard has handled.
     pub reads: u64,
     /// The recent hot keys of each range that has any.
     pub busy: BTreeMap<RangeId, Vec<HotKey>>,
@@ -153,7 +154,7 @@ pub enum ShardMessage {
     Pages(ViewId, RangeId, OwnedSemaphorePermit, oneshot::Sender<Option<RangePages>>),
     /// Return the hashes of the rows of a table; `None` if the range is absent or behind.
     RowHashes(TableSection, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<KeyHash>>>),
-    /// Return the rows that have these hashes; `None` as before.
+    /// Return the rows that have these hashes; `None` if the range is absent or behind.
     StoredKeys(TableSection, Vec<KeyHash>, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredKey>>>),
     /// Return the records of some rows; `None` if one of their ranges is absent or behind.
     StoredRecords(RecordQuery, OwnedSemaphorePermit, oneshot::Sender<Option<Vec<StoredRow>>>),
@@ -192,7 +193,7 @@ pub enum ShardMessage {
 }
 
 impl ShardMessage {
-    /// The ranges that it names.
+    /// The ranges that the message refers to.
     pub(super) fn ranges(&self) -> impl Iterator<Item = RangeId> {
         let (ranges, tasks): (&[RangeId], &[RangeTask]) = match self {
             Self::Pages(_, range, ..)

@@ -1,4 +1,6 @@
-//! The shard actor, which turns each message into a call on its shard.
+//! The shard actor, which turns each message into a call on its shard (the entities of several key ranges). Long
+//! operations run in slices: the actor does one step and sends itself a message for the next, so that reads are not
+//! held up.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -49,6 +51,7 @@ pub struct ShardStart {
     bytes: Arc<AtomicUsize>,
 }
 
+/// A waiting request: the ranges, the offsets that they must reach, and where to reply.
 type PositionsRequest = (Vec<RangeId>, Arc<OffsetVector>, oneshot::Sender<RangePositions>);
 
 pub struct ShardActor;
@@ -105,7 +108,11 @@ impl Actor for ShardActor {
         message: ShardMessage,
         state: &mut ShardState,
     ) -> Result<(), ActorProcessingErr> {
-        message.ranges().for_each(|range| state.shard.shard_mut().split_for(range));
+        // A message may name a child of a range that this shard has not split yet.
+        for range in message.ranges() {
+            state.shard.shard_mut().split_for(range);
+        }
+
         // Send errors are ignored: the caller no longer waits for the reply.
         match message {
             ShardMessage::Apply(batch, permit) => {
@@ -192,7 +199,8 @@ impl Actor for ShardActor {
                 myself.cast(ShardMessage::Free)?;
             }
             ShardMessage::Free => {
-                if state.shard.shard_mut().free_dropped(SLICE_WORDS) {
+                let has_more = state.shard.shard_mut().free_dropped(SLICE_WORDS);
+                if has_more {
                     myself.cast(ShardMessage::Free)?;
                 }
                 state.enforce_memory_limit()?;
@@ -204,7 +212,8 @@ impl Actor for ShardActor {
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Split(bits) => {
-                if state.shard.shard_mut().split_next(bits) {
+                let should_continue = state.shard.shard_mut().split_next(bits);
+                if should_continue {
                     myself.cast(ShardMessage::Split(bits))?;
                 }
                 state.enforce_memory_limit()?;
@@ -214,7 +223,8 @@ impl Actor for ShardActor {
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Scan(range, scope, reply) => {
-                if state.shard.shard_mut().begin_scan_of(range, &scope).is_some() {
+                let has_started = state.shard.shard_mut().begin_scan_of(range, &scope).is_some();
+                if has_started {
                     state.scans.insert(range, reply);
                     myself.cast(ShardMessage::Slice(range))?;
                 } else {
@@ -222,7 +232,8 @@ impl Actor for ShardActor {
                 }
             }
             ShardMessage::Slice(range) => {
-                if state.slice(range)? {
+                let has_more = state.slice(range)?;
+                if has_more {
                     // Requeue behind the messages that arrived meanwhile.
                     myself.cast(ShardMessage::Slice(range))?;
                 }
@@ -233,8 +244,8 @@ impl Actor for ShardActor {
                 let changed = has_rows.zip(shard.positions(range).cloned());
                 let _ = reply.send(changed.map(|(has_rows, positions)| RangeActivity { has_rows, positions }));
             }
-            ShardMessage::Positions(ranges, v, reply) => {
-                state.waiting.push((ranges, v, reply));
+            ShardMessage::Positions(ranges, at_least, reply) => {
+                state.waiting.push((ranges, at_least, reply));
                 state.report_positions();
             }
             ShardMessage::Status(permit, reply) => {
@@ -253,8 +264,8 @@ impl ShardState {
         let shard = self.shard.shard();
         let held =
             |range: RangeId| shard.ranges_within(range).filter_map(|range| Some((range, shard.positions(range)?)));
-        let is_due = |(ranges, v, reply): &mut PositionsRequest| {
-            reply.is_closed() || ranges.iter().copied().flat_map(held).all(|(_, at)| offsets(at).covers(v))
+        let is_due = |(ranges, at_least, reply): &mut PositionsRequest| {
+            reply.is_closed() || ranges.iter().copied().flat_map(held).all(|(_, at)| offsets(at).covers(at_least))
         };
         for (ranges, _, reply) in self.waiting.extract_if(.., is_due) {
             let _ = reply.send(ranges.into_iter().flat_map(held).map(|(range, at)| (range, at.clone())).collect());
@@ -274,6 +285,7 @@ impl ShardState {
         if progress? == Some(ScanProgress::More) {
             return Ok(true);
         }
+
         let scanned = self.shard.shard_mut().take_scan(range);
         if let Some(reply) = self.scans.remove(&range) {
             let _ = reply.send(scanned);
@@ -297,7 +309,8 @@ impl ShardState {
             let outcomes = vec![ShardReadOutcome::Redefined; read.items.len()];
             return Ok(ShardReadReply { outcomes, ..ShardReadReply::default() });
         }
-        let bytes = self.shard.shard().page_bytes();
+
+        let bytes_before = self.shard.shard().page_bytes();
         let shard = self.shard.with_entities(read.items.iter().map(|item| item.hash))?;
         let readings = read.items.iter().map(|item| read.selections[item.selection].results.len()).sum();
         let mut answers = AnswerTable::with_capacity(read.items.len(), readings);
@@ -306,53 +319,62 @@ impl ShardState {
         let mut refusal = None;
         let steps_max = shard.derivation_steps() + READ_STEPS_MAX;
         let mut last = None;
-        // Most ranges share a frontier and callers sort by range, so its token is computed once per run.
+
+        // Most ranges share their positions (a frontier), and callers sort by range. So cache the last frontier, its
+        // offsets, and whether these cover `at_least`.
         let mut token: Option<(usize, Arc<OffsetVector>, bool)> = None;
         let mut answer = |shard: &mut Shard, ShardReadItem { entity, selection, hash }| {
             if refusal.is_some() {
                 return refusal;
             }
             let frontier = shard.frontier_of(hash)?;
-            let (_, v, is_reached) = match &mut token {
+            let (_, reached, is_reached) = match &mut token {
                 Some(known) if known.0 == frontier => known,
                 other => {
-                    let v = offsets(shard.positions(shard.range_of(hash)?)?);
-                    let is_reached = v.covers(&read.at_least);
-                    other.insert((frontier, Arc::new(v), is_reached))
+                    let reached = offsets(shard.positions(shard.range_of(hash)?)?);
+                    let is_reached = reached.covers(&read.at_least);
+                    other.insert((frontier, Arc::new(reached), is_reached))
                 }
             };
             if !*is_reached {
                 return Some(ShardReadOutcome::Behind);
             }
+
             let ResultSelection { view, results } = &read.selections[selection];
             let EntityLookup { key, as_of } = &read.entities[entity];
             let sent = read.sent.get(selection).map(|sent| sent.row(entity)).unwrap_or_default();
             let first = answers.next_reading();
-            // One user may be read for many candidates.
+            // Consecutive items often read the same entity, as when one user is scored against many candidates.
             let current = Some((hash, selection, *as_of, key));
-            if last.take() == current {
+            let previous = last.take();
+            if previous == current {
                 shard.repeat_read();
             }
             let context = shard.read_into(*view, results, HashedKey { hash, key }, *as_of, sent, &mut answers)?;
             last = current;
+
             if shard.derivation_steps() > steps_max {
                 refusal = Some(ShardReadOutcome::TooManySteps);
             } else if !charge.follow(answers.bytes()) {
                 refusal = Some(ShardReadOutcome::NoMemory);
             }
-            Some(ShardReadOutcome::Answered(answers.end_row(first, context, v)))
+            Some(ShardReadOutcome::Answered(answers.end_row(first, context, reached)))
         };
+
         let key_of = |item: &ShardReadItem| (read.selections[item.selection].view, item.hash);
         shard.for_each_read(&read.items, key_of, |shard, item| {
             outcomes.push(answer(shard, *item).unwrap_or(ShardReadOutcome::NotLocal));
         });
-        if let Some(refusal) =
-            refusal.or_else(|| (!charge.raise_to(answers.bytes())).then_some(ShardReadOutcome::NoMemory))
-        {
+        if refusal.is_none() {
+            let fits = charge.raise_to(answers.bytes());
+            refusal = (!fits).then_some(ShardReadOutcome::NoMemory);
+        }
+        if let Some(refusal) = refusal {
             outcomes.fill(refusal);
         }
+
         // A read adds memory if it reloads evicted entities, or caches merged tiles.
-        if self.shard.shard().page_bytes() > bytes {
+        if self.shard.shard().page_bytes() > bytes_before {
             self.enforce_memory_limit()?;
         }
         Ok(ShardReadReply { outcomes, answers, charge })

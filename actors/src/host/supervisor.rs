@@ -44,7 +44,8 @@ impl Actor for ActorSupervisor {
     ) -> Result<Self::State, ActorProcessingErr> {
         let mut running = BTreeMap::new();
         for child in children {
-            running.insert((child.start)(myself.get_cell()).await?.get_id(), child);
+            let started = (child.start)(myself.get_cell()).await?;
+            running.insert(started.get_id(), child);
         }
         Ok(running)
     }
@@ -62,6 +63,7 @@ impl Actor for ActorSupervisor {
             }
             _ => return Ok(()),
         };
+
         let Some(mut child) = running.remove(&stopped.get_id()) else { return Ok(()) };
         while (child.should_restart)(&why) {
             match (child.start)(myself.get_cell()).await {

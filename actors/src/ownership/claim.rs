@@ -1,6 +1,8 @@
 //! Claims a range: reads its manifest and, if the range is free, writes the next epoch and the new owner.
 //!
-//! A range from a split has no manifest at first. Its claim continues that of its parent (PROTOCOLS H2).
+//! The *manifest* is the stored object with a range's owner, offsets and snapshot parts. A range is also free if its
+//! owner's lease was ended by another node (fenced). A range from a split has no manifest at first, so its claim
+//! derives one from the parent's manifest (PROTOCOLS H2).
 //!
 //! Invariant: epochs increase by one and each has one owner, because the write is conditional on the version read.
 
@@ -24,9 +26,9 @@ use crate::ports::{
 pub enum RangeOrigin {
     #[default]
     Genesis,
-    /// The range from which it was split.
+    /// The range was split from this parent.
     Parent(RangeId),
-    /// The same, if this node owned it.
+    /// The range was split from a parent that this node owned, so the parent's manifest is known.
     OwnedParent(Box<Manifest>),
 }
 
@@ -98,7 +100,7 @@ impl RangeClaim {
         }
     }
 
-    /// Whether its manifest may still be written.
+    /// Whether a manifest write has been sent and may still take effect.
     #[must_use]
     pub fn may_land(&self) -> bool {
         matches!(&self.phase, ClaimPhase::Writing { write, .. } if write.was_sent())
@@ -124,7 +126,9 @@ impl RangeClaim {
                 }));
             }
             ClaimPhase::Writing { write, .. } if leased || write.was_sent() => {
-                out.extend(write.poll(now, requests).map(OwnershipEffect::Store));
+                if let Some(request) = write.poll(now, requests) {
+                    out.push(OwnershipEffect::Store(request));
+                }
             }
             _ => {}
         }
@@ -153,9 +157,11 @@ impl RangeClaim {
                 true
             }
             (ClaimPhase::Writing { write, manifest }, _) => {
-                if !write.accept(now, reply) {
+                let is_for_write = write.accept(now, reply);
+                if !is_for_write {
                     return false;
                 }
+
                 let ended = match write.verdict() {
                     None => return true,
                     Some(WriteVerdict::Done { etag, .. }) => Some(ClaimOutcome::Acquired(VersionedManifest {
@@ -179,7 +185,8 @@ impl RangeClaim {
         }
     }
 
-    /// `range` is this one or its parent.
+    /// Chooses the next phase from the manifest of `range`, which is the claimed range or its parent. Returns `None` if
+    /// the read must be repeated.
     fn evaluate_manifest(
         &self,
         range: RangeId,
@@ -205,6 +212,7 @@ impl RangeClaim {
                 if !self.may_claim(&found, fenced) {
                     return Some(ClaimPhase::Ended(refused(&found)));
                 }
+
                 // The last owner may have advanced the range in its lease only, and retention may have deleted earlier
                 // records.
                 if let Some(record) = found.owner.and_then(|owner| fenced.get(&owner))
@@ -218,6 +226,7 @@ impl RangeClaim {
                 (self.next_manifest(&found), condition)
             }
         };
+
         let write = ConditionalWrite::new(key.clone(), encode_or_report(&key, &manifest, out)?, condition);
         Some(ClaimPhase::Writing { write, manifest: Box::new(manifest) })
     }

@@ -1,6 +1,9 @@
 //! Commits a snapshot of an owned range, optionally releasing it: uploads a part, then replaces the manifest by a
 //! conditional write.
 //!
+//! A *part* is a full snapshot (a base) or the changes since an earlier part (a delta). The *manifest* lists a range's
+//! owner, positions and parts.
+//!
 //! Invariant: committed positions never decrease (trace C7), and each manifest version has one writer. Until the
 //! outcome is known, the owner starts no other write, and the part is not garbage.
 
@@ -27,22 +30,23 @@ use crate::shard::{RangeSnapshot, ScannedRange};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionedManifest {
-    /// The owner also advances these positions with the node record, so every later write includes them.
+    /// The manifest. For an idle range, the owner also advances the positions through its lease, and every later write
+    /// includes that advance.
     pub manifest: Manifest,
     /// The condition for the next write.
     pub etag: ObjectEtag,
 }
 
-/// The state of a range at one `v`: everything up to there, and nothing after.
+/// The state of a range at one vector of offsets: all records before these offsets, and none after.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedSnapshot {
     /// Offsets, maximum event times and counters.
     pub positions: PartitionPositions,
-    /// The control index its pages were written under.
+    /// The control index under which the snapshot's pages were written.
     pub index: ControlIndex,
     /// `None` for a base; otherwise the part is a delta with the changes after these offsets.
     pub since: Option<OffsetVector>,
-    /// Whether `since` are the offsets of the base, and the other deltas are no longer needed.
+    /// Whether `since` holds the offsets of the base, so that the other deltas are no longer needed.
     pub replaces_deltas: bool,
     /// See [`ScannedRange::erasure`].
     pub erasure: ControlIndex,
@@ -69,7 +73,7 @@ impl EncodedSnapshot {
     /// Like [`Self::of`], and sorts the pages first.
     ///
     /// # Errors
-    /// The same.
+    /// When memory for compression runs out.
     pub fn of_scan(scanned: ScannedRange) -> io::Result<Self> {
         Ok(Self {
             replaces_deltas: scanned.replaces_deltas,
@@ -161,6 +165,7 @@ impl ManifestCommit {
                 (next.owner, next.released_to) = (None, Some(to));
             }
         }
+
         let body: Arc<[u8]> = codec::encode(&next).map_err(|error| CommitError::Encode { range, error })?.into();
         let key = ObjectKey::Manifest(range);
         let condition = PutCondition::Matches(known.etag.clone());
@@ -172,7 +177,7 @@ impl ManifestCommit {
         Ok(Self { next, part, write, releases, deletes_part: false })
     }
 
-    /// Whether it ends the ownership.
+    /// Whether this commit releases the range.
     #[must_use]
     pub fn releases(&self) -> bool {
         self.releases
@@ -184,7 +189,7 @@ impl ManifestCommit {
         self.part.is_none()
     }
 
-    /// Whether its manifest may still be written.
+    /// Whether the manifest write has been sent and may still take effect.
     #[must_use]
     pub fn may_land(&self) -> bool {
         self.write.was_sent()
@@ -219,6 +224,7 @@ impl ManifestCommit {
             }
             return true;
         }
+
         let is_unknown = matches!(reply, StoreReply::Put { outcome: PutOutcome::Unknown, .. });
         let awaited = self.write.accept(now, reply);
         self.deletes_part = awaited && is_unknown && enabled(Mutation::C2PartsDeleted);
@@ -238,10 +244,12 @@ impl ManifestCommit {
             None if leased || self.write.was_sent() => self.write.poll(now, requests),
             None => None,
         };
-        out.extend(request.map(OwnershipEffect::Store));
-        if std::mem::take(&mut self.deletes_part)
-            && let Some(part) = self.next.parts.last()
-        {
+        if let Some(request) = request {
+            out.push(OwnershipEffect::Store(request));
+        }
+
+        let deletes_part = std::mem::take(&mut self.deletes_part);
+        if deletes_part && let Some(part) = self.next.parts.last() {
             let id = requests.next_id();
             let key = ObjectKey::Part(self.next.range, part.name.clone());
             out.push(OwnershipEffect::Store(StoreRequest::Delete { id, key }));
@@ -260,25 +268,30 @@ fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> 
     if snapshot.replaces_deltas {
         next.parts.truncate(1);
     }
-    let parts_v = next.parts_offsets();
-    let want = next.index;
-    let v = all_offsets(&snapshot.positions);
-    if let Some((partition, want)) = all_offsets(&next.positions).0.into_iter().find(|(at, want)| v.get(*at) < *want)
+
+    let parts_end = next.parts_offsets();
+    let snapshot_offsets = all_offsets(&snapshot.positions);
+    if let Some((partition, want)) =
+        all_offsets(&next.positions).0.into_iter().find(|(at, want)| snapshot_offsets.get(*at) < *want)
         && !enabled(Mutation::C7VRegresses)
     {
-        return Err(CommitError::Behind { range, partition, have: v.get(partition), want });
+        return Err(CommitError::Behind { range, partition, have: snapshot_offsets.get(partition), want });
     }
-    if snapshot.index < want {
-        return Err(CommitError::OldIndex { range, have: snapshot.index, want });
+    if snapshot.index < next.index {
+        return Err(CommitError::OldIndex { range, have: snapshot.index, want: next.index });
     }
-    (next.positions, next.index) = (snapshot.positions, snapshot.index);
-    // A delta has passed what its base has. With a lower index it would hold up the erasure, and nothing replaces it.
+
+    next.positions = snapshot.positions;
+    next.index = snapshot.index;
+
+    // A part's name records the latest erasure applied to it, and a delta inherits that of its base. With a lower
+    // index, the delta would block the erasure, and nothing would replace it.
     let of_base = next.base_erasure().filter(|_| snapshot.since.is_some()).unwrap_or(ControlIndex(0));
     let name = SnapshotPart::name_after(ObjectKey::part_name(name), snapshot.erasure.max(of_base));
-    let part = SnapshotPart { name: name.clone(), bytes: snapshot.part.len() as u64, v };
+    let part = SnapshotPart { name: name.clone(), bytes: snapshot.part.len() as u64, v: snapshot_offsets };
     match &snapshot.since {
         None => next.parts = vec![part],
-        Some(since) if !next.parts.is_empty() && parts_v.covers(since) => next.parts.push(part),
+        Some(since) if !next.parts.is_empty() && parts_end.covers(since) => next.parts.push(part),
         Some(_) => return Err(CommitError::Detached(range)),
     }
     Ok(ConditionalWrite::new(ObjectKey::Part(range, name), snapshot.part, PutCondition::Absent))

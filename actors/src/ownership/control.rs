@@ -1,6 +1,8 @@
 //! Protocol B: the control log and its activation barrier.
 //!
-//! An entry `n` takes effect on all nodes at one offset vector A, or on none:
+//! The control log is the numbered sequence of changes to the definitions. An entry `n` takes effect on all nodes at
+//! the same activation offsets A, or on none. To agree on A, each node *holds*: it pauses its log readers and reports
+//! their offsets (its frontier).
 //!
 //! ```text
 //! coordinator: reads leases and manifests -> creates n -> lists leases -> waits for reports -> creates n.decision

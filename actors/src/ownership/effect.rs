@@ -1,4 +1,7 @@
-//! The effects of protocols B and C, listed in the order of a node's lifecycle.
+//! The effects that the ownership engine asks its caller to perform, in the order of a node's lifecycle. The engine
+//! runs the activation of definitions (protocol B) and range ownership (protocol C).
+//!
+//! An *incarnation* is one run of a node's process. A *hold* pauses ingest until a control entry is decided.
 
 use std::sync::Arc;
 
@@ -26,7 +29,7 @@ pub enum OwnershipEffect {
 
     /// The lease of this incarnation was created. Nothing may be sent or applied yet.
     Leased(Incarnation),
-    /// Another node has asked whether this one runs. The engine answers.
+    /// Another node has asked, through the lease, whether this one is alive. The engine answers by itself.
     Asked,
     /// Drop all state built without a lease, restore the required ranges from their manifests, and respond with
     /// `OwnershipEngine::on_restored` (trace B7).
@@ -44,8 +47,8 @@ pub enum OwnershipEffect {
     /// [`ActivationHistory`](crate::ownership::control::ActivationHistory), and switch at these offsets. Ends its hold.
     /// `level` is the format level from now on.
     Activate { entry: ControlEntry, at: ActivationPoint, level: FormatLevel },
-    /// The entry that was just activated has replaced all ranges by their children of `bits` bits. None of these is owned
-    /// yet, and the commits, transfers and restores of their parents have ended without a result.
+    /// The entry that was just activated has replaced all ranges by their children of `bits` bits. None of these is
+    /// owned yet, and the commits, transfers and restores of their parents have ended without a result.
     Split { bits: u8 },
     /// The entry was aborted. Ends its hold.
     Abort { index: ControlIndex },
@@ -67,9 +70,9 @@ pub enum OwnershipEffect {
     CancelCut { range: RangeId },
     /// The final snapshot is uploaded, and the release follows: stop the effects of this range.
     StopEffects { range: RangeId },
-    /// State up to `v` is durable.
+    /// The state up to the offsets `v` is durable.
     Committed { range: RangeId, epoch: Epoch, v: OffsetVector },
-    /// The node record was stored in the lease: these ranges are durable up to their positions in
+    /// The positions of these idle ranges were stored in the lease, so the ranges are durable up to their positions in
     /// `OwnershipEngine::manifest`.
     Recorded { ranges: Vec<RangeId> },
     /// This node no longer owns the range. Its replica continues as a standby until [`OwnershipEffect::Forget`].
@@ -87,9 +90,9 @@ pub enum OwnershipEffect {
     /// The result of `OwnershipEngine::restore`: the latest durable state.
     Restored {
         range: RangeId,
-        /// `None` if the range was never claimed: it begins at genesis' offsets.
+        /// The manifest, or `None` if the range was never claimed and so begins at the cluster's start offsets.
         manifest: Option<Arc<Manifest>>,
-        /// The bytes of its parts, oldest first.
+        /// The bytes of the snapshot's parts, oldest first.
         parts: Vec<Arc<[u8]>>,
     },
 }
@@ -101,7 +104,8 @@ pub enum ProposalOutcome {
     Amended,
     /// Another proposal took the index or was activated first. Review it, and propose again if needed.
     Superseded,
-    /// A range's manifest stores an older index than the one in force: its owner is behind, or there is none. It is
-    /// tried again; an operator may override, except for a split and for a range from one.
+    /// A range's manifest stores an older index than the one in force, because its owner is behind or there is none.
+    /// The proposal is retried. An operator may override the check, except for a split or a range that results from
+    /// one.
     NotReady(RangeId),
 }

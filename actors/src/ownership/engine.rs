@@ -1,12 +1,13 @@
-//! The ownership engine runs protocols B and C for one node: it starts an incarnation, renews its lease, follows the
-//! control log, and claims, commits and transfers ranges. It only sequences the state machines that implement these
-//! steps.
+//! The ownership engine runs protocols B (definitions activation) and C (range ownership) for one node. The engine
+//! starts an incarnation (one run of the process), renews its lease, follows the control log, and claims, commits and
+//! transfers ranges. Each step is a separate state machine, which the engine only sequences.
 //!
 //! The caller invokes an input method with its monotonic time, executes the returned [`OwnershipEffect`]s in order, and
 //! calls [`OwnershipEngine::tick`] at least every 50 ms, or at [`OwnershipEngine::rests_until`]. Each effect is
 //! returned once, and late replies are dropped by their id.
 //!
-//! Parts: `start` (boot sequence), `dispatch` (input dispatch), `ranges` (genesis and splits), `idle_ranges` and `part_references`.
+//! Parts: `start` (boot sequence), `dispatch` (input dispatch), `ranges` (genesis and splits), `idle_ranges` and
+//! `part_references`.
 
 mod part_references;
 mod idle_ranges;
@@ -43,7 +44,7 @@ use crate::ports::{MonotonicTime, NonceGenerator, RequestIdAllocator, StoreReply
 const RANGE_MACHINE_IDS: u32 = 1 << 16;
 /// See [`RANGE_MACHINE_IDS`].
 const OTHER_MACHINE_IDS: u32 = 1 << 17;
-/// The leases that are fenced at a time. A crash loop leaves thousands, whose requests would time out together.
+/// The most leases that are fenced at a time. A crash loop leaves thousands, whose requests would time out together.
 const TAKEOVERS_MAX: usize = 256;
 
 /// Why a proposal was refused. Nothing changed.
@@ -82,19 +83,21 @@ pub struct OwnershipEngine {
     coordinator: Option<ControlCoordinator>,
     /// The incarnations whose reports the last attempt of a proposal waited for in vain.
     unreported: Vec<Incarnation>,
-    /// By index; empty until genesis is known.
+    /// The state machine of each range, by range index. Empty until genesis (the first control entry) is known.
     ownerships: Vec<RangeOwnership>,
-    /// The index under which all of them were found at rest, if none has had an input since.
+    /// The control index under which all ranges were found idle, if none has had an input since.
     ranges_at_rest: Option<ControlIndex>,
     /// The number of replies to ranges after which all ranges are advanced again.
     replies_until_sweep: usize,
     /// The id of the state machine of the first range.
     first_range_machine_id: u32,
+    /// The cluster's start offsets, from genesis.
     v0: OffsetVector,
     takeovers: BTreeMap<Incarnation, LeaseTakeover>,
-    /// Grows by one entry per completed takeover.
+    /// The incarnations whose leases were fenced. Grows by one entry per completed takeover.
     fenced: FencedNodes,
-    /// The idle ranges that the pending node record advances.
+    /// The idle ranges that the pending node record advances. The node record is the part of the lease that stores
+    /// their positions.
     pending_idle: Option<Vec<RangeId>>,
     restores: BTreeMap<RangeId, RangeRestore>,
     garbage_settings: GarbageSettings,
@@ -284,8 +287,8 @@ impl OwnershipEngine {
         self.proposal.is_some()
     }
 
-    /// How long the proposal has made no progress; `None` without one. An attempt makes progress while the store
-    /// answers its reads, and a series of attempts while more ranges become ready.
+    /// How long the proposal has made no progress, or `None` if there is no proposal. An attempt makes progress while
+    /// the store answers its reads, and a series of attempts while more ranges become ready.
     #[must_use]
     pub fn proposal_stalled_for(&self, now: MonotonicTime) -> Option<Span> {
         let proposal = self.proposal.as_ref()?;
@@ -342,7 +345,7 @@ impl OwnershipEngine {
         self.dispatch(now, |engine, out| engine.handle_message(now, from, message, out))
     }
 
-    /// Records progress of a data path loop. The lease is renewed only if all three report.
+    /// Records progress of a data path loop. The lease is renewed only if every `ProgressSource` reports.
     pub fn report_progress(&mut self, source: ProgressSource) {
         if let Some(lease) = &mut self.lease {
             lease.report_progress(source);
@@ -361,7 +364,7 @@ impl OwnershipEngine {
         index: ControlIndex,
         mut frontier: ActivationPoint,
     ) -> Vec<OwnershipEffect> {
-        // The report stands for the manifests of this node, but a log reader that has restarted may be behind them.
+        // The report must cover this node's manifests, but a log reader that has restarted may be behind them.
         frontier.raise(&self.committed);
         self.dispatch(now, |engine, out| {
             if let Some(participant) = &mut engine.participant {
@@ -417,6 +420,7 @@ impl OwnershipEngine {
         if self.proposal.is_some() {
             return Err(ProposeError::Busy);
         }
+
         self.proposal = Some(proposal);
         Ok(self.tick(now))
     }
@@ -438,9 +442,9 @@ impl OwnershipEngine {
     }
 
     /// Sets the next offsets of a local replica. A transfer proceeds only once both sides have called it.
-    pub fn set_applied(&mut self, range: RangeId, v: OffsetVector) {
+    pub fn set_applied(&mut self, range: RangeId, offsets: OffsetVector) {
         if let Some(ownership) = self.ownership_mut(range) {
-            ownership.applied(v);
+            ownership.applied(offsets);
         }
     }
 
@@ -489,6 +493,7 @@ impl OwnershipEngine {
             if range.bits < RangeId::bits_of(engine.ownerships.len()) {
                 return;
             }
+
             let requests = engine.new_request_ids();
             let manifest = engine.manifest(range).cloned();
             let parent = engine.ownership(range).and_then(RangeOwnership::parent);

@@ -1,4 +1,5 @@
-//! Frame acceptance (PROTOCOLS A3).
+//! Decides whether a receiver applies a frame of rows (PROTOCOLS A3). A frame is applied only if it continues exactly
+//! where its group of ranges stopped. The group is identified by the frame's generation.
 //!
 //! The checks run in this order: generation, topic, offsets, control index, joins, last record, maximum event time.
 
@@ -17,7 +18,7 @@ use super::{ControlIndexLookup, FeedReceiver};
 use crate::feed::halt::HaltReason;
 use crate::feed::messages::NackReason;
 
-/// Where a frame lies relative to `v`.
+/// Where a frame lies relative to the next offset of its group.
 enum FrameLocation {
     Behind,
     Idle,
@@ -48,6 +49,7 @@ impl FeedReceiver {
         if frame.topic != self.topic {
             return self.mismatch(now, generation, None, out);
         }
+
         if let Some(group) = self.groups.get_mut(&generation) {
             group.last_received = Some(now);
         }
@@ -65,12 +67,14 @@ impl FeedReceiver {
             FrameLocation::Gap => return self.gap(now, generation, out),
             FrameLocation::Next => {}
         }
+
         if let Err(dropped) = self.check_index(generation, frame, indexes) {
             return FrameVerdict::Dropped(dropped);
         }
         if self.waits_for_join(now, generation) {
             return self.drop_held(generation, out);
         }
+
         let Some(group) = self.groups.get_mut(&generation) else {
             return FrameVerdict::Dropped(DropReason::StaleGeneration);
         };
@@ -80,6 +84,7 @@ impl FeedReceiver {
         {
             return self.mismatch(now, generation, replaced, out);
         }
+
         frame.chunk.advance(&mut group.position);
         let ranges = Arc::clone(&group.set);
         self.acknowledge(generation, out);
@@ -95,7 +100,8 @@ impl FeedReceiver {
         if mutations::enabled(Mutation::A3OldGeneration) { self.shared } else { None }
     }
 
-    /// One log reader cannot halt the partition: it may have started without the maximum event time (trace A5).
+    /// Drops a frame that contradicts the local position, and reports the mismatch. A single log reader cannot halt the
+    /// partition, because it may have started without the maximum event time (trace A5).
     fn mismatch(
         &mut self,
         now: Timestamp,
@@ -128,6 +134,7 @@ impl FeedReceiver {
             self.to_largest = seen.max(frame.chunk.to);
             return if frame.chunk.to <= seen { FrameLocation::Behind } else { FrameLocation::Next };
         }
+
         if frame.chunk.from == frame.chunk.to && frame.chunk.to == next {
             FrameLocation::Idle
         } else if frame.chunk.to <= next {
@@ -143,6 +150,7 @@ impl FeedReceiver {
         if self.waits_for_join(now, generation) {
             return self.drop_held(generation, out);
         }
+
         self.statistics.gaps += 1;
         let Some(group) = self.groups.get_mut(&generation) else {
             return FrameVerdict::Dropped(DropReason::StaleGeneration);
@@ -170,6 +178,7 @@ impl FeedReceiver {
             self.skip(generation);
             return Err(DropReason::NewerIndex);
         }
+
         let in_force = |offset| indexes.index_at(self.partition, offset) == frame.chunk.index;
         // The index never decreases along a partition, so checking both ends is enough.
         if !in_force(frame.chunk.from) || !in_force(frame.chunk.to - 1) {

@@ -1,4 +1,4 @@
-//! The outputs of a receiver: frame verdicts and effects.
+//! The outputs of a feed receiver: its verdict on each frame of rows, and the effects for its caller to perform.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::feed::messages::ToReader;
 /// Whether to apply a frame. Act on it before executing the effects of the same call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FrameVerdict {
-    /// Apply its rows to these ranges and advance their position now; the receiver has already advanced its own.
+    /// Apply the frame's rows to these ranges and advance their position now. The receiver has already advanced its
+    /// own.
     Apply(Arc<RangeSet>),
     Dropped(DropReason),
 }
@@ -19,32 +20,33 @@ pub enum FrameVerdict {
 /// Why a frame is not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// Everything it covers was applied.
+    /// All offsets of the frame were already applied.
     Duplicate,
-    /// It is empty and at `v`: nothing was lost.
+    /// The frame is empty and at the receiver's next offset, so nothing was lost.
     Idle,
-    /// It begins after `v` or spans it; a resend was requested.
+    /// The frame begins after the receiver's next offset, or spans it. A resend was requested.
     Gap,
-    /// Its generation is unknown or outdated.
+    /// The frame's generation (subscription id) is unknown or outdated.
     StaleGeneration,
-    /// It was decoded under an index that was not in force over all of its interval.
+    /// The frame was decoded under definitions that were not in force for all of its offsets.
     OtherIndex,
-    /// It was decoded under an index this node does not know yet.
+    /// The frame was decoded under definitions that this node does not know yet.
     NewerIndex,
-    /// Its group waits for ranges that are to join.
+    /// The frame's group of ranges is waiting for lagging ranges to catch up.
     Held,
-    /// Its topic id, last record or maximum event time differs from the local one.
+    /// The frame's topic id, last record or maximum event time differs from the local one.
     Mismatch,
     OtherPartition,
     Halted,
 }
 
-/// To be performed in order.
+/// An action for the caller. Effects must be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReceiverEffect {
     /// Send `message` to the reader on `to`.
     Send { to: NodeId, message: ToReader },
-    /// The log reader has another topic id, last record or maximum event time. If it is local, the partition halts.
+    /// The log reader has a different topic id, last record or maximum event time. If the reader is local, the
+    /// partition halts.
     Mismatch(HaltReason),
     /// The partition is halted and needs an operator; no more rows are applied.
     Halt(HaltReason),

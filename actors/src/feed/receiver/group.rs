@@ -1,4 +1,4 @@
-//! A group of ranges that share a generation and a position.
+//! A group of ranges that are at the same position in a partition, and so share one subscription to its log reader.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(super) struct RangeGroup {
     pub(super) position: PartitionPosition,
     /// When the last frame or confirmation arrived; `None` until the first after a request to subscribe.
     pub(super) last_received: Option<Timestamp>,
-    /// The last request to subscribe, or the last tick at which no frame was due.
+    /// The time of the last subscription request, or of the last tick at which no frame was expected.
     pub(super) waiting_since: Timestamp,
     /// The offset of the last reported gap.
     pub(super) gap_at: Offset,
@@ -26,11 +26,13 @@ pub(super) struct RangeGroup {
 }
 
 impl RangeGroup {
-    /// Whether it has all records before `end`, and has heard of its log reader recently.
+    /// Whether no frame is expected: the group has all records before `end`, and the log reader's keepalive is not
+    /// overdue.
     pub(super) fn is_at_rest(&self, now: Timestamp, end: Offset) -> bool {
         self.position.next >= end && self.last_received.is_some_and(|at| now - RESUBSCRIBE_AFTER - at < KEEPALIVE_EVERY)
     }
 
+    /// Whether the group has waited so long for a frame that it should subscribe again.
     pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
         now - self.waiting_since.max(self.last_received.unwrap_or(Timestamp::MIN)) >= RESUBSCRIBE_AFTER
     }

@@ -1,4 +1,5 @@
-//! Merges lagging groups into the node's frontier (PROTOCOLS A4).
+//! Merges lagging groups of ranges into the *frontier*, the node's main group, so that they share one subscription
+//! (PROTOCOLS A4).
 //!
 //! Groups merge only at equal offsets. Replay chunks and ring buffer chunks end at different offsets, so the leading
 //! group waits once the distance is at most one frame. If the other group overtakes it, that one waits in turn, until
@@ -39,6 +40,7 @@ impl FeedReceiver {
         waiting && self.is_ahead(generation)
     }
 
+    /// Whether this group is ahead of a group that it could merge with, by at most one frame.
     fn is_ahead(&self, generation: Generation) -> bool {
         let (Some(shared), Some(mine)) = (self.shared, self.groups.get(&generation)) else { return false };
         let close = |behind: &RangeGroup| {
@@ -46,7 +48,7 @@ impl FeedReceiver {
             distance > 0 && distance <= FRAME_RECORDS_MAX
         };
         if generation == shared {
-            self.groups.iter().any(|(name, other)| *name != shared && close(other))
+            self.groups.iter().any(|(id, other)| *id != shared && close(other))
         } else {
             self.groups.get(&shared).is_some_and(close)
         }
@@ -58,8 +60,9 @@ impl FeedReceiver {
         if self.halted.is_some() {
             return;
         }
+
         self.join_equals(now, out);
-        let close = self.groups.keys().any(|name| self.is_ahead(*name));
+        let close = self.groups.keys().any(|id| self.is_ahead(*id));
         self.joining = match (self.joining, close) {
             (JoinState::Backoff(until), _) if now < until => JoinState::Backoff(until),
             (_, false) => JoinState::Apart,
@@ -75,14 +78,16 @@ impl FeedReceiver {
 
     /// Merges the frontier with all groups at the same offset. Returns whether any were merged.
     pub(super) fn join_equals(&mut self, now: Timestamp, out: &mut Vec<ReceiverEffect>) -> bool {
-        let Some(frontier) = self.shared.and_then(|name| self.groups.get(&name)) else { return false };
+        let Some(frontier) = self.shared.and_then(|id| self.groups.get(&id)) else { return false };
         let next = frontier.position.next;
         let equal: Vec<Generation> =
-            self.groups.iter().filter(|(_, group)| group.position.next == next).map(|(name, _)| *name).collect();
+            self.groups.iter().filter(|(_, group)| group.position.next == next).map(|(id, _)| *id).collect();
         if equal.len() < 2 || self.halted.is_some() {
             return false;
         }
-        let lasts = || equal.iter().filter_map(|name| self.groups.get(name)?.position.last);
+
+        // Groups at the same offset must agree on the last record, the maximum event time and the counters.
+        let lasts = || equal.iter().filter_map(|id| self.groups.get(id)?.position.last);
         let position = PartitionPosition { last: lasts().next(), ..frontier.position.clone() };
         if let Some(offset) = lasts().find_map(|last| RecordFingerprint::conflict(position.last, Some(last))) {
             self.halt(HaltReason::LogReplaced { partition: self.partition, offset }, out);
@@ -90,18 +95,24 @@ impl FeedReceiver {
         }
         let one = frontier.set.iter().next();
         let is_equal = |other: &PartitionPosition| other.max == position.max && other.counters == position.counters;
-        let differs = |name: &Generation| self.groups.get(name).filter(|group| !is_equal(&group.position));
+        let differs = |id: &Generation| self.groups.get(id).filter(|group| !is_equal(&group.position));
         let other = equal.iter().find_map(differs).and_then(|group| group.set.iter().next());
         if let (Some(one), Some(other)) = (one, other) {
             self.halt(HaltReason::PositionsDiffer { partition: self.partition, next, one, other }, out);
             return false;
         }
-        let joined: Vec<RangeGroup> = equal.iter().filter_map(|name| self.groups.remove(name)).collect();
+
+        let mut joined = Vec::new();
+        for id in &equal {
+            if let Some(group) = self.groups.remove(id) {
+                joined.push(group);
+            }
+        }
         let set: RangeSet = joined.iter().flat_map(|group| group.set.iter()).collect();
         self.statistics.joins += joined.len() as u64 - 1;
-        let name = self.open(now, Arc::new(set), position);
-        self.shared = Some(name);
-        self.subscribe(now, name, out);
+        let merged = self.open(now, Arc::new(set), position);
+        self.shared = Some(merged);
+        self.subscribe(now, merged, out);
         for old in equal {
             self.unsubscribe(old, out);
         }

@@ -1,4 +1,7 @@
-//! Adds and removes ranges, switches the log reader, and dispatches its messages.
+//! Adds ranges to a feed receiver and removes them, switches its log reader, and dispatches the reader's messages.
+//!
+//! Ranges at the same position form a group with one subscription, whose id is a *generation*. Any change to a group's
+//! set of ranges creates a new generation.
 
 use std::sync::Arc;
 
@@ -38,10 +41,12 @@ impl FeedReceiver {
         if set.is_empty() {
             return;
         }
+
         self.remove_from_groups(now, set, out);
         let generation = self.open(now, Arc::new(set.clone()), position);
         self.shared.get_or_insert(generation);
-        if !self.join_equals(now, out) {
+        let has_merged = self.join_equals(now, out);
+        if !has_merged {
             self.subscribe(now, generation, out);
         }
         self.reconcile(now, out);
@@ -63,10 +68,11 @@ impl FeedReceiver {
         let touches = |group: &RangeGroup| set.iter().any(|range| group.set.overlaps(range));
         let touched: Vec<Generation> =
             self.groups.iter().filter(|(_, group)| touches(group)).map(|(generation, _)| *generation).collect();
+
         for generation in touched {
             let Some(group) = self.groups.remove(&generation) else { continue };
             let rest = group.set.difference(set);
-            let renamed = (!rest.is_empty()).then(|| self.open(now, Arc::new(rest), group.position));
+            let renamed = if rest.is_empty() { None } else { Some(self.open(now, Arc::new(rest), group.position)) };
             if let Some(renamed) = renamed {
                 self.subscribe(now, renamed, out);
             }
@@ -82,6 +88,7 @@ impl FeedReceiver {
         if self.reader == Some(reader) {
             return;
         }
+
         let generations: Vec<Generation> = self.groups.keys().copied().collect();
         for generation in &generations {
             self.unsubscribe(*generation, out);

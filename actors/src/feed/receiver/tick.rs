@@ -1,4 +1,4 @@
-//! Timeouts of a receiver.
+//! Renews the subscriptions of a feed receiver when expected frames do not arrive.
 
 use featuregrid_protocol::ids::{Generation, Offset};
 use featuregrid_protocol::time::Timestamp;
@@ -7,18 +7,25 @@ use super::FeedReceiver;
 use super::effect::ReceiverEffect;
 
 impl FeedReceiver {
-    /// Call it about every [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY). A group that has
-    /// waited in vain for a frame subscribes again, because the log reader may have restarted. `end` is the log's.
+    /// Resubscribes each group of ranges whose next frame is overdue, because the log reader may have restarted. `end`
+    /// is the log's end offset. Call this about every
+    /// [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY).
     pub fn on_tick(&mut self, now: Timestamp, end: Offset, out: &mut Vec<ReceiverEffect>) {
         if self.halted.is_some() {
             return;
         }
-        self.groups.values_mut().filter(|it| it.is_at_rest(now, end)).for_each(|it| it.waiting_since = now);
+
+        for group in self.groups.values_mut() {
+            if group.is_at_rest(now, end) {
+                group.waiting_since = now;
+            }
+        }
+
         let silent: Vec<Generation> =
-            self.groups.iter().filter(|(_, group)| group.is_overdue(now)).map(|(name, _)| *name).collect();
-        for name in silent {
+            self.groups.iter().filter(|(_, group)| group.is_overdue(now)).map(|(generation, _)| *generation).collect();
+        for generation in silent {
             self.statistics.resubscribes += 1;
-            self.subscribe(now, name, out);
+            self.subscribe(now, generation, out);
         }
         self.reconcile(now, out);
     }

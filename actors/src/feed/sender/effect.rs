@@ -1,4 +1,5 @@
-//! The effects of a sender.
+//! The I/O that a feed sender requests from its caller: messages to subscribers, and reads of the log. A *replay* is a
+//! second read of the log, for a subscriber that is behind the sender's ring buffer.
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Incarnation, Offset};
@@ -10,7 +11,7 @@ use crate::feed::messages::{SubscriptionAccepted, SubscriptionRefused};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplayId(pub u64);
 
-/// To be performed in order.
+/// An action for the caller. Effects must be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SenderEffect {
     /// Send `frame` to `to`. Frames to one subscriber should keep their order; nothing breaks if they do not.

@@ -1,4 +1,5 @@
-//! Appends live chunks to the ring buffer and sends them to subscribers.
+//! Appends newly decoded chunks to the ring buffer and sends them to subscribers. Each subscription is identified by
+//! its generation, and has a credit that limits its unacknowledged frames.
 
 use std::sync::Arc;
 
@@ -18,14 +19,16 @@ impl FeedSender {
         if chunk.from != self.ring.head().next || chunk.to <= chunk.from {
             return;
         }
-        if chunk.index < self.active.0 && chunk.to > self.active.1 {
+        let (active_index, activation_offset) = self.active;
+        if chunk.index < active_index && chunk.to > activation_offset {
             self.reread(out);
             return;
         }
+
         self.ring.push(Arc::new(chunk));
-        let names: Vec<Generation> = self.subscriptions.keys().copied().collect();
-        for name in names {
-            self.pump(now, name, out);
+        let generations: Vec<Generation> = self.subscriptions.keys().copied().collect();
+        for generation in generations {
+            self.pump(now, generation, out);
         }
         self.open_queued(now, out);
     }
@@ -101,6 +104,7 @@ impl FeedSender {
         {
             rows = owned.filter(&rows);
         }
+
         chunk.advance(&mut subscription.cursor);
         subscription.outstanding.push_back(chunk.to);
         subscription.last_sent = now;

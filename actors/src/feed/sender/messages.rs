@@ -1,4 +1,5 @@
-//! Handles messages from subscribers.
+//! Handles the messages that a feed sender receives: subscriptions, acknowledgements and requests to resend. Messages
+//! may be duplicated or reordered, so a position before the acknowledged offset is ignored.
 
 use featuregrid_protocol::ids::Generation;
 use featuregrid_protocol::limits::SUBSCRIPTIONS_MAX;
@@ -28,16 +29,20 @@ impl FeedSender {
 
     fn on_subscribe(&mut self, now: Timestamp, message: SubscribeRequest, out: &mut Vec<SenderEffect>) {
         let SubscribeRequest { subscriber, generation, set, position, .. } = message;
+
+        // Only the newest process of a node may subscribe. Ignore an older one, and drop the subscriptions of earlier
+        // ones.
         let is_same_node = |other: &FeedSubscription| other.subscriber.node == subscriber.node;
         if self.subscriptions.values().any(|other| is_same_node(other) && other.subscriber.boot > subscriber.boot) {
             return;
         }
         let dead = |other: &FeedSubscription| is_same_node(other) && other.subscriber.boot < subscriber.boot;
         let gone: Vec<Generation> =
-            self.subscriptions.iter().filter(|(_, other)| dead(other)).map(|(name, _)| *name).collect();
-        for name in gone {
-            self.remove_subscription(name, out);
+            self.subscriptions.iter().filter(|(_, other)| dead(other)).map(|(stale, _)| *stale).collect();
+        for stale in gone {
+            self.remove_subscription(stale, out);
         }
+
         if let Some(known) = self.subscriptions.get_mut(&generation) {
             // A generation always identifies the same set, so the set of a repeated request is ignored.
             known.last_received = now;
@@ -55,6 +60,7 @@ impl FeedSender {
             }
             self.subscriptions.insert(generation, FeedSubscription::new(subscriber, set, position, now));
         }
+
         let partition = self.origin.partition;
         let included_from = self.ring.tail();
         let answer = SubscriptionAccepted { partition, reader: self.me, generation, included_from };
@@ -75,6 +81,7 @@ impl FeedSender {
         if message.position.next < subscription.acked {
             return;
         }
+
         self.reset_cursor(now, message.generation, message.position, out);
         self.update_stage(message.generation, out);
         self.pump(now, message.generation, out);

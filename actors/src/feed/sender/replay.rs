@@ -1,4 +1,5 @@
-//! Replays of the log for single subscriptions. They are opened, pulled and closed through effects.
+//! Manages replays. A replay reads the log again for one subscriber that is behind the sender's ring buffer. The caller
+//! does the reading, as directed by effects that open, pull and close each replay.
 
 use featuregrid_protocol::ids::{Generation, Offset};
 use featuregrid_protocol::limits::REPLAYS_MAX;
@@ -19,8 +20,10 @@ impl FeedSender {
         let SubscriptionStage::Replay { until, pulled, .. } = &mut subscription.stage else { return };
         let until = *until;
         *pulled = false;
+
         let fits = chunk.from == subscription.cursor.next && chunk.to > chunk.from;
-        let outdated = chunk.index < self.active.0 && chunk.to > self.active.1;
+        let (active_index, activation_offset) = self.active;
+        let outdated = chunk.index < active_index && chunk.to > activation_offset;
         if !fits || outdated {
             self.update_stage(generation, out);
         } else {
@@ -54,20 +57,22 @@ impl FeedSender {
     pub(super) fn open_queued(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
         while self.replays.len() < REPLAYS_MAX {
             let waits = |stage: SubscriptionStage| stage == SubscriptionStage::Queued;
-            let Some((name, subscription)) = self.subscriptions.iter_mut().find(|(_, waiting)| waits(waiting.stage))
+            let Some((generation, subscription)) =
+                self.subscriptions.iter_mut().find(|(_, waiting)| waits(waiting.stage))
             else {
                 return;
             };
-            let name = *name;
+            let generation = *generation;
+
             self.replay_last += 1;
             let id = ReplayId(self.replay_last);
             // Replay to the head, because the tail advances meanwhile.
             let until = self.ring.head().next;
             subscription.stage = SubscriptionStage::Replay { id, until, pulled: false };
-            self.replays.insert(id, name);
+            self.replays.insert(id, generation);
             self.statistics.replays += 1;
             out.push(SenderEffect::OpenReplay { id, from: start_of(&subscription.cursor), until });
-            self.pump(now, name, out);
+            self.pump(now, generation, out);
         }
     }
 

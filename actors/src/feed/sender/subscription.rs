@@ -1,4 +1,4 @@
-//! The sender's state for one subscription.
+//! The feed sender's state for one subscription: what it has sent, and what the subscriber has acknowledged.
 
 use std::collections::VecDeque;
 
@@ -14,13 +14,13 @@ use crate::feed::coverage::HashCoverage;
 /// The source of a subscription's next frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SubscriptionStage {
-    /// From the ring.
+    /// Frames come from the ring buffer of recent chunks.
     Live,
     /// None yet: the subscriber is ahead of this log reader.
     Ahead,
-    /// From the log, as soon as a replay may be opened.
+    /// The subscriber is behind the ring buffer, and waits until a replay may be opened.
     Queued,
-    /// From the log.
+    /// Frames come from a replay, which reads the log again up to `until`.
     Replay {
         id: ReplayId,
         until: Offset,
@@ -63,7 +63,7 @@ impl FeedSubscription {
         }
     }
 
-    /// Whether the subscriber has acknowledged all that there is, and was heard of recently.
+    /// Whether the subscriber is live, has acknowledged all frames, and has sent a message recently.
     pub(super) fn is_at_rest(&self, now: Timestamp) -> bool {
         self.stage == SubscriptionStage::Live
             && self.outstanding.is_empty()

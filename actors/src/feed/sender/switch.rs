@@ -1,4 +1,5 @@
-//! Handles activations. Only a node that missed the activation barrier has decoded past one.
+//! Handles the activation of new definitions in a feed sender. Readers normally stop before the activation offset, so
+//! only a node that missed the activation barrier has to decode records again.
 
 use featuregrid_protocol::ids::{ControlIndex, Generation, Offset};
 use featuregrid_protocol::time::Timestamp;
@@ -12,20 +13,24 @@ impl FeedSender {
         if index <= self.active.0 {
             return;
         }
+
         self.active = (index, at);
-        if self.ring.truncate(at) {
+        let has_decoded_past = self.ring.truncate(at);
+        if has_decoded_past {
             self.reread(out);
         }
+
+        // Restart the replays that would cross the activation offset under the old definitions.
         let past: Vec<Generation> = self
             .subscriptions
             .iter()
             .filter(
                 |(_, subscription)| matches!(subscription.stage, SubscriptionStage::Replay { until, .. } if until > at),
             )
-            .map(|(name, _)| *name)
+            .map(|(generation, _)| *generation)
             .collect();
-        for name in past {
-            self.update_stage(name, out);
+        for generation in past {
+            self.update_stage(generation, out);
         }
         self.open_queued(now, out);
     }

@@ -10,23 +10,31 @@ use featuregrid_protocol::time::Timestamp;
 use super::{FeedSender, SenderEffect};
 
 impl FeedSender {
-    /// Call it at least every [`IDLE_FRAME_EVERY`]. A subscription that is idle for that long and not at rest gets an
-    /// empty frame at its cursor, even without credit. The frame reveals a lost last frame as a gap, and its
-    /// acknowledgement replaces lost ones.
+    /// Expires silent subscriptions and sends idle frames. Call this at least every [`IDLE_FRAME_EVERY`].
+    ///
+    /// A subscription that was sent nothing for that long gets an empty frame at its cursor, even without credit,
+    /// unless it is at rest (fully acknowledged and recently active). The frame reveals a lost last frame as a gap, and
+    /// its acknowledgement replaces lost ones.
     pub fn on_tick(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
-        self.subscriptions.values_mut().filter(|it| it.is_at_rest(now)).for_each(|it| it.rested = now);
+        for subscription in self.subscriptions.values_mut() {
+            if subscription.is_at_rest(now) {
+                subscription.rested = now;
+            }
+        }
+
         let silent = |since| now - since >= SUBSCRIPTION_TIMEOUT;
         let gone: Vec<Generation> = self
             .subscriptions
             .iter()
-            .filter(|(_, who)| silent(who.last_received.max(who.rested)))
-            .map(|(name, _)| *name)
+            .filter(|(_, subscription)| silent(subscription.last_received.max(subscription.rested)))
+            .map(|(generation, _)| *generation)
             .collect();
-        for name in gone {
+        for generation in gone {
             self.statistics.subscriptions_expired += 1;
-            self.remove_subscription(name, out);
+            self.remove_subscription(generation, out);
         }
-        for (name, subscription) in &mut self.subscriptions {
+
+        for (generation, subscription) in &mut self.subscriptions {
             if subscription.is_at_rest(now) || now - subscription.last_sent < IDLE_FRAME_EVERY {
                 continue;
             }
@@ -44,8 +52,9 @@ impl FeedSender {
                 deltas: PartitionCounters::default(),
                 rows: RowBatch::default(),
             };
-            out.push(SenderEffect::Send { to: subscription.subscriber, frame: self.origin.frame(*name, chunk) });
+            out.push(SenderEffect::Send { to: subscription.subscriber, frame: self.origin.frame(*generation, chunk) });
         }
+
         self.open_queued(now, out);
     }
 }

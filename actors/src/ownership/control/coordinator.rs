@@ -5,8 +5,9 @@
 //! cover live nodes; manifests cover the durable state of failed nodes (trace B5). An owner that neither reported nor
 //! started during the hold could still commit more, so in that case the entry is aborted.
 //!
-//! Leases and manifests are read before the hold, so that its length does not depend on their number. A report covers
-//! all that its node has committed since, so a manifest is read again only if another node may have written it.
+//! Ingest pauses on all nodes from the entry to its decision, which is called the *hold*. Leases and manifests are read
+//! before the hold, so that its length does not depend on their number. A report covers all that its node has committed
+//! since, so a manifest is read again only if another node may have written it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +40,7 @@ pub struct ControlProposal {
     pub upgrade: Option<LevelUpgrade>,
     /// All ranges of the cluster.
     pub ranges: Vec<RangeId>,
-    /// Whether they were split from others.
+    /// Whether the ranges result from a split.
     pub have_parents: bool,
     /// Operator override: accept manifests with an older index, for example because a partition is halted.
     pub overridden: bool,
@@ -194,6 +195,7 @@ impl ControlCoordinator {
         while let Some(next) = self.step(now, out) {
             self.phase = next;
         }
+
         let requests = &mut self.requests;
         match &mut self.phase {
             CoordinatorPhase::Creating(write) | CoordinatorPhase::Deciding { write, .. } => {
@@ -292,7 +294,7 @@ impl ControlCoordinator {
             self.ready_ranges = manifests.values().filter(|manifest| manifest.index >= self.proposal.active.0).count();
         }
 
-        // A missing manifest stands for that of the parent, which no further entry may rely on (PROTOCOLS H4).
+        // A child without a manifest still depends on its parent's, which no further entry may rely on (PROTOCOLS H4).
         let is_missing = |range: &&RangeId| match manifests.as_ref().and_then(|manifests| manifests.get(range)) {
             Some(manifest) => self.is_split() && manifest.owner.is_none(),
             None => self.is_split() || self.proposal.have_parents,
@@ -300,12 +302,16 @@ impl ControlCoordinator {
         if let Some(range) = self.proposal.ranges.iter().find(is_missing) {
             return Some(CoordinatorPhase::Concluded(ProposalOutcome::NotReady(*range)));
         }
+
         let behind = manifests.and_then(|manifests| {
             manifests.values().find(|manifest| manifest.index < self.proposal.active.0).map(|manifest| manifest.range)
         });
-        if let (Some(range), false) = (behind, self.proposal.overridden) {
+        if let Some(range) = behind
+            && !self.proposal.overridden
+        {
             return Some(CoordinatorPhase::Concluded(ProposalOutcome::NotReady(range)));
         }
+
         let key = ObjectKey::Control(self.index());
         let body = encode_or_report(&key, &self.proposal.entry, out)?;
         Some(CoordinatorPhase::Creating(ConditionalWrite::new(key, body, PutCondition::Absent)))
@@ -335,7 +341,8 @@ impl ControlCoordinator {
         ranges
     }
 
-    /// After a restart of its log readers, a node before release 0.4.0 may report less than it has committed.
+    /// Whether reports are known to cover their nodes' commits. After a restart of its log readers, a node before
+    /// release 0.4.0 may report less than it has committed.
     fn are_reports_trusted(&self) -> bool {
         let ControlProposal { level, entry, upgraded_nodes, .. } = &self.proposal;
         let is_upgraded = |node: &Incarnation| *node == entry.coordinator || upgraded_nodes.contains(node);
@@ -369,6 +376,7 @@ impl ControlCoordinator {
         })
     }
 
+    /// Computes the activation offsets, or aborts. `joined` holds the incarnations that started during the hold.
     fn decision(&self, joined: &BTreeSet<Incarnation>) -> ControlDecision {
         let held = |incarnation: &Incarnation| self.reports.contains_key(incarnation) || joined.contains(incarnation);
         if !self.owners.values().all(held) {
@@ -377,6 +385,7 @@ impl ControlCoordinator {
         if self.is_split() && !self.proposal.ranges.iter().all(|range| self.has_owner_reported(range)) {
             return ControlDecision::Aborted;
         }
+
         let mut level = self.proposal.level;
         if let Some(LevelUpgrade { to, confirmed }) = &self.proposal.upgrade {
             // A node that cannot read the decision would be held for ever, and would keep its ranges.
@@ -386,15 +395,20 @@ impl ControlCoordinator {
             }
             level = level.max(*to);
         }
+
         let mut at = ActivationPoint::default();
-        self.reports.values().for_each(|frontier| at.raise(frontier));
+        for frontier in self.reports.values() {
+            at.raise(frontier);
+        }
         if !enabled(Mutation::B5DeadOwnerAhead) {
             at.raise(&self.durable);
         }
         if !enabled(Mutation::B9WithoutPrevious) {
             at.raise(&self.proposal.active.1);
         }
-        // Later records of a table were loaded without knowledge of the erasure (PROTOCOLS X R7).
+
+        // An erasure must activate exactly where it paused each table's loader, because later records were loaded
+        // without knowledge of the erasure (PROTOCOLS X R7).
         let mut tables = self.proposal.entry.change.erasure().into_iter().flat_map(|erasure| &erasure.tables);
         if tables.any(|(table, held)| at.offsets.get(PartitionId::of_table(*table)) != held.log_end) {
             return ControlDecision::Aborted;
@@ -411,11 +425,9 @@ impl ControlCoordinator {
     /// Notifies the participants, so that they need not wait for their next poll.
     fn notify_participants(&self, out: &mut Vec<OwnershipEffect>) {
         let message = OwnershipMessage::PollControlLog { index: self.index() };
-        out.extend(
-            self.expected
-                .iter()
-                .map(|incarnation| OwnershipEffect::Send { to: *incarnation, message: message.clone() }),
-        );
+        for incarnation in &self.expected {
+            out.push(OwnershipEffect::Send { to: *incarnation, message: message.clone() });
+        }
     }
 }
 

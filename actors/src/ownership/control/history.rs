@@ -1,4 +1,5 @@
-//! The history of activations: which control index is in force at which offset.
+//! The history of activations, which tells which definitions apply to each record. Each change of the definitions has a
+//! number, its control index, and takes effect in every partition at an activation offset.
 //!
 //! Invariant: activation offsets never fall from one activation to the next (trace B9), so the index in force rises
 //! along every partition.
@@ -24,7 +25,7 @@ pub struct PlanActivation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActivationHistory {
     activations: SharedList<Arc<PlanActivation>>,
-    /// The plans of `activations`, without later amendments.
+    /// The plans of `activations`, without later amendments (changes of metadata only).
     plans: SharedList<Arc<Plan>>,
 }
 
@@ -44,10 +45,13 @@ impl ActivationHistory {
         if index <= latest.index {
             return;
         }
+
+        // A derived partition and its parent are aligned to switch at the greater of their offsets.
         let mut at = latest.plan.aligned(&at.into()).offsets;
-        // A decision has the offsets of the last one as they were before their alignment.
-        for (partition, next) in latest.at.0.iter().filter(|(it, _)| latest.plan.derived(it.source()).is_some()) {
-            at.raise(&OffsetVector([*partition, latest.plan.root_partition(*partition)].map(|it| (it, *next)).into()));
+        // The decision includes the previous activation's offsets only as they were before alignment, so raise them
+        // again.
+        for (partition, next) in latest.at.0.iter().filter(|(id, _)| latest.plan.derived(id.source()).is_some()) {
+            at.raise(&OffsetVector([*partition, latest.plan.root_partition(*partition)].map(|id| (id, *next)).into()));
         }
         debug_assert!(
             at.covers(&latest.at)
@@ -58,6 +62,7 @@ impl ActivationHistory {
             at,
             latest.at
         );
+
         self.plans.push(Arc::clone(&plan));
         self.activations.push(Arc::new(PlanActivation { index, at, plan }));
     }
@@ -87,8 +92,8 @@ impl ActivationHistory {
     pub fn earlier_formats(&self, source: SourceId) -> Vec<EarlierFormat> {
         let changes = self.iter().zip(self.iter().skip(1)).filter_map(|(before, after)| {
             let format = &before.plan.source(source)?.format;
-            let own = after.at.0.iter().filter(|(partition, _)| partition.source() == source);
-            let ends = own.map(|(partition, end)| (partition.number(), *end));
+            let source_offsets = after.at.0.iter().filter(|(partition, _)| partition.source() == source);
+            let ends = source_offsets.map(|(partition, end)| (partition.number(), *end));
             (*format != after.plan.source(source)?.format)
                 .then(|| EarlierFormat { format: format.clone(), ends: ends.collect() })
         });

@@ -1,6 +1,9 @@
 //! Follows the control log on every node: polls for the next entry, holds while it is undecided, and applies its
 //! decision. The caller stops the data path and switches plans.
 //!
+//! During a *hold*, the node pauses ingest and reports its offsets to the entry's coordinator. *Genesis* is entry 0,
+//! and an *amendment* changes only metadata. Neither needs a decision.
+//!
 //! Invariant: only the object `n.decision` ends a hold (trace B1), so all nodes end it with the same decision.
 
 use featuregrid_protocol::codec::{self, CodecError};
@@ -149,7 +152,7 @@ impl ControlParticipant {
         self.active.as_ref()
     }
 
-    /// The latest entry that has changed the definitions, also if it is an amendment.
+    /// The latest entry that has changed the definitions, including amendments.
     #[must_use]
     pub fn revision(&self) -> ControlIndex {
         self.revision
@@ -161,7 +164,7 @@ impl ControlParticipant {
         self.level
     }
 
-    /// `None` until genesis is known.
+    /// The ranges of the cluster, or `None` until genesis is known.
     #[must_use]
     pub fn layout(&self) -> Option<&RangeLayout> {
         self.layout.as_ref()
@@ -203,7 +206,9 @@ impl ControlParticipant {
         {
             hold.report = frontier.clone();
             if enabled(Mutation::B2ReportsLargest) {
-                hold.report.offsets.0.values_mut().for_each(|next| *next = next.saturating_sub(1));
+                for next in hold.report.offsets.0.values_mut() {
+                    *next = next.saturating_sub(1);
+                }
             }
             hold.frontier = Some(frontier.offsets);
         }
@@ -218,6 +223,8 @@ impl ControlParticipant {
         self.advance(now, out);
     }
 
+    /// Issues what is due: the report, the abort of a hold that has lasted too long, the creation of genesis, and the
+    /// next poll.
     pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let ParticipantState::Holding(hold) = &mut self.state {
             if hold.frontier.is_some() && !hold.awaits_writes && hold.report_due <= now {
@@ -229,6 +236,7 @@ impl ControlParticipant {
                 };
                 out.push(OwnershipEffect::Send { to: hold.entry.coordinator, message });
             }
+
             if !hold.ignored && now - hold.since >= HOLD_MAX {
                 if enabled(Mutation::B1HoldTimesOut) {
                     hold.ignored = true;
@@ -242,11 +250,17 @@ impl ControlParticipant {
                     }
                 }
             }
-            let request = hold.abort.as_mut().and_then(|abort| abort.poll(now, &mut self.requests));
+            if let Some(abort) = &mut hold.abort {
+                let request = abort.poll(now, &mut self.requests);
+                out.extend(request.map(OwnershipEffect::Store));
+            }
+        }
+
+        if let Some(creating) = &mut self.creating {
+            let request = creating.poll(now, &mut self.requests);
             out.extend(request.map(OwnershipEffect::Store));
         }
-        let request = self.creating.as_mut().and_then(|creating| creating.poll(now, &mut self.requests));
-        out.extend(request.map(OwnershipEffect::Store));
+
         if self.reading.is_none() && self.creating.is_none() && self.due <= now {
             let id = self.requests.next_id();
             self.reading = Some(id);
@@ -282,6 +296,7 @@ impl ControlParticipant {
             }
             return true;
         }
+
         if let ParticipantState::Holding(hold) = &mut self.state
             && let Hold { abort: Some(abort), entry, .. } = &mut **hold
             && abort.accept(now, reply)
@@ -298,6 +313,7 @@ impl ControlParticipant {
             }
             return true;
         }
+
         match reply {
             StoreReply::Get { id, outcome } if self.reading == Some(*id) => {
                 self.reading = None;
@@ -315,6 +331,7 @@ impl ControlParticipant {
             GetOutcome::Absent => None,
             GetOutcome::Found(object) => Some(object),
         };
+
         match (&self.state, found) {
             (ParticipantState::Watching, None) => self.reached_end(out),
             (ParticipantState::Watching, Some(object)) => {
@@ -398,6 +415,7 @@ impl ControlParticipant {
             ParticipantState::Watching => return,
         };
         self.continue_after(now, entry.index);
+
         match decision.activation() {
             None => out.push(OwnershipEffect::Abort { index: entry.index }),
             Some((level, at)) => {
@@ -420,7 +438,13 @@ pub(crate) fn decode_or_report<T: codec::StoredRecord>(
     object: &StoredObject,
     out: &mut Vec<OwnershipEffect>,
 ) -> Option<T> {
-    codec::decode(&object.bytes).map_err(|error| out.push(damaged(key, error))).ok()
+    match codec::decode(&object.bytes) {
+        Ok(record) => Some(record),
+        Err(error) => {
+            out.push(damaged(key, error));
+            None
+        }
+    }
 }
 
 /// Encodes a record, or emits [`OwnershipEffect::Damaged`] if it exceeds
@@ -430,7 +454,13 @@ pub(crate) fn encode_or_report<T: codec::StoredRecord>(
     record: &T,
     out: &mut Vec<OwnershipEffect>,
 ) -> Option<std::sync::Arc<[u8]>> {
-    codec::encode(record).map(Into::into).map_err(|error| out.push(damaged(key, error))).ok()
+    match codec::encode(record) {
+        Ok(bytes) => Some(bytes.into()),
+        Err(error) => {
+            out.push(damaged(key, error));
+            None
+        }
+    }
 }
 
 fn damaged(key: &ObjectKey, error: CodecError) -> OwnershipEffect {

@@ -1,6 +1,9 @@
-//! A control log as it is found in a store: its plans, and whether it fits the manifests beside it (PROTOCOLS B9).
+//! Replays the control log from an object store into plans, and checks the log against the ranges' manifests (PROTOCOLS
+//! B9).
 //!
-//! A lost object with a successor is a gap. A lost last object shows only in what was written under it.
+//! A lost object is detected through a *witness*, an object that must have been written after it. In the middle of the
+//! log, that is a later entry. At the end, the only witnesses are objects such as manifests that refer to the lost
+//! entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,7 +77,7 @@ impl SnapshotLoss {
 /// The manifests of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredManifests {
-    /// With the positions that the leases of their owners have for them.
+    /// The decoded manifests, advanced to the positions that their owners' leases record.
     pub readable: BTreeMap<RangeId, Manifest>,
     /// The manifests and leases that do not decode.
     pub undecodable: BTreeMap<ObjectKey, CodecError>,
@@ -96,7 +99,7 @@ impl ActiveEntry {
     /// Compiles an entry that was activated after `previous`.
     ///
     /// # Errors
-    /// Its text does not compile.
+    /// Fails if the entry's definitions do not compile.
     pub fn compile(
         compiler: &mut ControlLogCompiler,
         previous: Option<&Plan>,
@@ -139,7 +142,7 @@ pub struct StoredControlLog {
     split: Option<LastSplit>,
     /// The first entry without a decision.
     undecided: ControlIndex,
-    /// That entry, or its decision if the entry exists.
+    /// The key of the first absent object: the entry `undecided`, or its decision if the entry exists.
     next_object: ObjectKey,
 }
 
@@ -210,7 +213,8 @@ impl StoredControlLog {
         &self.history.latest().plan
     }
 
-    /// The plan under which `witness` was written. It must have existed when the log was read.
+    /// The plan of entry `index`, under which `witness` was written. The witness must have existed when the log was
+    /// read.
     ///
     /// # Errors
     /// The log has lost that entry or its decision.
@@ -227,7 +231,8 @@ impl StoredControlLog {
         origins.filter_map(|origin| manifests.readable.get(&origin))
     }
 
-    /// In a running cluster, manifests that were read before the log may only seem to be lost.
+    /// The ranges without a usable snapshot. In a running cluster there may be false positives, because the manifests
+    /// were read before the log.
     #[must_use]
     pub fn lost_snapshots(&self, manifests: &StoredManifests) -> Vec<SnapshotLoss> {
         RangeId::split_evenly(self.ranges).into_iter().filter_map(|range| self.loss(range, manifests)).collect()
@@ -241,6 +246,7 @@ impl StoredControlLog {
                 self.pass_entry();
                 continue;
             }
+
             self.next_object = ObjectKey::Decision(self.undecided);
             let Some(decision) = decode(objects, &self.next_object)? else { break };
             self.decide(entry, &decision)?;
@@ -261,6 +267,7 @@ impl StoredControlLog {
         else {
             return Err(invalid(GENESIS, &"it does not begin a cluster"));
         };
+
         let ranges = *ranges;
         let level = genesis.change.level();
         let active_at = ActivationPoint::start(v0.clone());
@@ -291,6 +298,7 @@ impl StoredControlLog {
             let compiled = ActiveEntry::compile(&mut self.compiler, previous, entry, level, &at);
             let (active, plan) = compiled.map_err(|errors| invalid(index, &errors))?;
             self.history.activate(index, at.offsets.clone(), plan);
+
             if let ControlChange::Split { ranges, .. } = active.entry.change {
                 self.split = Some(LastSplit { index, parent_bits: RangeId::bits_of(self.ranges as usize) });
                 self.ranges = ranges;
@@ -313,17 +321,23 @@ impl StoredControlLog {
         ControlLogDamage::Missing { key: self.next_object.clone(), witness: witness.clone() }
     }
 
-    /// The first manifest of a child has the index of its parent, and a lease advances offsets without an index.
+    /// Fails if the manifest depends on an entry that the log lacks. Checking the index is not enough: the first
+    /// manifest of a child has the index of its parent, and a lease advances offsets without an index.
     fn check_manifest(&self, manifest: &Manifest) -> Result<(), ControlLogDamage> {
         let key = ObjectKey::Manifest(manifest.range);
         self.plan_of(manifest.index, &key)?;
+
         let backfills = &self.served().backfills;
         let has_later_backfill = backfills.running.is_none()
-            && manifest.positions.iter().any(|(of, at)| of.is_backfill() && at.next > backfills.ended.get(*of));
+            && manifest
+                .positions
+                .iter()
+                .any(|(partition, at)| partition.is_backfill() && at.next > backfills.ended.get(*partition));
         let has_later_split = manifest.range.bits > RangeId::bits_of(self.ranges as usize);
         if has_later_backfill || has_later_split { Err(self.ends_before(&key)) } else { Ok(()) }
     }
 
+    /// The range whose manifest `range` is restored from: itself, or else its parent.
     fn origin(&self, range: RangeId, manifests: &StoredManifests) -> Option<RangeId> {
         let parent = self.split.map(|split| range.with_bits(split.parent_bits));
         std::iter::once(range).chain(parent).find(|range| {
@@ -338,12 +352,14 @@ impl StoredControlLog {
             let is_rebuilt = self.split.is_none() && backfills.required.0.is_empty();
             return Some(if is_rebuilt { SnapshotLoss::Unclaimed(key) } else { SnapshotLoss::Missing(key) });
         };
+
         let manifest = manifests.readable.get(&origin)?;
         if all_offsets(&manifest.positions).covers(&backfills.required) {
             // No entry follows a split until all children have manifests (PROTOCOLS H4).
             let was_claimed = self.split.is_some_and(|split| split.index < self.history.latest().index);
             return (origin != range && was_claimed).then_some(SnapshotLoss::Unclaimed(key));
         }
+
         Some(match manifest.owner.filter(|owner| manifests.without_lease.contains(owner)) {
             _ if origin != range => SnapshotLoss::Missing(key),
             Some(owner) => SnapshotLoss::Lease { lease: ObjectKey::Lease(owner), manifest: key },

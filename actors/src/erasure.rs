@@ -1,7 +1,10 @@
-//! The decisions of an erasure outside of shards and decoders (PROTOCOLS X).
+//! The logic that coordinates an erasure, which removes the data of some keys from everything that a cluster stores
+//! (PROTOCOLS X). Shards and decoders do their part elsewhere.
 //!
-//! `keys` checks a request, `state` tells which step is due and which erasure is complete, and `pacing` when to look or
-//! try again. `warnings` tells where an erasure removes more or less than a user may expect.
+//! - `keys` validates a request.
+//! - `state` determines which step is due and which erasures are complete.
+//! - `pacing` decides when to poll or retry.
+//! - `warnings` reports where an erasure removes more or less than a user may expect.
 
 mod keys;
 mod pacing;

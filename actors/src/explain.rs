@@ -1,7 +1,8 @@
-//! Replays the events of one entity through a shard, and lists what became of each.
+//! Replays the events of one entity through a private shard, and lists what happened to each event.
 //!
-//! Records are decoded for three views: the entity's own, one without any filter, and one with only the filters. The
-//! rows that a record lacks tell why it did not count. `lookups` has what a derived source adds.
+//! Records are decoded for three views: the entity's view, a copy without any filter, and a copy with only the filters.
+//! Which of the three produce a row shows why an event was not aggregated. `lookups` adds the details for derived
+//! sources.
 
 mod lookups;
 
@@ -29,20 +30,22 @@ use crate::shard::{EntityExplanation, ExplainQuery, Shard};
 
 /// Older events are checked, but not listed.
 const LISTED_EVENTS_MAX: usize = 1000;
+/// The index of the entity's view among the three decoded views.
 const OWN_VIEW: u16 = 0;
+/// The index of the view that has only the filters.
 const FILTERS_VIEW: u16 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventOutcome {
     Counted,
     Duplicate,
-    /// By the `where` of the view or of the feature.
+    /// Excluded by the `where` of the view or of the feature.
     Filtered,
-    /// What the operator aggregates is null or invalid.
+    /// The aggregated value is null or invalid.
     NoValue,
-    /// By the view, for a field of the wrong type.
+    /// Rejected by the view, because a field has the wrong type.
     Rejected,
-    /// An import has the events of its time.
+    /// Replaced by an import that covers the event's time.
     Replaced,
 }
 
@@ -55,9 +58,9 @@ impl EventOutcome {
 
 #[derive(Debug, Default)]
 pub struct EventListing {
-    /// The newest ones.
+    /// The newest events.
     pub events: BTreeMap<(Timestamp, PartitionId, RowPlace), ListedEvent>,
-    /// Also those that are not listed.
+    /// The total number of events, including those that are not listed.
     pub count: u64,
 }
 
@@ -72,35 +75,36 @@ impl EventListing {
 #[derive(Debug)]
 pub struct ListedEvent {
     pub outcome: EventOutcome,
-    /// What the operator aggregates.
+    /// The value that the operator aggregates.
     pub value: Option<Value>,
     pub lookups: Vec<ListedLookup>,
-    /// Canonical; empty unless the source has `row_key`.
+    /// The canonical row key. Empty unless the source has `row_key`.
     pub row_key: Vec<u8>,
 }
 
 #[derive(Debug)]
 pub struct EntityReplay {
-    /// With the entity's view alone.
+    /// A copy of the plan that contains only the entity's view.
     plan: Arc<Plan>,
     query: ExplainQuery,
     hash: KeyHash,
-    /// That of an aggregate, or else the one of all rows.
+    /// The measure of the explained feature, or else 0, the measure that counts all rows.
     measure: usize,
     shard: Shard,
-    /// A shard keeps the ids of an import only while a backfill reads it.
+    /// Deduplicates imported events, because a shard tracks their ids only during a backfill.
     imported_ids: KnownIds,
     listed: Range<Timestamp>,
     listing: EventListing,
     reached: BTreeMap<PartitionId, LogCursor>,
-    /// No event whose entity a flagged lookup has decided is newer.
+    /// An upper bound on the times of the events that an approximate lookup may have assigned to the wrong entity.
     doubtful_until: Timestamp,
     /// The places of the current rows in the listing, by their row keys.
     listed_rows: BTreeMap<Vec<u8>, (Timestamp, PartitionId, RowPlace)>,
 }
 
 impl EntityReplay {
-    /// Lists the events in `listed`. `is_found` tells that the entity has events, if only outside of the replay.
+    /// Starts a replay that lists the events in `listed`. `is_found` means that the entity has events, even if none is
+    /// replayed.
     #[must_use]
     pub fn new(plan: &Plan, query: &ExplainQuery, listed: Range<Timestamp>, is_found: bool) -> Self {
         let view = &plan.views[query.view];
@@ -115,13 +119,14 @@ impl EntityReplay {
             backfills: BackfillLog::default(),
             ..plan.clone()
         });
+
         let mut shard = Shard::new(plan.without_erasures());
         shard.add_range(RangeId::WHOLE, PartitionPositions::new());
         Self {
             plan,
             query: ExplainQuery { view: OWN_VIEW.into(), ..query.clone() },
             hash: KeyHash::of(&query.key),
-            measure: feature.map_or(0, |it| view.ladders[it.ladder].columns[it.column].measure),
+            measure: feature.map_or(0, |feature| view.ladders[feature.ladder].columns[feature.column].measure),
             shard,
             imported_ids: KnownIds::default(),
             listed,
@@ -132,32 +137,34 @@ impl EntityReplay {
         }
     }
 
-    /// For records that were written under `in_force`, and are known to be events.
+    /// A decoder for records that were written under `in_force` and are known to be accepted events.
     #[must_use]
     pub fn decoder_of_events(&self, in_force: &Plan, partition: PartitionId, start: LogCursor) -> RecordDecoder {
-        let own = &self.plan.views[0];
-        // A record that was rejected and then replayed counts one time: the original is decoded here.
+        let view = &self.plan.views[0];
+        // A record that was rejected and then replayed must count only once. The original is decoded here, so mark the
+        // views as backfilled, which skips the replay.
         let backfilled =
-            Some(ViewBackfill { since: self.plan.index, ids: own.id, intervals: vec![(partition, 0..Offset::MAX)] });
+            Some(ViewBackfill { since: self.plan.index, ids: view.id, intervals: vec![(partition, 0..Offset::MAX)] });
         let probe = |filter, measure: &Measure| ViewPlan {
             filter,
             measures: vec![Measure { value: None, rank: None, marks: None, ..measure.clone() }].into(),
             backfilled: backfilled.clone(),
-            ..own.clone()
+            ..view.clone()
         };
+
         let views = vec![
-            ViewPlan { backfilled: backfilled.clone(), ..own.clone() },
-            probe(None, &own.measures[0]),
-            probe(own.filter.clone(), &own.measures[self.measure]),
+            ViewPlan { backfilled: backfilled.clone(), ..view.clone() },
+            probe(None, &view.measures[0]),
+            probe(view.filter.clone(), &view.measures[self.measure]),
         ];
         let plan = Plan { views: views.into(), sources: self.plan.sources_as_under(in_force), ..(*self.plan).clone() };
         RecordDecoder::new(Arc::new(plan), partition, start.into())
     }
 
-    /// For records of the log, of which `in_force` decides whether they are events.
+    /// A decoder for raw log records, where `in_force` decides which of them are accepted as events.
     #[must_use]
     pub fn decoder_of_log(&self, in_force: &Arc<Plan>, partition: PartitionId, start: LogCursor) -> RecordDecoder {
-        // Its loader has decided that.
+        // A loader has already decided which records are events.
         if self.has_loader() {
             return self.decoder_of_events(in_force, partition, start);
         }
@@ -170,7 +177,8 @@ impl EntityReplay {
         self.plan.has_segments(self.plan.views[0].source)
     }
 
-    /// Whether [`Self::take`] must precede the next record. A decoder has only the lookups and the row of its last one.
+    /// Whether [`Self::take`] must be called before the next record. A decoder retains the lookups and the changed row
+    /// only for its last record.
     #[must_use]
     pub fn must_take(&self, decoder: &RecordDecoder) -> bool {
         decoder.is_full() || self.has_loader()
@@ -182,16 +190,18 @@ impl EntityReplay {
         if let Some(chunk) = decoder.cut() {
             let view = &self.plan.views[0];
             let counters = view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder));
-            let doubts = counters.flat_map(|it| chunk.deltas.views.range(it.all())).map(|(id, _)| *id);
+            let doubts = counters.flat_map(|ids| chunk.deltas.views.range(ids.all())).map(|(id, _)| *id);
             self.doubtful_until = doubts.map(DoubtCounters::newest_event).fold(self.doubtful_until, Timestamp::max);
+
             let lookups = decoder.take_lookups();
             let row_key = decoder.changed_row().map_or(&[][..], |row| &row.key);
             if let Some(replaced) = self.listed_rows.remove(row_key) {
                 self.listing.events.remove(&replaced);
                 self.listing.count -= 1;
             }
-            let own = chunk.rows.iter().filter(|row| row.head.hash == self.hash && row.key == self.query.key);
-            for rows in own.collect::<Vec<_>>().chunk_by(|one, next| one.head.place == next.head.place) {
+
+            let entity_rows = chunk.rows.iter().filter(|row| row.head.hash == self.hash && row.key == self.query.key);
+            for rows in entity_rows.collect::<Vec<_>>().chunk_by(|one, next| one.head.place == next.head.place) {
                 self.take_event(partition, rows, &lookups, row_key);
             }
         }
@@ -203,32 +213,37 @@ impl EntityReplay {
         let of_view = |view| rows.iter().find(|row| row.head.view == view);
         let plan = Arc::clone(&self.plan);
         let view = &plan.views[0];
+
         let duplicates = self.shard.rows(view.id).duplicate;
         let rules = plan.source_of(view).id_rules(partition);
-        let is_imported_again = partition.is_import()
-            && of_view(OWN_VIEW).is_some_and(|row| !self.imported_ids.admit(partition, view.id, row, rules));
+        let is_imported_again = match of_view(OWN_VIEW) {
+            Some(row) if partition.is_import() => !self.imported_ids.admit(partition, view.id, row, rules),
+            _ => false,
+        };
         let applied = of_view(OWN_VIEW).filter(|_| !is_imported_again);
         self.advance(partition, LogCursor { next: head.place.offset() + 1, max: head.ts }, applied);
         if !self.listed.contains(&head.ts) || !row_key.is_empty() && head.place.is_retraction() {
             return;
         }
+
         let has_bit = |bits: u64| bits >> self.measure & 1 == 1;
         let outcome = match (of_view(OWN_VIEW), of_view(FILTERS_VIEW)) {
             _ if plan.source_of(view).is_replaced(partition, head.place.offset(), head.ts) => EventOutcome::Replaced,
             (None, None) => EventOutcome::Filtered,
             (None, Some(_)) => EventOutcome::Rejected,
             _ if is_imported_again || self.shard.rows(view.id).duplicate > duplicates => EventOutcome::Duplicate,
-            (Some(own), _) if has_bit(own.head.present & !own.head.bad) => EventOutcome::Counted,
-            (Some(own), Some(filters)) if filters.head.present == 0 && !has_bit(own.head.bad) => EventOutcome::Filtered,
+            (Some(row), _) if has_bit(row.head.present & !row.head.bad) => EventOutcome::Counted,
+            (Some(row), Some(filters)) if filters.head.present == 0 && !has_bit(row.head.bad) => EventOutcome::Filtered,
             (Some(_), _) => EventOutcome::NoValue,
         };
+
         let field = self.query.result.and_then(|result| view.features.get(result)?.field.as_ref());
         let value = of_view(OWN_VIEW).and_then(|row| row_value(view, self.measure, field, row));
         let lookups = ListedLookup::all(plan.source_of(view), lookups.of_row(head.place.row().unwrap_or(0) as usize));
         self.listing.count += 1;
         let place = (head.ts, partition, head.place);
         self.listing.events.insert(place, ListedEvent { outcome, value, lookups, row_key: row_key.to_vec() });
-        // An older row is listed again if the newer ones are deleted.
+        // Changing rows are trimmed only at the end, because an older row reappears if the newer ones are deleted.
         if row_key.is_empty() {
             self.listing.trim();
         } else {
@@ -236,12 +251,16 @@ impl EntityReplay {
         }
     }
 
+    /// Sends the shard a frame that advances `partition` to `to`, and contains `row` if there is one.
     fn advance(&mut self, partition: PartitionId, to: LogCursor, row: Option<&Row<'_>>) {
         let reached = self.reached.entry(partition).or_insert(to);
         let before =
             std::mem::replace(reached, LogCursor { next: reached.next.max(to.next), max: reached.max.max(to.max) });
+
         let mut rows = RowBatch::default();
-        row.into_iter().for_each(|row| rows.copy(row));
+        if let Some(row) = row {
+            rows.copy(row);
+        }
         let chunk = DecodedChunk {
             index: self.plan.index,
             from: before.next,
@@ -256,19 +275,25 @@ impl EntityReplay {
         self.shard.apply(&chunk.into_local_frame(partition), &RangeSet::from_iter([RangeId::WHOLE]));
     }
 
-    /// Evaluates the query, after the partitions have passed the records up to `positions` that were not read.
+    /// Advances the partitions to `positions`, past any records that were not read, and evaluates the query.
     #[must_use]
     pub fn finish(mut self, positions: &BTreeMap<PartitionId, LogCursor>) -> (EntityExplanation, EventListing) {
         self.listing.trim();
-        positions.iter().for_each(|(partition, to)| self.advance(*partition, *to, None));
+        for (partition, to) in positions {
+            self.advance(*partition, *to, None);
+        }
         let Some(mut explanation) = self.shard.explain(&self.query) else {
             unreachable!("the one range has every key")
         };
+
         let view = &self.plan.views[0];
         let results = self.query.result.map_or(0..view.features.len(), |result| result..result + 1);
         let mut features = results.flat_map(|result| view.features_behind(result));
-        let is_in_doubt = features.any(|it| explanation.reading.evaluation_time < it.whole_after(self.doubtful_until));
-        explanation.reading.readings.iter_mut().for_each(|reading| reading.inexact_input |= is_in_doubt);
+        let is_in_doubt =
+            features.any(|feature| explanation.reading.evaluation_time < feature.whole_after(self.doubtful_until));
+        for reading in explanation.reading.readings.iter_mut() {
+            reading.inexact_input |= is_in_doubt;
+        }
         (explanation, self.listing)
     }
 }

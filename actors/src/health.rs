@@ -1,5 +1,7 @@
-//! The distributions of served values, and their drift. Profiles are no state: they hold no key and no text, and merge
-//! by addition.
+//! Monitors the distributions of served feature values, and their drift.
+//!
+//! A *profile* summarizes a sample of one feature's values. Profiles are not part of the replicated state. A profile
+//! contains no keys and no texts, and two profiles merge by addition.
 //!
 //! `histogram`, `texts` and `vectors` count values in bounded memory, `drift` compares two profiles, and `stored`
 //! encodes them.
@@ -52,13 +54,14 @@ impl HealthHour {
         Self(self.0.saturating_sub(hours))
     }
 
-    /// The hours that count as now. Two, so that a new hour does not start without a score.
+    /// The previous hour and this one, which together count as the present. Using two means that a new hour does not
+    /// start without a drift score.
     #[must_use]
     pub fn current(self) -> [Self; 2] {
         [self.earlier(1), self]
     }
 
-    /// Their reference, unless one is stored.
+    /// The same two hours a day earlier, which serve as the reference unless one is stored.
     #[must_use]
     pub fn previous_day(self) -> [Self; 2] {
         self.earlier(24).current()
@@ -74,11 +77,11 @@ impl HealthHour {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProfileMeasure {
     Number,
-    /// The bucket of its hash.
+    /// The hash bucket of a text.
     Text,
     Bool,
     Length,
-    /// Nothing: times would always drift.
+    /// Only whether there is a value. Used for timestamps, which would always drift.
     Presence,
 }
 
@@ -109,10 +112,10 @@ pub struct SampledValue {
     pub flags: u8,
 }
 
-/// What a profile takes of a value.
+/// The part of a value that a profile records.
 #[derive(Clone, Debug)]
 pub enum MeasuredValue {
-    /// Not finite if there is none.
+    /// A number, or a non-finite float if the value is missing.
     Number(f64),
     TextHash(u64),
     Vector(Box<SampledVector>),
@@ -161,35 +164,40 @@ impl MeasuredValue {
     }
 }
 
-/// What format level 4 stores beside the histogram. It is used only if it covers all values of both sides.
+/// Extra statistics that are stored with the histogram from format level 4 on. A comparison uses them only if they
+/// cover all values of both profiles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ProfileDetails {
     texts: TextProfile,
     vectors: VectorProfile,
 }
 
-/// All counts but `sampled` are weighted.
+/// The distribution of one feature. All counts except `sampled` are weighted by the number of rows that a sample
+/// represents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureProfile {
     pub sampled: u64,
     pub statuses: [u64; ValueStatus::ALL.len()],
-    /// By bit: rounded, inexact input, partial coverage.
+    /// The count of each flag, in bit order: rounded, inexact input, partial coverage.
     pub flags: [u64; 3],
-    /// Of the rows that are not missing.
+    /// The histogram of the values that are neither missing nor defaults.
     pub values: ValueHistogram,
     #[serde(skip)]
     details: ProfileDetails,
 }
 
 impl FeatureProfile {
-    /// `weight` is the number of rows that the value stands for.
+    /// Adds a sampled value that represents `weight` rows.
     pub fn add(&mut self, value: SampledValue, weight: u64) {
         self.sampled += 1;
         self.statuses[value.status as usize] += weight;
-        self.flags.iter_mut().zip(0..).for_each(|(count, bit)| *count += weight * u64::from(value.flags >> bit & 1));
+        for (bit, count) in self.flags.iter_mut().enumerate() {
+            *count += weight * u64::from(value.flags >> bit & 1);
+        }
         if value.measured.is_missing() || value.status == ValueStatus::Defaulted {
             return;
         }
+
         let number = match value.measured {
             MeasuredValue::Number(number) => number,
             MeasuredValue::TextHash(hash) => {
@@ -207,24 +215,27 @@ impl FeatureProfile {
     pub fn merge(&mut self, other: &Self) {
         self.sampled += other.sampled;
         let counts = self.statuses.iter_mut().chain(&mut self.flags);
-        counts.zip(other.statuses.iter().chain(&other.flags)).for_each(|(count, more)| *count += more);
+        for (count, more) in counts.zip(other.statuses.iter().chain(&other.flags)) {
+            *count += more;
+        }
+
         self.values.merge(&other.values);
         self.details.texts.merge(&other.details.texts);
         self.details.vectors.merge(&other.details.vectors);
     }
 
-    /// All that a profile can have of a text.
+    /// The hash of a text, which is all that a profile stores about it.
     #[must_use]
     pub fn text_hash(text: &str) -> u32 {
         upper_half(xxh3_64(text.as_bytes()))
     }
 
-    /// The [`Self::text_hash`] of some of its values.
+    /// The [`Self::text_hash`] values that this profile contains, which cover only some of its texts.
     pub fn text_hashes(&self) -> impl Iterator<Item = u32> {
         self.details.texts.hashes()
     }
 
-    /// For texts and vectors: false if some values were stored below format level 4.
+    /// Whether the text or vector details cover all values. False if some values were stored below format level 4.
     #[must_use]
     pub fn has_details(&self) -> bool {
         [self.details.texts.weight, self.details.vectors.norms.total()].contains(&self.values.total())
@@ -273,7 +284,7 @@ fn upper_half(hash: u64) -> u32 {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HealthSeries {
     pub view: String,
-    /// Empty for the staleness of the view, in microseconds.
+    /// The feature's name. An empty name denotes the staleness of the view, in microseconds.
     pub feature: String,
     /// A hash of the definition.
     pub definition: u64,
@@ -285,7 +296,9 @@ pub struct HourProfiles(pub BTreeMap<HealthSeries, FeatureProfile>);
 
 impl HourProfiles {
     pub fn merge(&mut self, other: &Self) {
-        other.0.iter().for_each(|(series, profile)| self.0.entry(series.clone()).or_default().merge(profile));
+        for (series, profile) in &other.0 {
+            self.0.entry(series.clone()).or_default().merge(profile);
+        }
     }
 }
 
@@ -295,7 +308,8 @@ pub struct ReferenceProfiles {
     pub file: String,
     pub rows: u64,
     pub stored: Timestamp,
-    /// By view and feature. A changed definition stays compared with it: the model has not changed.
+    /// The profiles, by view and feature name. A feature is still compared with its profile after its definition
+    /// changes, because the model has not changed.
     pub features: BTreeMap<(String, String), (ProfileMeasure, FeatureProfile)>,
 }
 

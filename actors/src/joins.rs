@@ -1,5 +1,8 @@
 //! Joined views (protocol J). [`JoinedRead`] decides which views a request reads, and [`JoinedEvaluator`] computes keys
 //! and results from their readings. Serving and training sets use both.
+//!
+//! A joined view has no state, and combines the results of other views at read time. The first round of reads uses the
+//! request's keys. The second round covers the joins whose `key` is computed from the first.
 
 mod evaluator;
 
@@ -12,7 +15,8 @@ use self::evaluator::JoinFormulas;
 pub use self::evaluator::{JoinReading, JoinedEvaluator, JoinedRow};
 use crate::shard::ResultSelection;
 
-/// The reads of one request. A view has the same results in all of them, so that reads of one key are one read.
+/// The reads of one request. Every read of a view selects the same results, so that reads of the same key can be
+/// merged.
 #[derive(Debug)]
 pub struct JoinedRead<'p> {
     /// The views that are read with the join keys of the request: the first round.
@@ -29,23 +33,27 @@ impl<'p> JoinedRead<'p> {
     #[must_use]
     pub fn new(plan: &'p Plan, mut requested: Vec<ResultSelection>) -> Self {
         let joined = requested.extract_if(.., |selection| selection.view >= plan.views.len());
-        let evaluator =
-            |it: ResultSelection| plan.joined_view(it.view).map(|view| (it, JoinedEvaluator::new(plan, view)));
+        let evaluator = |selection: ResultSelection| {
+            plan.joined_view(selection.view).map(|view| (selection, JoinedEvaluator::new(plan, view)))
+        };
         let joined: Vec<_> = joined.filter_map(evaluator).collect();
         if joined.is_empty() {
             return Self { direct: requested, keyed: Vec::new(), joined };
         }
+
         let mut results: BTreeMap<usize, BTreeSet<usize>> =
-            requested.iter().map(|it| (it.view, it.results.iter().copied().collect())).collect();
+            requested.iter().map(|selection| (selection.view, selection.results.iter().copied().collect())).collect();
         let mut direct: BTreeSet<usize> = results.keys().copied().collect();
         let mut keyed = BTreeSet::new();
         for view in joined.iter().map(|(_, evaluator)| evaluator.view) {
             for (at, join) in view.joins.iter().enumerate() {
                 let used = view.inputs.iter().filter(|input| input.join == at).map(|input| input.result);
                 results.entry(join.view).or_default().extend(used);
-                if join.key.is_some() { &mut keyed } else { &mut direct }.insert(join.view);
+                let round = if join.key.is_some() { &mut keyed } else { &mut direct };
+                round.insert(join.view);
             }
         }
+
         let select =
             |view: usize| ResultSelection { view, results: results[&view].iter().copied().collect::<Arc<[_]>>() };
         Self {
@@ -79,7 +87,7 @@ impl From<JoinedRead<'_>> for PreparedRead {
 }
 
 impl PreparedRead {
-    /// `plan` is the one for which it was prepared.
+    /// Attaches the read to `plan`, which must be the plan that it was prepared for.
     #[must_use]
     pub fn bind<'p>(&self, plan: &'p Plan) -> JoinedRead<'p> {
         let joined = self.joined.iter().filter_map(|(selection, formulas)| {

@@ -3,14 +3,21 @@
 //!
 //! The path of an event: [`decode`] turns records into rows with programs from [`expression`], [`feed`] carries them in
 //! frames, and [`shard`] drops duplicates ([`dedup`]) and updates the [`entity`], its [`window`] ladders and their
-//! [`aggregate`] cells. [`ownership`] contains leases, range ownership, placement and the control log. [`training`]
-//! computes past values from the events that [`history`] archives. [`ports`] defines the object store interface.
-//! [`replicas`] decides which ranges a node holds and serves, [`schemas`] what the schema id of a record means, and
-//! [`sinks`] which records leave the cluster. [`backfill`] decides what is read for new features, and when they answer.
-//! [`joins`] computes joined views from the results of other views, and [`tables`] copies topics and files to table logs.
-//! [`lookups`] makes the records of derived sources. [`listing`] decides which files of a folder count.
-//! [`explain`] replays the events behind a value, and [`health`] profiles served values. [`memory`] divides the memory limit of a node.
-//! [`erasure`] orders the steps that remove a key.
+//! [`aggregate`] cells.
+//!
+//! - [`ownership`]: leases, range ownership, placement and the control log.
+//! - [`replicas`]: which ranges a node holds and serves.
+//! - [`ports`]: the object store interface.
+//! - [`schemas`]: resolves the schema ids of records.
+//! - [`history`] archives events, and [`training`] computes past values from them.
+//! - [`backfill`]: which past events are read for new features, and when these are served.
+//! - [`sinks`]: which records leave the cluster.
+//! - [`joins`]: computes joined views from the results of other views.
+//! - [`tables`] copies topics and files to table logs, and [`listing`] selects the data files of a folder.
+//! - [`lookups`]: produces the records of derived sources.
+//! - [`explain`] replays the events behind a value, and [`health`] profiles served values.
+//! - [`memory`]: divides the memory limit of a node.
+//! - [`erasure`]: orders the steps that remove a key.
 
 pub mod ports;
 pub mod schemas;

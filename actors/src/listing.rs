@@ -1,7 +1,8 @@
-//! The one listing of the files at a path, for tables, imports, training sets and `init`, on a disk or in a bucket.
+//! Lists the data files at a path on a disk or in a bucket. Tables, imports, training sets and `init` all use this
+//! listing.
 //!
-//! A [`FileTree`] says what is there. `side_files` leaves out what has no rows, `table_formats` refuses the folders of
-//! lakehouses, `commit_logs` leaves out what Spark has not committed, and `order` sorts the rest.
+//! A [`FileTree`] supplies the raw listing. `side_files` removes files without rows, `table_formats` refuses lakehouse
+//! tables, `commit_logs` removes files that Spark has not committed, and `order` sorts the rest.
 
 mod commit_logs;
 mod order;
@@ -19,11 +20,11 @@ pub const SUCCESS: &str = "_SUCCESS";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceFile {
-    /// Its path below the listed one; empty if that is this file.
+    /// The file's path relative to the listed path. Empty if the listed path is the file itself.
     pub name: String,
     pub bytes: u64,
     pub modified: Timestamp,
-    /// On a local disk, its inode and the time of its last change.
+    /// The ETag. On a local disk, the file's inode and the time of its last change.
     pub etag: String,
 }
 
@@ -46,13 +47,14 @@ pub enum ListingError {
 /// A path on a disk or in a bucket. Names are relative to it, and may begin with `../`.
 #[expect(clippy::missing_errors_doc, reason = "each method fails if the disk or the server does")]
 pub trait FileTree {
-    /// The names of the folders from the root down, and last that of the path itself.
+    /// The components of the path, from the root down to the path's own name.
     fn components(&self) -> Vec<&str>;
 
     /// The file at the path, or all below it. Folders for which [`is_searched`] is false may be left out.
     fn files(&self) -> Result<Vec<SourceFile>, ListingError>;
 
-    /// Files whose names begin with `prefix`, and none if the rights do not allow the search. It may stop after `enough`.
+    /// The files whose names begin with `prefix`, or none if permission is denied. The search may stop after `enough`
+    /// files.
     fn find(&self, prefix: &str, enough: usize) -> Result<Vec<SourceFile>, ListingError>;
 
     fn read_text(&self, file: &SourceFile) -> Result<String, ListingError>;
@@ -84,14 +86,14 @@ fn split_name(name: &str) -> (&str, &str) {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FolderListing {
-    /// The files that have rows. Of rows that tie, that of the later file counts.
+    /// The data files, in order. If two rows tie, the row of the later file wins.
     pub files: Vec<SourceFile>,
     /// The marker [`SUCCESS`] directly below the path.
     pub success: Option<SourceFile>,
 }
 
 impl FolderListing {
-    /// For files that no log describes.
+    /// Builds the listing without consulting any commit log.
     #[must_use]
     pub fn of_plain_files(all: &[SourceFile]) -> Self {
         let mut files = side_files::data_files(all);
@@ -114,7 +116,7 @@ impl FolderListing {
     }
 }
 
-/// Lists one path repeatedly. While its files stay the same, it reads no log again.
+/// Lists one path repeatedly. Commit logs are read again only if the files have changed.
 #[derive(Debug, Default)]
 pub struct FolderLister {
     last: Option<(Vec<SourceFile>, FolderListing)>,
@@ -128,10 +130,12 @@ impl FolderLister {
         if let Some((_, listing)) = self.last.as_ref().filter(|(known, _)| *known == all) {
             return Ok(listing.clone());
         }
+
         table_formats::refuse(tree, &all)?;
         let mut listing = FolderListing::of_plain_files(&all);
         let logs = CommitLogs::read(tree, &all)?;
         logs.retain_committed(&mut listing.files)?;
+
         // A log above the path can commit a file without any change below it.
         self.last = (!logs.is_above).then(|| (all, listing.clone()));
         Ok(listing)

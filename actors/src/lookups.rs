@@ -1,4 +1,8 @@
-//! The decisions of derived sources (PROTOCOLS L).
+//! The logic of derived sources (PROTOCOLS L).
+//!
+//! A derived source enriches the events of its parent with values that are looked up in tables or views. One *loader*
+//! makes each lookup and writes the result to a log, so that all replicas see the same value. A *fill* computes the
+//! lookups of past events. An approximate value gets a *mark*, and a *repair* recomputes it later.
 //!
 //! ```text
 //! log of the parent --> loader --> derived log --> log reader --> shards, history

@@ -1,23 +1,24 @@
-//! How a node responds to the memory that its process uses: first it evicts more, then backfills wait, then ingest does.
+//! The thresholds for memory pressure. As a node's process nears its limit, the node first evicts more entities to
+//! disk, then pauses backfills, and finally pauses ingest.
 
 /// The share of the limit from which entities are evicted although their budget has room.
 const EVICT_PERCENT: usize = 70;
-/// From here, backfills and large loads wait, and paused ingest does not resume.
+/// The share of the limit from which backfills and large loads wait, and paused ingest does not resume.
 pub const SHORT_PERCENT: usize = 80;
-/// From here, ingest pauses and restores wait. The rest is for work in progress, and for the kernel.
+/// The share of the limit from which ingest pauses and restores wait. The rest is for work in progress and the kernel.
 pub const FULL_PERCENT: usize = 85;
-/// The share of their budget at which entities are evicted.
+/// The share of the state budget at which entities are evicted.
 const STATE_EVICT_PERCENT: usize = 75;
-/// Advice names a multiple of this.
+/// A recommended limit is rounded up to a multiple of this size.
 const ADVICE_STEP: usize = 128 << 20;
 
-/// All in bytes.
+/// A node's memory limits and usage, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct MemoryLoad {
-    /// Of the process.
+    /// The memory limit of the process, of which `used` is in use.
     pub limit: usize,
     pub used: usize,
-    /// Of entity state.
+    /// The budget for entity state, of which `state` is in use.
     pub budget: usize,
     pub state: usize,
 }
@@ -29,7 +30,8 @@ pub fn eviction_threshold(budget: usize) -> usize {
 }
 
 impl MemoryLoad {
-    /// The size at which entities are evicted now: what they have, plus what the process has to spare or minus its excess.
+    /// The state size at which entities are evicted now: the current size, plus the process's headroom or minus its
+    /// excess, and at most the usual threshold.
     #[must_use]
     pub fn state_allowed(&self) -> usize {
         (self.state + self.limit / 100 * EVICT_PERCENT).saturating_sub(self.used).min(eviction_threshold(self.budget))

@@ -1,4 +1,8 @@
-//! What the fills of derived sources add to a backfill (PROTOCOLS L R11 and R13).
+//! Determines how a backfill affects derived sources, and what to warn the user about (PROTOCOLS L R11 and R13).
+//!
+//! A derived source enriches the events of its parent with values that are looked up in tables or views. A *fill* is
+//! the first stage of a backfill, and computes these values for past events. Throughout this file, `served` is the plan
+//! in force and `target` is the plan after the change.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +14,14 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::needed_from;
 
-/// The served views that have values which the fills of a request replace. Rebuilding them may outdate further ones.
+/// The names of the served views that use looked-up values which the fills of `request` replace. Rebuilding these views
+/// may outdate further ones.
 #[must_use]
 pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -> BTreeSet<String> {
     if request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition) {
         return BTreeSet::new();
     }
+
     let fills = FillPlan::all(served, target, request);
     let is_outdated = |view: &&ViewPlan| {
         let (Some(derived), Some(before)) = (target.derived(view.source), served.derived(view.source)) else {
@@ -25,17 +31,19 @@ pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -
         let from = needed_from(target.source_of(view), view.ladders.iter(), clock);
         let is_replaced = |input: &LookupInput| {
             let times = fills.get(&view.source).and_then(|fill| fill.recomputed.get(&input.id));
-            let inherits =
+            let reads_repaired_view =
                 !request.fill.repair.is_empty() && request.rebuild.contains(&derived.lookups[input.lookup].view);
-            before.has_input(input.id) && times.is_some_and(|times| from < times.end) || inherits
+            let is_recomputed = before.has_input(input.id) && times.is_some_and(|times| from < times.end);
+            is_recomputed || reads_repaired_view
         };
         derived.inputs_of_view(view).any(is_replaced)
     };
+
     target.views.iter().filter(is_outdated).map(|view| view.name.clone()).collect()
 }
 
-/// Whether a served view with lookups has events at `now` that it would lack if it were rebuilt. A feature that is
-/// partial already would show that by no flag.
+/// Whether rebuilding a served view with lookups would lose events that its windows include at `now`. If a feature is
+/// already flagged as partial, no flag would reveal the loss.
 #[must_use]
 pub fn loses_events(served: &Plan, target: &Plan, view: &ViewPlan, now: Timestamp) -> bool {
     let missing = target.newest_missing(view.source, target.index);
@@ -46,7 +54,8 @@ pub fn loses_events(served: &Plan, target: &Plan, view: &ViewPlan, now: Timestam
         })
 }
 
-/// Whether the lookup of an event that views already have can see an import. `clock` returns the T of a source.
+/// Whether an import can change the lookups of events that views have already aggregated. `clock` returns the maximum
+/// event time (T) of a source.
 pub fn changes_lookups(
     served: &Plan,
     import: &ImportChange,
@@ -60,7 +69,8 @@ pub fn changes_lookups(
     })
 }
 
-/// What a user should know whose load may have changed the past of a table.
+/// Advice for a user whose load may have changed past rows of `table`. Returns `None` unless the table is dated and a
+/// derived source looks it up.
 #[must_use]
 pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
     plan.source_of(plan.view(table)?).table.as_ref()?.dated.as_ref()?;
@@ -71,12 +81,12 @@ pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
     ))
 }
 
-/// A new table without a past that takes the place of one whose rows a derived source has recorded, as after a rename.
+/// Finds a new table without past rows that replaces a table which a derived source has looked up, as after a rename.
 #[must_use]
 pub fn replacing_table<'p>(served: &Plan, target: &'p Plan) -> Option<&'p ViewPlan> {
     served.derived_sources().into_iter().filter(|id| target.derived_sources().contains(id)).find_map(|id| {
-        let is_dropped = |it: &&ViewPlan| target.looked_up(id).all(|other| other.source != it.source);
-        served.looked_up(id).filter(is_dropped).find(|it| served.is_table(it.source))?;
+        let is_dropped = |view: &&ViewPlan| target.looked_up(id).all(|other| other.source != view.source);
+        served.looked_up(id).filter(is_dropped).find(|view| served.is_table(view.source))?;
         let lacks_past = |view: &&ViewPlan| is_undated(target, view) || target.has_row_key(view.source);
         target.looked_up(id).filter(lacks_past).find(|view| served.table_of(view.source).is_none())
     })
@@ -90,6 +100,7 @@ fn differs_from_history(served: &Plan, target: &Plan, view: &ViewPlan) -> bool {
         !served.backfills.has_switched(since)
             && target.newest_missing(view.source, since) > source.newest_missing(Timestamp::MIN)
     };
+
     let mut starts = view.ladders.iter().flat_map(|ladder| &ladder.columns).map(|column| column.since);
     view.table.is_none() && starts.any(|since| since < target.index && (has_other_ids || lacks_past(since)))
 }
@@ -98,7 +109,7 @@ fn is_undated(plan: &Plan, view: &ViewPlan) -> bool {
     !plan.source_of(view).has_own_times()
 }
 
-/// What a user should know about the lookups that `target` adds.
+/// Warnings for the user about the lookups that `target` adds.
 #[must_use]
 pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
     let mut lines = Vec::new();
@@ -106,9 +117,9 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
         let name = &target.sources[usize::from(id.0)].name;
         let is_new = !served.derived_sources().contains(&id);
 
-        let added = target
-            .looked_up(id)
-            .filter(|view| is_new || served.looked_up(id).all(|it| it.id != view.id || it.source != view.source));
+        let added = target.looked_up(id).filter(|view| {
+            is_new || served.looked_up(id).all(|known| known.id != view.id || known.source != view.source)
+        });
         let (changing, added): (Vec<_>, Vec<_>) = added.partition(|view| target.has_row_key(view.source));
         lines.extend(changing.iter().map(|view| format!(
             "the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged; a new one can see a change that came just after its event, and needs a repair if a row is not older than that",
@@ -118,19 +129,24 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
             "table `{}` has no `timestamp`, so the events of `{name}` from before its first load get the rows of that load",
             table.name
         )));
+
         for view in target.looked_up(id).filter(|view| differs_from_history(served, target, view)) {
             let view = &view.name;
             lines.push(format!("`{name}` looks up `{view}`, whose state has other events than its history, so new lookups differ from past ones or need repairs; add --rebuild {view}"));
         }
-        let [before, wait] =
-            [served, target].map(|plan| plan.derived(id).and_then(|it| it.lookups.iter().map(|it| it.wait).max()));
-        lines.extend(
-            wait.filter(|_| !is_new && before < wait)
-                .map(|wait| format!("a miss delays all views of `{name}` by {wait}, already during the backfill")),
-        );
-        lines.extend(is_new.then(|| format!(
-            "`{name}`, its parent and all that it looks up have an event history in the object store, even if `history.every` is off"
-        )));
+
+        let longest_wait = |plan: &Plan| plan.derived(id)?.lookups.iter().map(|lookup| lookup.wait).max();
+        if !is_new
+            && let Some(wait) = longest_wait(target)
+            && longest_wait(served) < Some(wait)
+        {
+            lines.push(format!("a miss delays all views of `{name}` by {wait}, already during the backfill"));
+        }
+        if is_new {
+            lines.push(format!(
+                "`{name}`, its parent and all that it looks up have an event history in the object store, even if `history.every` is off"
+            ));
+        }
     }
     lines
 }

@@ -1,4 +1,5 @@
-//! How far a node is with a backfill.
+//! Measures a node's progress in a backfill, which reads past events into hidden (prepared) views. The coordinator
+//! collects the progress of all nodes to decide when these views can be served.
 
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
@@ -13,16 +14,18 @@ use super::BackfillEnvironment;
 /// The reply to `Peer.Backfill`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackfillProgress {
-    /// The entry that began the backfill.
+    /// The control log entry that began the backfill.
     pub index: ControlIndex,
-    /// Offsets, for the replica that is furthest behind in each partition.
+    /// The number of offsets read, summed over the partitions. Each partition counts the replica that is furthest
+    /// behind.
     pub done: u64,
+    /// The number of offsets still to read, counted in the same way.
     pub left: u64,
-    /// Whether live frames feed the prepared views of all its replicas.
+    /// Whether all of the node's replicas have caught up, so that live frames feed their prepared views.
     pub is_complete: bool,
-    /// Its owned ranges whose snapshots are complete.
+    /// The ranges that the node owns and whose snapshots include the complete backfill.
     pub durable: RangeSet,
-    /// The following fields are only shown.
+    /// The estimated remaining time. This field and the following ones are for display only.
     pub seconds_left: Option<u64>,
     pub rejected_rows: u64,
     pub waiting_for: String,
@@ -35,26 +38,34 @@ impl StoredRecord for BackfillProgress {
 }
 
 impl BackfillProgress {
-    /// What the positions and snapshots alone say.
+    /// Computes the progress from replica positions and snapshots. The display-only fields keep their defaults.
     pub(super) fn measure(backfill: &BackfillPlan, node: &BackfillEnvironment<'_>) -> Self {
         let BackfillEnvironment { replicas, positions, owned, log_ends, .. } = node;
         let mut progress = Self {
             index: backfill.index,
             is_complete: replicas.iter().all(|range| positions.get(&range).is_some_and(|at| backfill.is_complete(at))),
-            durable: owned.iter().filter(|it| backfill.is_complete(&it.positions)).map(|it| it.range).collect(),
+            durable: owned
+                .iter()
+                .filter(|snapshot| backfill.is_complete(&snapshot.positions))
+                .map(|snapshot| snapshot.range)
+                .collect(),
             ..Self::default()
         };
-        let live = |partition: &PartitionId, at: &PartitionPositions| at.get(partition).map_or(0, |it| it.next);
+
         for (partition, read) in &backfill.partitions {
-            let offsets = |at: &PartitionPositions| {
+            let left_and_done = |at: &PartitionPositions| {
                 let end = backfill.end(*partition, at).unwrap_or(backfill.at.offsets.get(*partition));
                 let next = backfill.cursor(*partition, at).map_or(end, |cursor| cursor.next);
                 (end.saturating_sub(next), next.saturating_sub(read.start.next))
             };
-            let (left, done) = positions.values().map(offsets).max().unwrap_or_default();
+            let (left, done) = positions.values().map(left_and_done).max().unwrap_or_default();
             progress.left += left;
             progress.done += done;
         }
+
+        // The live feed must also reach the ends that the request names, and be close to the current end of each log.
+        let live =
+            |partition: &PartitionId, at: &PartitionPositions| at.get(partition).map_or(0, |position| position.next);
         for (partition, planned_end) in &backfill.request.ends.0 {
             let next = positions.values().map(|at| live(partition, at)).min().unwrap_or(0);
             let left = log_ends.get(*partition).max(*planned_end).saturating_sub(next);

@@ -1,4 +1,9 @@
-//! Compares an import with the events of the topic, so that none falls between the two, and decides what it lacks.
+//! Checks the *seam* between an import and its topic, so that no events are lost between the two.
+//!
+//! An import replaces the topic's events in the interval `from..until` with events from files. If the topic has events
+//! in that interval that are older or newer than everything in the files, the import would drop them. The caller scans
+//! the topic in up to two passes, gives each event time to `ImportSeam::observe`, and then asks for the gap or the
+//! refusal.
 
 use std::ops::{ControlFlow, Range};
 
@@ -11,14 +16,14 @@ const HOUR: Span = Span::seconds(3600);
 #[derive(Clone, Copy, Debug)]
 pub struct ImportProposal {
     pub id: ImportId,
-    /// [`Timestamp::MIN`] if it replaces all earlier imports.
+    /// The start of the interval, or [`Timestamp::MIN`] if the import replaces all earlier imports.
     pub from: Timestamp,
     pub until: Timestamp,
     pub rows: u64,
-    /// The times of its oldest and its newest event.
+    /// The times of the oldest and the newest imported event.
     pub oldest: Timestamp,
     pub newest: Timestamp,
-    /// The same for all rows of the files, also those outside of its interval.
+    /// The times of the oldest and the newest row in the files, including rows outside the interval.
     pub oldest_in_files: Timestamp,
     pub newest_in_files: Timestamp,
     /// The user states that the source had no event before its imports.
@@ -31,12 +36,13 @@ impl ImportProposal {
         self.from == Timestamp::MIN
     }
 
-    /// Whether it would change nothing.
+    /// Whether `past` already contains this import, so that applying it would change nothing.
     #[must_use]
     pub fn is_part_of(&self, past: &ImportedPast) -> bool {
-        let own = past.interval_at(self.from);
-        let own = own.filter(|it| (it.id, it.from, it.until, it.rows()) == (self.id, self.from, self.until, self.rows));
-        own.is_some() && (!self.is_complete || past.missing_before == Timestamp::MIN)
+        let is_imported = past.interval_at(self.from).is_some_and(|interval| {
+            (interval.id, interval.from, interval.until, interval.rows()) == (self.id, self.from, self.until, self.rows)
+        });
+        is_imported && (!self.is_complete || past.missing_before == Timestamp::MIN)
     }
 }
 
@@ -45,28 +51,31 @@ impl ImportProposal {
 pub enum SeamPass {
     /// Looks for an event before the files of a first import.
     Beginning,
-    /// Reads the end of such an import, or all of an interval.
+    /// Reads the end of an import that replaces all earlier ones, or else the whole compared interval.
     End,
 }
 
+/// The state of the comparison between a proposed import and the topic.
 #[derive(Clone, Copy, Debug)]
 pub struct ImportSeam {
     proposal: ImportProposal,
+    /// Whether the source has no earlier import.
     is_first: bool,
-    /// The events of the topic that count today and that it replaces begin here.
+    /// The time from which the import replaces topic events that are currently in use.
     replaces_from: Timestamp,
-    /// Its files must also have the events of the topic that an earlier import of their time lacks. Those lie from
-    /// `compared_from` to `gaps_end`.
+    /// The start of the comparison. The files must also cover the gaps that earlier imports left in the interval, which
+    /// lie between `compared_from` and `gaps_end`.
     compared_from: Timestamp,
     gaps_end: Timestamp,
-    /// No event that the topic and the event history lack is newer.
+    /// An upper bound on the times of the events that neither the topic nor the event history retains.
     pub newest_missing: Timestamp,
-    /// Whether the topic has such an event at all.
+    /// Whether the topic has any event in the compared interval.
     replaces_events: bool,
-    /// The time of the newest one before the files, and whether there is one after them.
+    /// The time of the newest compared event that is older than all rows of the files.
     newest_before_files: Option<Timestamp>,
+    /// Whether a compared event is newer than all rows of the files.
     files_end_early: bool,
-    /// Events of the topic in the hour before `until`. Incomplete if the files end early.
+    /// The number of topic events in the hour before `until`. The count is incomplete if the files end early.
     pub last_hour_events: u64,
 }
 
@@ -75,8 +84,9 @@ impl ImportSeam {
     pub fn new(proposal: ImportProposal, earlier: Option<&ImportedPast>, newest_missing: Timestamp) -> Self {
         let staying = earlier.filter(|_| !proposal.replaces_all());
         let replaces_from = staying.map_or(Timestamp::MIN, ImportedPast::until);
-        let gaps = staying.into_iter().flat_map(ImportedPast::intervals).filter_map(|it| it.gap.as_ref());
+        let gaps = staying.into_iter().flat_map(ImportedPast::intervals).filter_map(|interval| interval.gap.as_ref());
         let gaps: Vec<_> = gaps.filter(|gap| gap.start < proposal.until && proposal.from < gap.end).collect();
+
         Self {
             proposal,
             is_first: earlier.is_none(),
@@ -102,16 +112,20 @@ impl ImportSeam {
         }
     }
 
-    /// Takes the next event of a partition. Breaks if the rest cannot change the result. Lateness is no such bound,
-    /// because a replayed dead letter counts at any age.
+    /// Records the next event of a partition. Returns `Break` if the remaining events cannot change the result. The
+    /// lateness limit cannot end the scan, because a replayed dead letter is accepted at any age.
     pub fn observe(&mut self, pass: SeamPass, time: Timestamp) -> ControlFlow<()> {
         let ImportProposal { until, oldest_in_files, newest_in_files, .. } = self.proposal;
-        if (self.compared_from..until).contains(&time) && !(self.gaps_end..self.replaces_from).contains(&time) {
+        let is_already_replaced = (self.gaps_end..self.replaces_from).contains(&time);
+        if (self.compared_from..until).contains(&time) && !is_already_replaced {
             self.replaces_events = true;
-            self.newest_before_files = self.newest_before_files.max(Some(time).filter(|time| *time < oldest_in_files));
+            if time < oldest_in_files {
+                self.newest_before_files = self.newest_before_files.max(Some(time));
+            }
             self.files_end_early |= time > newest_in_files;
             self.last_hour_events += u64::from(pass == SeamPass::End && time >= until - HOUR);
         }
+
         let is_done = match pass {
             SeamPass::Beginning => self.newest_before_files.is_some(),
             SeamPass::End => self.files_end_early,
@@ -132,14 +146,16 @@ impl ImportSeam {
         if self.proposal.replaces_all() {
             self.files_end_early.then_some(newest_in_files..until)
         } else if self.files_end_early {
-            // The scan has ended there, so it may have missed a delayed event from before the files.
+            // The scan stopped at the first event after the files, so it may have missed a delayed event from before
+            // them.
             Some(self.compared_from..until)
         } else {
             self.newest_before_files.map(|newest| self.compared_from..newest + Span::TICK)
         }
     }
 
-    /// Whether it follows the last interval, and the state has no event of its own.
+    /// Whether the import only adds events: it directly follows the last imported interval, and the state contains no
+    /// topic event from its interval.
     #[must_use]
     pub fn only_adds(&self) -> bool {
         let ImportProposal { from, .. } = self.proposal;
@@ -149,14 +165,16 @@ impl ImportSeam {
             && self.newest_missing < from
     }
 
-    /// The time before which events are missing, apart from what an interval fills. A plain import only moves that
-    /// time, unless it drops older events.
+    /// The time before which the source's events are missing after this import, apart from what an interval import
+    /// fills. An import that replaces all earlier ones can only move that time back, unless it drops older events.
     #[must_use]
     pub fn missing_before(&self, earlier: Option<&ImportedPast>) -> Timestamp {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
-        let drops_older =
-            earlier.map_or(self.newest_before_files.is_some(), |earlier| earlier.oldest.is_some_and(|it| it < oldest));
+        let drops_older = earlier.map_or(self.newest_before_files.is_some(), |earlier| {
+            earlier.oldest.is_some_and(|earlier_oldest| earlier_oldest < oldest)
+        });
         let missing = earlier.map_or(self.newest_missing, |earlier| earlier.missing_before);
+
         if is_complete {
             Timestamp::MIN
         } else if !self.proposal.replaces_all() {
@@ -168,7 +186,7 @@ impl ImportSeam {
         }
     }
 
-    /// The interval in which events would be missing, and what to do.
+    /// The error message if the import would leave a gap. The message names the gap and how to close it.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         let Self { newest_missing, replaces_from, compared_from, .. } = *self;

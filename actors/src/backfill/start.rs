@@ -1,4 +1,17 @@
-//! Finds the offset from which a backfill reads a partition, and the newest event that it will lack.
+//! Finds the offset from which a backfill reads a partition, and the newest event that the backfill will miss.
+//!
+//! Past records are in two places: the files of the event history, and the part of the log (the topic) that retention
+//! has not deleted. A backfill reads history files first and continues in the log. Each file records the partition's
+//! maximum event time at its start (`from.max`) and end (`to.max`), so files that are too old to matter can be skipped.
+//!
+//! ```text
+//!                  file A    file B      file C      log
+//! offsets          0..100    100..200    200..300    250..
+//! `from.max`       none      09:00       10:00
+//! ```
+//!
+//! If the windows need the events from 09:30 on, the backfill reads B and C, and then the log from offset 300. The
+//! newest event that it misses is from 09:00.
 
 use featuregrid_protocol::backfill::PartitionBackfill;
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
@@ -7,7 +20,8 @@ use featuregrid_protocol::plan::{LadderPlan, Plan, SourcePlan, ViewPlan};
 use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 
-/// No event before this time affects a read of the ladders while T is `clock` or later.
+/// The earliest event time that can affect a read of `ladders` (the tiles behind a view's windows), given that the
+/// source's maximum event time is at least `clock`. A read may be evaluated up to `slack` before that maximum.
 pub fn needed_from<'p>(
     source: &SourcePlan,
     ladders: impl Iterator<Item = &'p LadderPlan>,
@@ -24,30 +38,42 @@ pub fn views_before(
     clock: Timestamp,
     time: Timestamp,
 ) -> impl Iterator<Item = &ViewPlan> {
-    let own = plan.views.iter().filter(move |view| view.source == source);
-    own.filter(move |view| needed_from(plan.source_of(view), view.ladders.iter(), clock) < time)
+    let source_views = plan.views.iter().filter(move |view| view.source == source);
+    source_views.filter(move |view| needed_from(plan.source_of(view), view.ladders.iter(), clock) < time)
 }
 
-/// What the log still has of a partition.
+/// The part of a partition that the log still retains.
 #[derive(Clone, Copy, Debug)]
 pub struct RetainedLog {
     /// The first offset that belongs to the cluster.
     pub begin: Offset,
+    /// The first offset that retention has not deleted.
     pub earliest: Offset,
-    /// No event before `earliest` is newer.
+    /// An upper bound on the event times before `earliest`.
     pub newest_deleted: Timestamp,
 }
 
-/// How a partition is read.
+impl RetainedLog {
+    /// An upper bound on the times of the deleted events from `offset` on, or `Timestamp::MIN` if none was deleted.
+    fn newest_deleted_from(self, offset: Offset) -> Timestamp {
+        if self.earliest > offset { self.newest_deleted } else { Timestamp::MIN }
+    }
+}
+
+/// How a backfill reads the past of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionPast {
+    /// Where reading starts, and where it moves from the history to the log.
     pub read: PartitionBackfill,
+    /// An upper bound on the times of the events that are skipped or lost, or `Timestamp::MIN` if there are none.
     pub newest_missing: Timestamp,
 }
 
 impl PartitionPast {
-    /// Like [`Self::find`], for a derived source, which reads only what the event history has or is about to get.
-    /// `bookmark` is the end of that, and no event so far is newer than `newest`.
+    /// Like [`Self::find`], but for a derived source, which reads only records that are in the event history or are
+    /// about to be written to it.
+    ///
+    /// `bookmark` is the position at which the history ends. `newest` is an upper bound on all event times so far.
     #[must_use]
     pub fn in_history(
         files: &[HistoryFileMetadata],
@@ -56,32 +82,49 @@ impl PartitionPast {
         skip_before: Timestamp,
         newest: Timestamp,
     ) -> Self {
-        let (next, newest_missing) = match (files.first(), bookmark) {
-            (Some(oldest), _) => return Self::find(files, RetainedLog { begin: oldest.from.next, ..log }, skip_before),
-            (None, Some(link)) if log.earliest <= link.next => (link.next, link.max),
-            (None, None) if log.earliest <= log.begin => (log.begin, Timestamp::MIN),
-            // The history continues at a snapshot, which may be the newest one.
-            (None, _) => (Offset::MAX, newest),
+        if let Some(oldest) = files.first() {
+            // Ignore the part of the log that precedes the history.
+            return Self::find(files, RetainedLog { begin: oldest.from.next, ..log }, skip_before);
+        }
+
+        // There are no files, so start where the next file will begin.
+        let (next, newest_missing) = match bookmark {
+            Some(history_end) if log.earliest <= history_end.next => (history_end.next, history_end.max),
+            None if log.earliest <= log.begin => (log.begin, Timestamp::MIN),
+            // The log has deleted the records that the history needs next. The history will continue at a snapshot,
+            // which may be the newest one, so any event so far may be missing.
+            _ => (Offset::MAX, newest),
         };
         Self { read: PartitionBackfill::from_offset(next), newest_missing }
     }
 
-    /// Starts at the last file before which all events lie before `skip_before`, or else as early as possible. `files`
-    /// are consecutive, and end with the event history.
+    /// Chooses the latest start that skips only events older than `skip_before`. If there is no such start, reading
+    /// starts as early as possible.
+    ///
+    /// `files` must be consecutive, and must reach the end of the event history.
     #[must_use]
     pub fn find(files: &[HistoryFileMetadata], log: RetainedLog, skip_before: Timestamp) -> Self {
-        let deleted = |end: Offset| if log.earliest > end { log.newest_deleted } else { Timestamp::MIN };
-        let first = files.iter().rposition(|file| file.from.max < skip_before);
         let log_start = log.earliest.max(log.begin);
-        let files = &files[first.unwrap_or(0)..];
-        let (Some(oldest), Some(newest)) = (files.first(), files.last()) else {
-            return Self { read: PartitionBackfill::from_offset(log_start), newest_missing: deleted(log.begin) };
+        let log_only = Self {
+            read: PartitionBackfill::from_offset(log_start),
+            newest_missing: log.newest_deleted_from(log.begin),
         };
-        let gaps = files.iter().filter(|file| file.is_missing).map(|file| file.to.max);
-        let newest_missing = gaps.fold(oldest.from.max, Timestamp::max).max(deleted(newest.to.next));
-        if first.is_none() && log_start < oldest.from.next && deleted(log.begin) <= newest_missing {
-            return Self::find(&[], log, skip_before);
+
+        let first_needed = files.iter().rposition(|file| file.from.max < skip_before);
+        let files = &files[first_needed.unwrap_or(0)..];
+        let (Some(oldest), Some(newest)) = (files.first(), files.last()) else { return log_only };
+
+        // Events can be missing before the first file, in gaps of the history, and between the history and the log.
+        let gap_ends = files.iter().filter(|file| file.is_missing).map(|file| file.to.max);
+        let missing_in_history = gap_ends.fold(oldest.from.max, Timestamp::max);
+        let newest_missing = missing_in_history.max(log.newest_deleted_from(newest.to.next));
+
+        // If the history does not reach back far enough, the log alone may cover more.
+        let log_covers_more = log_start < oldest.from.next && log_only.newest_missing <= newest_missing;
+        if first_needed.is_none() && log_covers_more {
+            return log_only;
         }
+
         let start = LogCursor { next: oldest.from.next, max: oldest.from.max };
         let history_end = newest.to.next;
         Self { read: PartitionBackfill { start, history_end, log_start: log_start.max(history_end) }, newest_missing }

@@ -1,5 +1,7 @@
-//! What a node reads next for its replicas. It follows from their positions alone, so a reader keeps no state, and a
-//! frame that a range has ignored is read again.
+//! Chooses the next *stretch* of past records that a node reads for a backfill, and decodes it into frames of rows.
+//!
+//! The stretch depends only on the positions of the node's replicas. A reader therefore keeps no state, and if a range
+//! ignores a frame, the records are simply read again.
 
 use std::sync::Arc;
 
@@ -15,9 +17,9 @@ use crate::ownership::control::ActivationHistory;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StretchOrigin {
-    /// The file of the import that has the first row. All rows are admitted.
+    /// The import file that contains the stretch's first row. All rows are admitted, however late.
     Import,
-    /// The file of the event history that has the first offset. All records are admitted.
+    /// The history file that contains the stretch's first offset. All records are admitted, however late.
     History,
     Log,
 }
@@ -28,18 +30,19 @@ pub struct BackfillStretch {
     pub partition: PartitionId,
     pub origin: StretchOrigin,
     from: LogCursor,
-    /// A file may end earlier.
+    /// The exclusive end offset. The file that is being read may end earlier.
     pub until: Offset,
 }
 
 impl BackfillStretch {
-    /// The stretch for those of the ranges that are furthest behind; `None` if none can read the partition now.
+    /// The next stretch for the ranges that are furthest behind, or `None` if no range can read the partition now.
     #[must_use]
     pub fn next(history: &ActivationHistory, partition: PartitionId, ranges: &RangePositions) -> Option<Self> {
         let backfill = history.latest().plan.backfill()?;
         let read = backfill.partitions.get(&partition)?;
-        let open = ranges.values().filter_map(|at| backfill.cursor(partition, at).zip(backfill.end(partition, at)));
-        let (from, end) = open.min()?;
+        let unread = ranges.values().filter_map(|at| backfill.cursor(partition, at).zip(backfill.end(partition, at)));
+        let (from, end) = unread.min()?;
+
         let (origin, until) = if partition.is_import() {
             (StretchOrigin::Import, end)
         } else if from.next < read.history_end.min(end) {
@@ -57,14 +60,15 @@ impl BackfillStretch {
         self.from.next
     }
 
-    /// What remains of it after the records of `decoder`; `None` if nothing does.
+    /// The rest of the stretch after the records that `decoder` has consumed, or `None` if the stretch is finished.
     #[must_use]
     pub fn after(self, decoder: &BackfillDecoder) -> Option<Self> {
         let from = LogCursor { next: decoder.next_offset(), max: decoder.records.position().max };
         (from.next < self.until).then_some(Self { from, ..self })
     }
 
-    /// Records must be passed to it from its position on. `begin` is the first offset that belongs to the cluster.
+    /// Creates the decoder for this stretch. The caller must pass it the records from its `next_offset` on. `begin` is
+    /// the first offset that belongs to the cluster.
     #[must_use]
     pub fn decoder(&self, history: &ActivationHistory, backfill: &BackfillPlan, begin: Offset) -> BackfillDecoder {
         let Self { partition, origin, from, until } = *self;
@@ -84,7 +88,9 @@ impl BackfillStretch {
                 let in_force = Arc::clone(history.plan_at(partition, first));
                 let mut records = RecordDecoder::without_views(in_force, partition, from.into()).of_log();
                 records.enable_backfill(backfill);
-                // After deleted records, the maximum may still be too low where live frames can take over.
+
+                // If the log has deleted records, the maximum event time may still be too low at the offset where live
+                // frames can take over. So use the maximum that was recorded when the backfill began.
                 let known = backfill.at.maxima.get(&partition).filter(|_| first >= backfill.at.offsets.get(partition));
                 records.skip_to(LogCursor { next: first, max: known.copied().unwrap_or(from.max) });
                 records
@@ -98,7 +104,7 @@ impl BackfillStretch {
 pub struct BackfillDecoder {
     pub records: RecordDecoder,
     index: ControlIndex,
-    /// In the frames so far.
+    /// The number of rows rejected in all frames so far.
     pub rejected_rows: u64,
 }
 
@@ -108,7 +114,8 @@ impl BackfillDecoder {
         self.records.position().next
     }
 
-    /// The records since the last frame. Even without any, it lets ranges join that are at their live offset.
+    /// Builds a frame from the records decoded since the last frame. Even an empty frame is useful: it lets ranges that
+    /// have reached their live offset switch to live frames.
     pub fn frame(&mut self) -> Frame {
         self.rejected_rows += self.records.take_rejected_rows();
         let deltas = self.records.take_past_doubts();
@@ -117,6 +124,7 @@ impl BackfillDecoder {
         let max_after = self.records.position().max;
         let (from, max_before, rows) =
             cut.map_or((to, max_after, RowBatch::default()), |chunk| (chunk.from, chunk.max_before, chunk.rows));
+
         let chunk = DecodedChunk {
             index: self.index,
             from,

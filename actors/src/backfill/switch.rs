@@ -1,4 +1,8 @@
-//! The conditions for the switch of a backfill (PROTOCOLS G R4): each node tracks its own, and one decides from all.
+//! Decides when a backfill may *switch*, that is, when the views that it has built start to serve reads (PROTOCOLS G
+//! R4). Each node tracks its own progress, and one coordinator decides from the progress of all nodes.
+//!
+//! A node is ready when its replicas have read all past events and staged loads, and its snapshots include them. A
+//! *staged load* reloads a table under the new definitions.
 
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::manifest::Manifest;
@@ -13,11 +17,11 @@ use crate::ports::MonotonicTime;
 use crate::replicas::ReplicaView;
 use crate::tables::TableStaging;
 
-/// A snapshot can fail, or begin before its range is complete. So the request is repeated, after a time in which most
-/// snapshots end.
+/// How often snapshots are requested. A snapshot can fail, or begin before its range is complete, so the request is
+/// repeated. Most snapshots finish within this interval.
 const SNAPSHOT_REQUEST_INTERVAL: Span = Span::seconds(1);
 
-/// The node as a tick of its [`BackfillTracker`] sees it.
+/// The state of the node that is the input to a tick of [`BackfillTracker`].
 pub struct BackfillEnvironment<'a> {
     pub now: MonotonicTime,
     pub served: &'a Plan,
@@ -25,15 +29,15 @@ pub struct BackfillEnvironment<'a> {
     pub has_started: bool,
     /// See [`ReplicaView::wanted`].
     pub replicas: &'a RangeSet,
-    /// Of the replicas that are in its shards.
+    /// The positions of the replicas that are loaded in the node's shards.
     pub positions: &'a RangePositions,
     pub owned: Vec<&'a Manifest>,
-    /// Of the partitions that it reads.
+    /// The end offsets of the partitions that the node reads.
     pub log_ends: &'a OffsetVector,
     pub halted: Vec<PartitionId>,
-    /// The offset after the staged load of a table; `None` until that has ended.
+    /// Returns the offset after the staged load of a table, or `None` until that load has finished.
     pub load_end: &'a dyn Fn(&ViewPlan) -> Option<Offset>,
-    /// Why the reader of past events pauses, if it does.
+    /// Why the reader of past events is paused. Empty if the reader is running.
     pub reader_waits_for: String,
     pub rejected_rows: u64,
 }
@@ -68,11 +72,13 @@ impl BackfillTracker {
         self.has_read |= progress.is_complete;
         let loading = loading_table(backfill, &node);
         progress.is_complete &= loading.is_none();
+
         let is_durable = progress.durable.len() == node.owned.len();
         let wants_snapshots = progress.is_complete && !is_durable && self.next_snapshot_request <= node.now;
         if wants_snapshots {
             self.next_snapshot_request = node.now + SNAPSHOT_REQUEST_INTERVAL;
         }
+
         let halted = node.halted.iter().find(|partition| backfill.reads(partition.source()));
         progress.is_complete &= halted.is_none() && node.has_started;
         progress.waiting_for = match (halted, loading) {
@@ -85,6 +91,7 @@ impl BackfillTracker {
             _ if node.positions.len() < node.replicas.len() => "replicas to be restored".to_owned(),
             _ => node.reader_waits_for,
         };
+
         progress.rejected_rows = node.rejected_rows;
         if !node.positions.is_empty() {
             progress.seconds_left = self.seconds_left(node.now, &progress);
@@ -92,6 +99,7 @@ impl BackfillTracker {
         BackfillTick { progress, has_read: self.has_read, wants_snapshots }
     }
 
+    /// Estimates the remaining time from the average speed so far. Returns `None` until there is any progress.
     fn seconds_left(&mut self, now: MonotonicTime, progress: &BackfillProgress) -> Option<u64> {
         let (since, done) = *self.first.get_or_insert((now, progress.done));
         let micros = u128::from((now - since).0.unsigned_abs()) * u128::from(progress.left);
@@ -109,7 +117,8 @@ fn loading_table<'b>(backfill: &'b BackfillPlan, node: &BackfillEnvironment<'_>)
     })
 }
 
-/// Whether this node proposes the switch. Any node could. One is enough, and the others would only pause ingest again.
+/// Whether this node proposes the switch, which falls to the owner of the first range. Any node could do so, but
+/// further proposals would only pause ingest again.
 #[must_use]
 pub fn is_coordinator(view: &ReplicaView, now: MonotonicTime) -> bool {
     view.rights.is_leased(now) && view.owned.iter().any(|range| range.index() == 0)

@@ -1,4 +1,4 @@
-//! Checks and spells the keys of a request. No message has the value of a key.
+//! Validates and normalizes the keys of an erasure request. No error or warning contains the value of a key.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ pub enum ErasureKeyError {
 
 #[derive(Debug)]
 pub struct CheckedKeys {
-    /// As the sources spell them, without repeats.
+    /// The distinct keys, spelled as the sources spell them.
     pub keys: Vec<ErasureKey>,
     pub warnings: Vec<String>,
 }
@@ -38,7 +38,8 @@ impl CheckedKeys {
         Ok(checked)
     }
 
-    /// Also accepts the join keys of earlier erasures, which the definitions may have lost.
+    /// Validates keys to search for. The join keys of earlier erasures are accepted too, even if the definitions no
+    /// longer have them.
     pub fn to_search(plan: &Plan, requested: &[ErasureKey]) -> Result<Self, ErasureKeyError> {
         let mut known = plan.erasable_keys();
         known.extend(plan.erasures.join_keys().iter().map(String::as_str));
@@ -61,11 +62,15 @@ impl CheckedKeys {
             if key.value.is_empty() {
                 return Err(ErasureKeyError::EmptyValue(join_key));
             }
+
             let spellings = plan.spellings(key);
-            ambiguous.extend((spellings.len() > 1).then_some(key.join_key.as_str()));
+            if spellings.len() > 1 {
+                ambiguous.insert(key.join_key.as_str());
+            }
             let common = spellings.first().filter(|_| spellings.len() == 1);
             keys.insert(ErasureKey { join_key, value: common.map_or_else(|| key.value.clone(), ToString::to_string) });
         }
+
         let warnings = ambiguous.into_iter().map(spelling_warning).collect();
         match keys.len() {
             0 => Err(ErasureKeyError::NoKeys),

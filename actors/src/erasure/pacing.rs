@@ -1,4 +1,4 @@
-//! Keeps an erasure cheap while it cannot advance.
+//! Polling and retry intervals, which keep an erasure cheap while it cannot make progress.
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::time::Span;
@@ -8,16 +8,18 @@ use crate::ports::MonotonicTime;
 const POLL_MIN: Span = Span::millis(250);
 const POLL_MAX: Span = Span::seconds(60);
 const RETRY_MIN: Span = Span::seconds(1);
-/// A damaged file stays until a person repairs it, and each attempt reads the whole history.
+/// The longest pause is a day, because a damaged file needs manual repair and each attempt reads the whole history.
 const RETRY_MAX: Span = Span::seconds(86_400);
 
-/// Until the next look at the store. It prolongs a step by an eighth, whether that takes seconds or minutes.
+/// The pause before the next poll of the object store. Polling thus delays a step by about an eighth, whether the step
+/// takes seconds or minutes.
 #[must_use]
 pub fn poll_pause(since_last_step: Span) -> Span {
     Span(since_last_step.0 / 8).clamp(POLL_MIN, POLL_MAX)
 }
 
-/// The attempts at one step. Pauses begin with the duration of an attempt, and double. A later erasure does not wait.
+/// Exponential backoff for one step of an erasure. The first pause is as long as the attempt took. A newer erasure
+/// resets the backoff.
 #[derive(Debug, Default)]
 pub struct ErasureRetries {
     erasure: ControlIndex,
@@ -31,6 +33,7 @@ impl ErasureRetries {
         erasure > self.erasure || now >= self.due
     }
 
+    /// Records an attempt that ran from `began` to `now`, and schedules the next one.
     pub fn note(&mut self, erasure: ControlIndex, began: MonotonicTime, now: MonotonicTime) {
         let doubled = if erasure > self.erasure { Span(0) } else { self.pause + self.pause };
         let pause = doubled.max(now - began).clamp(RETRY_MIN, RETRY_MAX);

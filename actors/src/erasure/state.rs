@@ -1,4 +1,12 @@
-//! Which step of an erasure is due, and what is pending (PROTOCOLS X R3, R5 and R6).
+//! Determines which step of an erasure is due, and which steps are pending (PROTOCOLS X R3, R5 and R6).
+//!
+//! An erasure is identified by its control index. For each milestone, the store records the latest erasure to reach it:
+//!
+//! - `rebased`: every range has a new base snapshot. `collected`: the older snapshots are deleted.
+//! - `archived`: snapshots, history and sinks are past the erasure. `rewritten`: the stored objects are rewritten.
+//! - `passed`: a node has read its logs up to the erasure. `cleaned`: the node has cleaned its data folder.
+//!
+//! An erasure is complete when these three steps are done. The last column is the name that users see.
 //!
 //! ```text
 //! rebased                             -> collected    `snapshots`
@@ -12,11 +20,11 @@ use featuregrid_protocol::manifest::SnapshotPart;
 
 use crate::ports::ObjectKey;
 
-/// What the store says about all erasures.
+/// The progress of all erasures, as recorded in the object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErasureState {
     pub store: ErasureProgress,
-    /// While this is empty, no step that depends on them is due or done.
+    /// The live nodes. While this list is empty, no step that depends on nodes is due or done.
     pub live: Vec<ErasureMember>,
 }
 
@@ -27,7 +35,8 @@ pub struct ErasureMember {
 }
 
 impl ErasureMember {
-    /// `boot` is that of the running incarnation, if there is one.
+    /// `boot` identifies the node's running process, if there is one. Progress that an earlier process stored is
+    /// ignored.
     #[must_use]
     pub fn new(name: String, boot: Option<u64>, stored: NodeErasureProgress) -> Self {
         let is_current = boot.is_none_or(|boot| boot <= stored.boot);
@@ -36,7 +45,7 @@ impl ErasureMember {
 }
 
 impl ErasureState {
-    /// The latest erasure that waits at most for nodes.
+    /// The latest erasure that is complete in the object store. Nodes may still have to clean their disks.
     #[must_use]
     pub fn complete_in_store(&self) -> ControlIndex {
         self.store.collected.min(self.store.rewritten)
@@ -47,8 +56,11 @@ impl ErasureState {
         self.complete_in_store().min(self.cleaned())
     }
 
-    /// A replica that is behind still needs the erased records of table logs and derived logs, for other entities.
-    /// An interrupted pass is finished first, because daily erasures would otherwise keep restarting it.
+    /// The erasure for which stored objects should be rewritten now, if any.
+    ///
+    /// All nodes must have passed the erasure, because a lagging replica still needs the erased records of table logs
+    /// and derived logs for other entities. An interrupted pass is finished first, because daily erasures would
+    /// otherwise keep restarting it.
     #[must_use]
     pub fn due_rewrite(&self) -> Option<ControlIndex> {
         let passed = self.live.iter().map(|node| node.progress.passed).min()?;
@@ -56,20 +68,21 @@ impl ErasureState {
         Some(wanted.min(passed)).filter(|due| *due > self.store.rewritten)
     }
 
-    /// Before that, the embedded log is still read, and a restore would put an old part into the cache again.
+    /// The erasure for which this node, with the progress `own`, should clean its data folder now. Any earlier, the
+    /// embedded log would still be needed, and a restore could put an old snapshot part back into the cache.
     #[must_use]
     pub fn due_cleaning(&self, own: &NodeErasureProgress) -> Option<ControlIndex> {
         Some(own.passed.min(self.store.archived).min(self.store.rebased)).filter(|due| *due > own.cleaned)
     }
 
-    /// Empty if the erasure is complete.
+    /// The names of the unfinished steps. Empty if the erasure is complete.
     #[must_use]
     pub fn pending(&self, erasure: ControlIndex) -> Vec<&'static str> {
         let steps = [("snapshots", self.store.collected), ("objects", self.store.rewritten), ("nodes", self.cleaned())];
         steps.into_iter().filter(|(_, done)| *done < erasure).map(|(name, _)| name).collect()
     }
 
-    /// Why it is not complete.
+    /// Messages that explain why the erasure is not complete.
     #[must_use]
     pub fn problems(&self, erasure: ControlIndex) -> Vec<String> {
         let mut problems = if self.store.rewritten < erasure { self.store.problems.clone() } else { Vec::new() };
@@ -78,9 +91,12 @@ impl ErasureState {
         } else if self.store.collected < erasure {
             problems.push("the old snapshots stay until they are older than store.garbage_age".to_owned());
         }
+
         for ErasureMember { name, progress } in self.live.iter().filter(|node| node.progress.cleaned < erasure) {
             let behind = (progress.passed < erasure).then_some("it has not read its logs up to the erasure yet");
-            problems.extend(progress.problem.as_deref().or(behind).map(|why| format!("{name}: {why}")));
+            if let Some(why) = progress.problem.as_deref().or(behind) {
+                problems.push(format!("{name}: {why}"));
+            }
         }
         problems
     }
@@ -90,7 +106,7 @@ impl ErasureState {
     }
 }
 
-/// The latest erasure, up to `limit`, that all these parts have passed.
+/// The latest erasure, up to `limit`, that has been applied to all of these snapshot parts.
 pub fn passed_by_parts(parts: impl IntoIterator<Item = ObjectKey>, limit: ControlIndex) -> ControlIndex {
     parts.into_iter().fold(limit, |least, key| match key {
         ObjectKey::Part(_, name) => least.min(SnapshotPart::erasure_in(&name)),

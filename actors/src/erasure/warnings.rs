@@ -1,10 +1,10 @@
-//! Warnings about definitions under which an erasure removes the events of others, or does not last.
+//! Warnings about definitions under which an erasure also removes events of other entities, or erased data can return.
 
 use std::collections::BTreeSet;
 
 use featuregrid_protocol::plan::{NamedKey, Plan, RecordPart, SourcePlan};
 
-/// For one of [`Plan::lost_join_keys`].
+/// The warning for an erased join key that the definitions no longer have (see [`Plan::lost_join_keys`]).
 #[must_use]
 pub fn lost_key_warning(join_key: &str) -> String {
     format!(
@@ -13,7 +13,7 @@ pub fn lost_key_warning(join_key: &str) -> String {
     )
 }
 
-/// About the sources in which a record of one of these join keys may also have the events of other values.
+/// One warning for each source in which a record with one of these join keys may also contain events of other entities.
 #[must_use]
 pub fn shared_record_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<String> {
     let warnings = plan.sources.iter().filter(|source| !source.past.is_pending).filter_map(|source| {
@@ -30,9 +30,11 @@ fn why_shared(source: &SourcePlan, key: &NamedKey) -> Option<String> {
     if !source.past.keys.declared.contains(&NamedKey { lookup: None, ..key.clone() }) {
         return Some(format!("looks up `{name}` by another field than the record's own key"));
     }
+
     // Each step on the way to the list may be a list too.
     let outermost = source.explode.as_ref()?.get(..1).unwrap_or_default();
-    let is_inside = key.fields(source).any(|it| it.from == RecordPart::Payload && it.path.starts_with(outermost));
+    let is_inside =
+        key.fields(source).any(|field| field.from == RecordPart::Payload && field.path.starts_with(outermost));
     is_inside.then(|| format!("has `{name}` inside `explode`"))
 }
 

@@ -1,4 +1,5 @@
-//! What was looked up for the events of a derived source, and how that gives a result the flag `inexact_input`.
+//! Lists the values that were looked up for the events of a derived source, and explains why a result has the flag
+//! `inexact_input`. A *mark* on a looked-up value records that the value is approximate or was found late.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +11,14 @@ use super::{EventListing, EventOutcome};
 
 #[derive(Debug)]
 pub struct ListedLookup {
-    /// `LOOKUP.RESULT`
+    /// The name, in the form `LOOKUP.RESULT`.
     pub name: String,
     pub value: Value,
     pub mark: Option<LookupMark>,
 }
 
 impl ListedLookup {
-    /// One for each result that the source uses. `recorded` may be of other definitions.
+    /// One entry for each lookup result that the source uses. `recorded` may have been written under other definitions.
     pub(super) fn all(source: &SourcePlan, recorded: &[LookupValue]) -> Vec<Self> {
         let listed = source.derived.iter().flat_map(|derived| &derived.inputs).map(|input| {
             let found = recorded.iter().find(|value| value.id == input.id).cloned();
@@ -28,7 +29,8 @@ impl ListedLookup {
     }
 }
 
-/// Why a result has the flag `inexact_input`; `None` if it uses no lookup. `listing` has the events of its windows.
+/// Explains why a result has the flag `inexact_input`, or returns `None` if the result uses no lookup. `listing`
+/// contains the events in the result's windows.
 #[must_use]
 pub fn inexact_reason(
     source: &SourcePlan,
@@ -37,9 +39,11 @@ pub fn inexact_reason(
     listing: Option<&EventListing>,
 ) -> Option<String> {
     let derived = source.derived.as_ref()?;
-    let names =
-        |measure| derived.inputs_of_measure(view, measure).into_iter().map(|it| source.fields[it.slot].name.as_str());
-    let measures = view.features_behind(result).map(|it| view.ladders[it.ladder].columns[it.column].measure);
+    let names = |measure| {
+        derived.inputs_of_measure(view, measure).into_iter().map(|input| source.fields[input.slot].name.as_str())
+    };
+    let measures =
+        view.features_behind(result).map(|feature| view.ladders[feature.ladder].columns[feature.column].measure);
     let used: BTreeSet<&str> = measures.flat_map(names).collect();
     if used.is_empty() {
         return None;
@@ -47,11 +51,14 @@ pub fn inexact_reason(
     if let Some(found) = listing.and_then(|listing| listed_marks(listing, &used)) {
         return Some(found);
     }
+
+    // No listed event explains the flag, so name all possible causes.
     let mut causes = Vec::new();
     if listing.is_none_or(|listing| listing.count > listing.events.len() as u64) {
         let used = Vec::from_iter(used).join(" or ");
         causes.push(format!("{used} has a mark in an event of the window (see --events and --tile)"));
     }
+    // Measure 0 depends only on the view's key and filter, which decide the entity of an event.
     let placing = Vec::from_iter(names(0)).join(" or ");
     if !placing.is_empty() {
         causes.push(format!("{placing} has a mark in an event that may belong to any entity"));
@@ -69,6 +76,7 @@ fn listed_marks(listing: &EventListing, used: &BTreeSet<&str>) -> Option<String>
             *counts.entry((&lookup.name, mark)).or_default() += 1;
         }
     }
+
     let lines = counts.iter().map(|((name, mark), count)| {
         let end = if mark.needs_repair() { ", until a repair" } else { "" };
         format!("{name} has the mark `{}` in {count} of the listed events{end}", mark.name())

@@ -1,4 +1,5 @@
-//! Compares the profile of served values with that of a reference.
+//! Scores drift by comparing the distribution (profile) of served values with a reference, and prepares both for a bar
+//! chart.
 
 use std::collections::BTreeSet;
 
@@ -6,34 +7,37 @@ use super::{FeatureProfile, ProfileMeasure, TEXT_BUCKETS, ValueHistogram};
 
 /// With fewer sampled rows, chance alone would look like drift.
 pub const SCORED_ROWS_MIN: u64 = 1000;
-/// The logarithm of an empty bin would be infinite.
+/// The smallest share that a bin is given, because the logarithm of an empty bin would be infinite.
 const SHARE_MIN: f64 = 0.0001;
 const BARS_MAX: usize = 24;
 
-/// The population stability index. Texts and vectors are compared in several ways, and the highest index counts.
+/// The population stability index (PSI), or `None` if a sample is too small. Texts and vectors are compared in several
+/// ways, and the highest index is returned.
 #[must_use]
 pub fn stability_index(served: &FeatureProfile, reference: &FeatureProfile, measure: ProfileMeasure) -> Option<f64> {
     if served.sampled.min(reference.sampled) < SCORED_ROWS_MIN {
         return None;
     }
+
     let both = [served, reference];
     let mut index = index_of_histograms(served, reference, measure);
-    if both.iter().any(|it| it.values.total() == 0) {
+    if both.iter().any(|profile| profile.values.total() == 0) {
         return Some(index);
     }
-    if both.iter().all(|it| it.details.texts.weight == it.values.total()) {
+
+    if both.iter().all(|profile| profile.details.texts.weight == profile.values.total()) {
         index =
             index.max(served.details.texts.stability_index(&reference.details.texts, both.map(FeatureProfile::rows)));
     }
-    if let [Some(now), Some(then)] = both.map(FeatureProfile::of_norms) {
+    if let [Some(served_norms), Some(reference_norms)] = both.map(FeatureProfile::of_norms) {
         let present = 1.0 - served.missing_ratio()?.max(reference.missing_ratio()?);
-        index = index.max(index_of_histograms(&now, &then, ProfileMeasure::Number));
+        index = index.max(index_of_histograms(&served_norms, &reference_norms, ProfileMeasure::Number));
         index = index.max(present * served.details.vectors.direction_index(&reference.details.vectors));
     }
     Some(index)
 }
 
-/// The bins of texts are their buckets. A further bin has the missing values.
+/// The PSI of the two histograms. For texts, each hash bucket is a bin. Missing values form one more bin.
 fn index_of_histograms(served: &FeatureProfile, reference: &FeatureProfile, measure: ProfileMeasure) -> f64 {
     let shift = served.values.shift.max(reference.values.shift);
     let edges = bin_edges(reference.values.coarsened(shift));
@@ -50,29 +54,32 @@ fn index_of_histograms(served: &FeatureProfile, reference: &FeatureProfile, meas
     }))
 }
 
-/// The last bucket of each bin of numbers: the distinct deciles, with a bin below and one above their range. A value
-/// that more than half of them have is a bin of its own, and the deciles are those of the others.
+/// The last bucket of each bin for numbers. The bins are the distinct deciles, plus one below and one above the range
+/// of `values`. A value with more than half of the weight gets its own bin, and the deciles are computed without it.
 fn bin_edges(mut values: ValueHistogram) -> BTreeSet<i32> {
     let mut edges = BTreeSet::new();
     if let Some(common) = values.bucket_at(50).filter(|median| values.buckets[median] * 2 > values.total()) {
         values.buckets.remove(&common);
         edges.extend([common - 1, common]);
     }
+
     edges.extend(values.buckets.keys().next().map(|lowest| lowest - 1));
     edges.extend((1..=10).filter_map(|tenth| values.bucket_at(10 * tenth)));
     edges
 }
 
-/// Each side has the share of its rows in each bin.
+/// The PSI from the share of rows in each bin, given for the served side and then for the reference.
 pub(super) fn index_of_shares(sides: [Vec<f64>; 2]) -> f64 {
     let [served, reference] = sides.map(|shares| shares.into_iter().map(|share| share.max(SHARE_MIN)));
     served.zip(reference).map(|(now, then)| (now - then) * libm::log(now / then)).sum()
 }
 
-/// The share of all rows in each of `bins`. Higher ones count as the last.
+/// The share of all rows in each of `bins` bins. Values beyond the last bin are added to it.
 fn shares(profile: &FeatureProfile, values: &ValueHistogram, bins: usize, bin_of: impl Fn(i32) -> usize) -> Vec<f64> {
     let mut weights = vec![0; bins];
-    values.buckets.iter().for_each(|(bucket, weight)| weights[bin_of(*bucket).min(bins - 1)] += weight);
+    for (bucket, weight) in &values.buckets {
+        weights[bin_of(*bucket).min(bins - 1)] += weight;
+    }
     weights.into_iter().map(|weight| weight as f64 / profile.rows().max(1) as f64).collect()
 }
 
@@ -84,7 +91,7 @@ pub struct DistributionBar {
     pub reference_share: f64,
 }
 
-/// Intervals of equal width, over all but the outer percent of both profiles.
+/// Bars of equal width that span the 1st to the 99th percentile of both profiles.
 #[must_use]
 pub fn bars(served: &FeatureProfile, reference: &FeatureProfile) -> Vec<DistributionBar> {
     let both = [served, reference];
@@ -92,16 +99,20 @@ pub fn bars(served: &FeatureProfile, reference: &FeatureProfile) -> Vec<Distribu
     let (Some(low), Some(high)) = (quantiles(1).reduce(f64::min), quantiles(99).reduce(f64::max)) else {
         return Vec::new();
     };
-    let are_whole =
-        both.iter().all(|it| it.values.buckets.keys().all(|bucket| it.values.number(*bucket).fract() == 0.0));
-    // Bars of whole numbers must have equally many of them.
+
+    let are_whole = both
+        .iter()
+        .all(|profile| profile.values.buckets.keys().all(|bucket| profile.values.number(*bucket).fract() == 0.0));
+    // For integer values, each bar must cover the same number of integers.
     let (count, width) = match (high - low + 1.0) / BARS_MAX as f64 {
         width if are_whole || high == low => (((high - low + 1.0) / width.ceil()).ceil() as usize, width.ceil()),
         _ => (BARS_MAX, (high - low) / BARS_MAX as f64),
     };
     let count = count.clamp(1, BARS_MAX);
-    let [now, then] =
-        both.map(|it| shares(it, &it.values, count, |bucket| ((it.values.number(bucket) - low) / width) as usize));
+
+    let [now, then] = both.map(|profile| {
+        shares(profile, &profile.values, count, |bucket| ((profile.values.number(bucket) - low) / width) as usize)
+    });
     let edge = |at: usize| low + width * at as f64;
     (0..count)
         .map(|at| DistributionBar { from: edge(at), to: edge(at + 1), share: now[at], reference_share: then[at] })

@@ -1,5 +1,7 @@
-//! Counts numbers by sign, exponent and the first bits of their mantissa. Bits are dropped as more buckets fill, so the
-//! result does not depend on the order of additions and merges.
+//! A histogram with a bounded number of logarithmic buckets.
+//!
+//! A number's bucket consists of its sign, its exponent and the leading bits of its mantissa. When there are too many
+//! buckets, one more bit is dropped. The result does not depend on the order of additions and merges.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +15,9 @@ pub(super) const WEIGHT_MAX: u64 = 1 << 48;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValueHistogram {
-    /// The bits of a magnitude that are dropped.
+    /// How many low bits of a float's representation are dropped.
     pub(super) shift: u8,
-    /// In the order of their numbers. Bucket 0 has only zero.
+    /// The weight of each bucket. Bucket ids sort like their numbers, and bucket 0 contains only zero.
     pub(super) buckets: BTreeMap<i32, u64>,
 }
 
@@ -36,11 +38,9 @@ impl ValueHistogram {
         if self.shift < other.shift {
             *self = self.coarsened(other.shift);
         }
-        other
-            .coarsened(self.shift)
-            .buckets
-            .into_iter()
-            .for_each(|(bucket, weight)| *self.buckets.entry(bucket).or_default() += weight);
+        for (bucket, weight) in other.coarsened(self.shift).buckets {
+            *self.buckets.entry(bucket).or_default() += weight;
+        }
         self.bound();
     }
 
@@ -50,11 +50,13 @@ impl ValueHistogram {
         }
     }
 
-    /// `shift` must be at least its own.
+    /// A copy with wider buckets. `shift` must be at least `self.shift`.
     pub(super) fn coarsened(&self, shift: u8) -> Self {
         let mut buckets = BTreeMap::new();
         for (bucket, weight) in &self.buckets {
-            *buckets.entry(bucket.signum() * (((bucket.abs() - 1) >> (shift - self.shift)) + 1)).or_default() += weight;
+            // Magnitudes are offset by one, to keep bucket 0 for zero.
+            let magnitude = ((bucket.abs() - 1) >> (shift - self.shift)) + 1;
+            *buckets.entry(bucket.signum() * magnitude).or_default() += weight;
         }
         Self { shift, buckets }
     }
@@ -67,11 +69,13 @@ impl ValueHistogram {
     pub(super) fn bucket_at(&self, percent: u64) -> Option<i32> {
         let needed = (self.total() * percent).div_ceil(100);
         let mut sum = 0;
-        let reached = self.buckets.iter().find(|(_, weight)| {
+        for (bucket, weight) in &self.buckets {
             sum += *weight;
-            sum >= needed
-        });
-        reached.map(|(bucket, _)| *bucket)
+            if sum >= needed {
+                return Some(*bucket);
+            }
+        }
+        None
     }
 
     /// The edge of a bucket that is nearest to zero, so that small whole numbers are exact.

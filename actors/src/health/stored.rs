@@ -1,4 +1,5 @@
-//! Encodes profiles. From format level 4 on, their details follow them, in a record of another kind.
+//! Encodes health profiles for the object store. From format level 4 on, the profiles are followed by their text and
+//! vector details, and the record has a different kind.
 
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -11,24 +12,27 @@ pub trait ProfileRecord: StoredRecord + Clone {
 
     fn profiles(&mut self) -> impl Iterator<Item = &mut FeatureProfile>;
 
-    /// `None` if it is too large for one object.
+    /// Encodes the record for `level`. Returns `None` if the record is too large for one object.
     fn encode(&self, level: FormatLevel) -> Option<Vec<u8>> {
         if level < FormatLevel::FOUR {
             return codec::encode(self).ok();
         }
+
         let mut record = self.clone();
         let details = record.profiles().map(|profile| std::mem::take(&mut profile.details)).collect();
         codec::encode(&DetailedRecord { record, details }).ok()
     }
 
     /// # Errors
-    /// The bytes are no such record of any level.
+    /// Fails if the bytes are not a record of this type at any format level.
     fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let DetailedRecord::<Self> { mut record, details } = match codec::decode(bytes) {
             Err(CodecError::Kind { .. }) => return codec::decode(bytes),
             decoded => decoded?,
         };
-        record.profiles().zip(details).for_each(|(profile, details)| profile.details = details);
+        for (profile, details) in record.profiles().zip(details) {
+            profile.details = details;
+        }
         Ok(record)
     }
 }
@@ -36,7 +40,7 @@ pub trait ProfileRecord: StoredRecord + Clone {
 #[derive(Serialize, Deserialize)]
 struct DetailedRecord<T> {
     record: T,
-    /// In the order of [`ProfileRecord::profiles`].
+    /// The details of each profile, in the order of [`ProfileRecord::profiles`].
     details: Vec<ProfileDetails>,
 }
 

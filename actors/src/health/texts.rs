@@ -1,4 +1,5 @@
-//! Counts texts by their hashes in bounded memory, and compares two such counts.
+//! Measures the drift of text features. Texts are counted by hash in bounded memory, in two ways: a summary of the
+//! frequent texts detects shifts among them, and a sample of the rare ones detects texts that the reference never had.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +10,17 @@ use super::histogram::WEIGHT_MAX;
 
 /// Up to this many distinct texts, all counts are exact.
 const TEXTS_MAX: usize = 256;
-/// A text with one in this many values has a bin of its own. More bins would make the index too noisy.
+/// A text gets its own bin if it makes up at least one in this many values. More bins would make the index too noisy.
 const FREQUENT_ONE_IN: u64 = 40;
-/// In standard deviations: how much of a difference between two shares is taken for chance.
+/// How much of a difference between two shares is attributed to chance, in standard deviations.
 const MARGIN: f64 = 3.0;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TextProfile {
     pub(super) weight: u64,
-    /// A summary of Misra and Gries. Each weight lacks at most one 257th of the total.
+    /// A Misra-Gries summary of the frequent texts. Each weight is too low by at most 1/257 of the total.
     frequent: BTreeMap<u32, u64>,
-    /// The rows of the lowest hashes. Two profiles thus sample the same texts.
+    /// The row counts of the texts with the lowest hashes. Two profiles thus sample the same texts.
     sample: BTreeMap<u32, u64>,
 }
 
@@ -33,8 +34,12 @@ impl TextProfile {
 
     pub(super) fn merge(&mut self, other: &Self) {
         self.weight += other.weight;
-        other.frequent.iter().for_each(|(hash, weight)| *self.frequent.entry(*hash).or_default() += weight);
-        other.sample.iter().for_each(|(hash, rows)| *self.sample.entry(*hash).or_default() += rows);
+        for (hash, weight) in &other.frequent {
+            *self.frequent.entry(*hash).or_default() += weight;
+        }
+        for (hash, rows) in &other.sample {
+            *self.sample.entry(*hash).or_default() += rows;
+        }
         self.bound();
     }
 
@@ -45,9 +50,12 @@ impl TextProfile {
     fn bound(&mut self) {
         while self.frequent.len() > TEXTS_MAX {
             let least = self.frequent.values().copied().min().unwrap_or(0);
-            self.frequent.values_mut().for_each(|weight| *weight -= least);
+            for weight in self.frequent.values_mut() {
+                *weight -= least;
+            }
             self.frequent.retain(|_, weight| *weight > 0);
         }
+
         while self.sample.len() > TEXTS_MAX {
             self.sample.pop_last();
         }
@@ -56,7 +64,7 @@ impl TextProfile {
     pub(super) fn is_consistent(&self) -> bool {
         let fits = |counts: &BTreeMap<u32, u64>| {
             counts.len() <= TEXTS_MAX
-                && counts.values().all(|it| *it < WEIGHT_MAX)
+                && counts.values().all(|count| *count < WEIGHT_MAX)
                 && counts.values().sum::<u64>() <= self.weight
         };
         self.weight < WEIGHT_MAX && fits(&self.frequent) && fits(&self.sample)
@@ -71,14 +79,16 @@ impl TextProfile {
     /// reference has, and one for those that it lacks. `rows` are all rows of the two sides, with the missing ones.
     pub(super) fn stability_index(&self, reference: &Self, rows: [u64; 2]) -> f64 {
         let both = [self, reference];
-        let is_frequent = |hash: &u32| both.iter().any(|it| it.weight_of(*hash) * FREQUENT_ONE_IN >= it.weight);
-        let mut own_bins: Vec<u32> =
-            both.iter().flat_map(|it| it.frequent.keys().copied()).filter(is_frequent).collect();
-        own_bins.sort_unstable();
-        own_bins.dedup();
-        let unseen = self.unseen_shares(reference, &own_bins).unwrap_or_default();
+        let is_frequent =
+            |hash: &u32| both.iter().any(|profile| profile.weight_of(*hash) * FREQUENT_ONE_IN >= profile.weight);
+        let mut frequent_hashes: Vec<u32> =
+            both.iter().flat_map(|profile| profile.frequent.keys().copied()).filter(is_frequent).collect();
+        frequent_hashes.sort_unstable();
+        frequent_hashes.dedup();
+
+        let unseen = self.unseen_shares(reference, &frequent_hashes).unwrap_or_default();
         index_of_shares([0, 1].map(|side| {
-            let mut weights: Vec<f64> = own_bins.iter().map(|hash| both[side].weight_of(*hash) as f64).collect();
+            let mut weights: Vec<f64> = frequent_hashes.iter().map(|hash| both[side].weight_of(*hash) as f64).collect();
             let rare = both[side].weight as f64 - weights.iter().sum::<f64>();
             weights.extend([rare * unseen[side], rare * (1.0 - unseen[side]), (rows[side] - both[side].weight) as f64]);
             weights.into_iter().map(|weight| weight / rows[side] as f64).collect()
@@ -89,19 +99,21 @@ impl TextProfile {
         self.frequent.get(&hash).copied().unwrap_or(0)
     }
 
-    /// Among the rare texts: the share of served rows that the reference lacks, and the share to expect. By Good and
-    /// Turing, that is the share of the reference's rows whose text it has a single time. `None` unless there is an
-    /// excess.
+    /// Returns two shares among the rare texts: the served rows whose text the reference lacks, and the share that
+    /// chance would explain. The latter is the Good-Turing estimate: the reference's rows whose text occurs exactly
+    /// once. Returns `None` unless the first share is significantly larger.
     fn unseen_shares(&self, reference: &Self, frequent: &[u32]) -> Option<[f64; 2]> {
         let last = self.sampled_up_to().min(reference.sampled_up_to());
-        let share = |profile: &Self, margin: f64, counts: &dyn Fn(u32) -> bool| {
+        let share = |profile: &Self, margin: f64, is_counted: &dyn Fn(u32) -> bool| {
             let rare = profile.sample.range(..=last).filter(|(hash, _)| !frequent.contains(hash));
             let rows: u64 = rare.clone().map(|(_, rows)| rows).sum();
-            let counted: u64 = rare.clone().filter(|(hash, _)| counts(**hash)).map(|(_, rows)| rows).sum();
-            // The rows of one text enter a sample together.
+            let counted: u64 = rare.clone().filter(|(hash, _)| is_counted(**hash)).map(|(_, rows)| rows).sum();
+            // All rows of a text enter the sample together, so a truncated sample has only one independent draw per
+            // text.
             let draws = if last == u32::MAX { rows } else { rare.count() as u64 };
             (rows > 0).then(|| wilson_bound(counted as f64 / rows as f64, draws as f64, margin))
         };
+
         let unseen = share(self, -MARGIN, &|hash| !reference.sample.contains_key(&hash))?;
         let expected = share(reference, MARGIN, &|hash| reference.sample[&hash] == 1)?;
         (unseen > expected).then_some([unseen, expected])

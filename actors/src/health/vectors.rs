@@ -1,4 +1,4 @@
-//! Sums up vectors by their norms and their mean direction.
+//! Summarizes vector features by the distribution of their norms and by their mean direction, to detect drift.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -7,7 +7,7 @@ use super::ValueHistogram;
 
 /// Longer vectors are folded into this many numbers, with signs that look random, which roughly preserves angles.
 const DIMENSIONS: usize = 64;
-/// The length of a direction. Whole numbers make sums independent of their order.
+/// The length to which a direction is scaled before it is truncated to integers, which can be summed in any order.
 const UNIT: f64 = 4096.0;
 /// A norm is rounded to 10 bits of its mantissa, so that all vectors that were scaled to one length share a bucket.
 const NORM_STEP: u64 = 1 << 42;
@@ -30,6 +30,7 @@ impl SampledVector {
                 folded[at] += f64::from(if signs >> at & 1 == 0 { *number } else { -number });
             }
         }
+
         let scale = UNIT / libm::sqrt(squares(folded)).max(f64::MIN_POSITIVE * UNIT);
         let norm = libm::sqrt(squares(numbers.iter().copied().map(f64::from))).min(f32::MAX.into());
         Self {
@@ -47,7 +48,7 @@ fn squares(numbers: impl IntoIterator<Item = f64>) -> f64 {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct VectorProfile {
     pub(super) norms: ValueHistogram,
-    /// Their weighted sum; empty without vectors.
+    /// The weighted sum of the vectors' directions. Empty if there are no vectors.
     directions: Vec<i64>,
 }
 
@@ -64,7 +65,9 @@ impl VectorProfile {
 
     fn add_directions(&mut self, more: &[i64]) {
         self.directions.resize(self.directions.len().max(more.len()), 0);
-        self.directions.iter_mut().zip(more).for_each(|(sum, more)| *sum = sum.saturating_add(*more));
+        for (sum, added) in self.directions.iter_mut().zip(more) {
+            *sum = sum.saturating_add(*added);
+        }
     }
 
     pub(super) fn is_consistent(&self) -> bool {

@@ -1,4 +1,7 @@
-//! Finds the gaps among the history files of a partition, and tells lost files from those that were deleted on purpose.
+//! Finds the gaps among the history files of a partition, and distinguishes lost files from deliberately deleted ones.
+//!
+//! The files form a chain, in which each file starts at the `HistoryLink` (offset and times) where the previous one
+//! ends. A listing cannot reveal files missing at either end, so the expected ends come from separate objects.
 
 use featuregrid_protocol::history::{HistoryFileStart, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::Offset;
@@ -7,35 +10,37 @@ use featuregrid_protocol::position::LogCursor;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// What other objects than the files say about the history of a partition. Files may have been appended since.
+/// The expected extent of a partition's history, according to objects other than its files. More files may have been
+/// appended since.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryExtent {
     /// The oldest file that must exist.
     pub start: Option<HistoryFileStart>,
+    /// The last recorded end of the chain.
     pub bookmark: Option<HistoryLink>,
-    /// The first offset that the record of the coverage does not claim.
+    /// The first offset that the coverage record does not report as archived.
     pub end: Offset,
     /// The history of a table begins at offset 0, and is never trimmed (trace T15).
     pub is_table: bool,
-    /// Those of the files before `start`.
+    /// The events in the files before `start` that were replayed after an import had covered their times.
     pub replayed: Option<ReplayedEvents>,
 }
 
-/// Records that no file has.
+/// Consecutive records that are in no history file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryGap {
-    /// None of their events is newer.
+    /// An upper bound on the times of the missing events.
     pub newest_missing: Timestamp,
-    /// The offset that follows them.
+    /// The first offset after the gap.
     pub end: Offset,
-    /// The first file that should have them; `None` if the history began after them, or was trimmed.
+    /// The first file that should contain the records, or `None` if the history began after them or was trimmed.
     pub lost: Option<LostHistoryFile>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LostHistoryFile {
     pub from: Offset,
-    /// `None` if nothing has recorded it.
+    /// The file's day, or `None` if no object records it.
     pub day: Option<UtcDay>,
 }
 
@@ -46,20 +51,22 @@ impl From<HistoryFileStart> for LostHistoryFile {
 }
 
 impl HistoryExtent {
-    /// The gap between the end of a file and the start of the next one. `before` is `None` for the oldest file, and
-    /// `after` for the newest; both are if there is no file. An empty file covers no offsets, so its loss is no gap.
+    /// The gap between the end of one file (`before`) and the start of the next (`after`). Pass `None` as `before` to
+    /// check ahead of the oldest file, as `after` to check past the newest, and as both if there is no file. An empty
+    /// file covers no offsets, so its loss is not a gap.
     #[must_use]
     pub fn gap(&self, before: Option<&HistoryLink>, after: Option<&HistoryLink>) -> Option<HistoryGap> {
-        let marked = self.bookmark.map(|link| link.next);
+        let bookmarked = self.bookmark.map(|link| link.next);
         let to = match (before, after) {
             (_, Some(after)) => after.next,
-            (Some(before), None) => self.end.max(marked.unwrap_or(0)).max(before.next),
+            (Some(before), None) => self.end.max(bookmarked.unwrap_or(0)).max(before.next),
             // The coverage also has partitions that have never had a record, and so no file.
-            (None, None) => marked.or(self.start.map(|_| self.end))?,
+            (None, None) => bookmarked.or(self.start.map(|_| self.end))?,
         };
         if before.is_some_and(|before| before.next == to) {
             return None;
         }
+
         let is_overlap = before.is_some_and(|before| before.next > to);
         let lost = self.file_after(before).filter(|file| file.from < to || is_overlap);
         let newest_missing = match after.or(self.bookmark.as_ref().filter(|link| link.next >= to)) {
@@ -70,16 +77,17 @@ impl HistoryExtent {
         (lost.is_some() || newest_missing > Timestamp::MIN).then_some(HistoryGap { newest_missing, end: to, lost })
     }
 
-    /// That of a derived partition together with the files of its parent before `start`.
+    /// The extent of a derived partition's history, combined with its parent's files before `start`, where the derived
+    /// log begins.
     #[must_use]
     pub fn after_parent(&self, parent: &Self, start: LogCursor) -> Self {
-        let own = self.bookmark.filter(|link| link.next >= start.next);
+        let derived_bookmark = self.bookmark.filter(|link| link.next >= start.next);
         let seam = HistoryLink { next: start.next, max: start.max, logged: start.max, applied: Timestamp::MIN };
         Self {
             start: parent.start.filter(|first| first.from < start.next),
-            bookmark: own.or((start.max > Timestamp::MIN).then_some(seam)),
+            bookmark: derived_bookmark.or((start.max > Timestamp::MIN).then_some(seam)),
             // Until its first record, a partition has an end but no files.
-            end: own.map_or(0, |_| self.end),
+            end: derived_bookmark.map_or(0, |_| self.end),
             is_table: false,
             replayed: parent.replayed,
         }

@@ -1,4 +1,5 @@
-//! Selects the events of one history file and determines where the file ends.
+//! Selects the events of one history file and determines where the file ends. The event history archives accepted
+//! events, and a file never spans two days of log time.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ pub struct HistorySegment {
     plan: Arc<Plan>,
     interpreter: RecordDecoder,
     from: HistoryLink,
-    /// The end of the interval. Its offset and maximum event time are tracked by the interpreter instead.
+    /// The end of the interval so far. The offset and the maximum event time are taken from `interpreter` at the end.
     to: HistoryLink,
     events: u64,
     replayed: Option<ReplayedEvents>,
@@ -64,6 +65,7 @@ impl HistorySegment {
             return SegmentStep::NextDay;
         }
         self.to.logged = logged;
+
         // Records are applied in offset order, so keep this time monotonic even if the clock is set back.
         let applied = applied_at.max(self.to.applied);
         let partition = self.interpreter.partition();
@@ -75,6 +77,7 @@ impl HistorySegment {
             }
             keep(event, applied);
         };
+
         match self.interpreter.record_and_inspect(record, inspect) {
             Some(outcome) if self.interpreter.is_archived(outcome) => {
                 self.to.applied = applied;

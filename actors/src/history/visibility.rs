@@ -1,4 +1,4 @@
-//! Tracks when the offsets of a partition became visible, from periodic samples.
+//! Tracks when the offsets of a partition became visible to reads, from periodic samples.
 
 use std::collections::VecDeque;
 
@@ -16,12 +16,13 @@ impl VisibilityTracker {
         if next <= self.next() {
             return;
         }
+
         if self.0.len() >= VISIBILITY_SAMPLES_MAX {
             // Drop every second sample. Its offsets get the next sample's time, which is never too early.
-            let mut is_kept = false;
+            let mut is_dropped = false;
             self.0.retain(|_| {
-                is_kept = !is_kept;
-                !is_kept
+                is_dropped = !is_dropped;
+                !is_dropped
             });
         }
         self.0.push_back((next, now));

@@ -1,4 +1,4 @@
-//! Computes the keys and the results of one joined view from the readings of its joins.
+//! Computes the keys and the results of one joined view, which combines the results of other views at read time.
 
 use std::borrow::{Borrow, Cow};
 use std::sync::Arc;
@@ -25,13 +25,14 @@ const NULL: FeatureReading = FeatureReading {
 /// Lists and vectors are borrowed, because many rows may use the same one.
 pub type JoinReading<'r> = FeatureReading<Cow<'r, Value>>;
 
-/// One row of a request or of a spine.
+/// One row of a request or of a training set.
 #[derive(Clone, Copy)]
 pub struct JoinedRow<'f, 'r> {
     pub as_of: Timestamp,
     /// The request values of the joined view.
     pub sent: TypedRequestRow<'f>,
-    /// A result by read index and result index; `None` if that read was not made. It is `rounded` if its time was.
+    /// Returns a result by read index and result index, or `None` if that read was not made. The result is flagged as
+    /// `rounded` if its evaluation time was rounded.
     pub reading: &'f dyn Fn(usize, usize) -> Option<JoinReading<'r>>,
     pub tally: &'f EvaluationTally,
 }
@@ -46,9 +47,9 @@ pub struct JoinedEvaluator<'p> {
 /// The compiled part of a [`JoinedEvaluator`].
 #[derive(Debug)]
 pub(super) struct JoinFormulas {
-    /// By input, what it is for an entity that is not found.
+    /// For each input, the reading to use if the entity is not found.
     without_events: Vec<FeatureReading>,
-    /// By join; empty if it has no `key`.
+    /// For each join, the formulas of its key parts. Empty if the join has no `key`.
     keys: Vec<DerivedEvaluators>,
     results: DerivedEvaluators,
 }
@@ -62,6 +63,7 @@ impl<'p> JoinedEvaluator<'p> {
             let joined = &plan.views[view.joins[input.join].view];
             joined.features.get(input.result).map_or(NULL, |feature| AnswerSpec::of(joined, feature).without_events())
         });
+
         let formulas = JoinFormulas {
             without_events: without_events.collect(),
             keys: view.joins.iter().map(|join| compile(join.key.as_deref().unwrap_or_default())).collect(),
@@ -74,7 +76,7 @@ impl<'p> JoinedEvaluator<'p> {
         Self { view, plan, formulas }
     }
 
-    /// The canonical key of a join that has a `key`. `None` if a part is null, or longer than any key.
+    /// The canonical key of a join that has a `key`. Returns `None` if a part is null or too long.
     #[must_use]
     pub fn key(&self, join: usize, row: JoinedRow<'_, '_>) -> Option<Vec<u8>> {
         let inputs = self.inputs(row);
@@ -84,6 +86,7 @@ impl<'p> JoinedEvaluator<'p> {
             number => Some(number.to_string()),
         });
         let parts: Vec<String> = parts.collect::<Option<_>>()?;
+
         let view = &self.plan.views[self.view.joins[join].view];
         Some(self.plan.encode_read_key(view, parts.iter().map(String::as_str))).filter(|key| !key.is_empty())
     }
@@ -99,6 +102,7 @@ impl<'p> JoinedEvaluator<'p> {
                 inherit(&mut known[at], &part, part.status);
             }
         }
+
         for result in self.formulas.results.iter() {
             known.push(evaluate(result, &known, row).map(Cow::Owned));
         }
@@ -123,7 +127,9 @@ impl<'p> JoinedEvaluator<'p> {
 
 fn evaluate(formula: &DerivedEvaluator, known: &[JoinReading<'_>], row: JoinedRow<'_, '_>) -> FeatureReading {
     let mut reading = formula.evaluate(known, row.sent, row.as_of, row.tally);
-    formula.results().for_each(|used| inherit(&mut reading, &known[used], formula.status_of(&known[used])));
+    for used in formula.results() {
+        inherit(&mut reading, &known[used], formula.status_of(&known[used]));
+    }
     reading
 }
 
@@ -144,6 +150,7 @@ fn inherit(
     if rank(status) > rank(reading.status) && !has_no_default {
         reading.status = status;
     }
+
     reading.inexact_input |= used.inexact_input;
     reading.partial_coverage |= used.partial_coverage;
     reading.rounded |= used.rounded;

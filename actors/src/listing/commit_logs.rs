@@ -1,4 +1,5 @@
-//! Follows the two logs that name the committed files of a plain folder. Files of failed tasks lie beside those.
+//! Reads the commit logs of Spark and Databricks, so that a listing can exclude the files that failed tasks left next
+//! to the committed ones.
 //!
 //! Spark's streaming sink has `_spark_metadata/N` for each batch, and `N.compact` for all batches up to N. Databricks
 //! writes `_started_ID` and `_committed_ID` into each folder, and has `-tid-ID-` in the names of the files of that job.
@@ -15,13 +16,13 @@ const COMMITTED: &str = "_committed_";
 
 #[derive(Debug, Default)]
 pub(super) struct CommitLogs {
-    /// Whether a part of them may lie outside of the path.
+    /// Whether some of the logs may lie above the listed path.
     pub(super) is_above: bool,
-    /// The name of the path itself.
+    /// The last component of the listed path.
     own_name: String,
-    /// The names of committed files, by the beginning of the paths that the log describes.
+    /// The file names that each streaming log has committed, by the path prefix that the log covers.
     streams: BTreeMap<String, BTreeSet<String>>,
-    /// By folder.
+    /// The Databricks jobs, by folder.
     jobs: BTreeMap<String, FolderJobs>,
 }
 
@@ -44,11 +45,12 @@ struct StreamEntry {
 }
 
 impl CommitLogs {
-    /// `files` are all that are at the path.
+    /// Reads all logs that apply to the path. `files` is the path's complete listing.
     pub(super) fn read(tree: &impl FileTree, files: &[SourceFile]) -> Result<Self, ListingError> {
         let components = tree.components();
         let own_name = components.last().copied().unwrap_or_default().to_owned();
         let mut logs = Self { own_name, ..Self::default() };
+
         let mut batches: BTreeMap<&str, Vec<SourceFile>> = BTreeMap::new();
         for file in files {
             let (folder, _) = split_name(&file.name);
@@ -62,6 +64,8 @@ impl CommitLogs {
                 logs.add_marker(tree, folder, file)?;
             }
         }
+
+        // The path may be inside the output folder of a streaming sink.
         for levels in 1..=components.len() {
             let found = tree.find(&format!("{}{STREAM_LOG}/", "../".repeat(levels)), usize::MAX)?;
             if !found.is_empty() {
@@ -72,17 +76,21 @@ impl CommitLogs {
         for (folder, batches) in batches {
             logs.streams.insert(folder.to_owned(), committed_by_stream(tree, &batches)?);
         }
+
+        // If the path is a single file of a Databricks job, its markers are next to it.
         if job_of(&logs.own_name).is_some() {
             logs.is_above = true;
             for prefix in [STARTED, COMMITTED] {
                 let markers = tree.find(&format!("../{prefix}"), usize::MAX)?;
-                markers.iter().try_for_each(|marker| logs.add_marker(tree, "", marker))?;
+                for marker in &markers {
+                    logs.add_marker(tree, "", marker)?;
+                }
             }
         }
         Ok(logs)
     }
 
-    /// Ignores any other file.
+    /// Records `file` if it is a `_started_` or `_committed_` marker.
     fn add_marker(&mut self, tree: &impl FileTree, folder: &str, file: &SourceFile) -> Result<(), ListingError> {
         let (_, name) = split_name(&file.name);
         let Some(job) = name.strip_prefix(STARTED).or(name.strip_prefix(COMMITTED)) else { return Ok(()) };
@@ -103,6 +111,7 @@ impl CommitLogs {
                 files.push(file);
             }
         }
+
         if files.is_empty() && count > 0 {
             return Err(ListingError::Refused(format!(
                 "by {STREAM_LOG} or the markers {COMMITTED}*, no file there is committed; wait for the job, or run it again"
@@ -121,6 +130,7 @@ impl CommitLogs {
             }
             return Ok(committed.contains(name));
         }
+
         let Some(jobs) = self.jobs.get(folder) else { return Ok(true) };
         // Databricks deletes the markers of old jobs, together with their uncommitted files.
         let added = job_of(name).and_then(|job| jobs.added.get(job));
@@ -132,11 +142,13 @@ fn job_of(file: &str) -> Option<&str> {
     file.split_once("-tid-")?.1.split('-').next()
 }
 
-/// Spark puts a UUID into the name of each file, so the log also holds for a folder that was moved.
+/// The names of the files that a streaming log has committed, without their folders. Spark puts a UUID into each name,
+/// so the log stays valid if the folder is moved.
 fn committed_by_stream(tree: &impl FileTree, log: &[SourceFile]) -> Result<BTreeSet<String>, ListingError> {
     let number = |file: &SourceFile| split_name(&file.name).1.trim_end_matches(".compact").parse::<u64>().ok();
     let batches: BTreeMap<u64, &SourceFile> = log.iter().filter_map(|file| Some((number(file)?, file))).collect();
     let first = batches.iter().rfind(|(_, file)| file.name.ends_with(".compact")).map_or(0, |(number, _)| *number);
+
     let mut committed = BTreeSet::new();
     for (expected, (number, file)) in (first..).zip(batches.range(first..)) {
         if *number != expected {

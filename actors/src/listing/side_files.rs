@@ -1,4 +1,5 @@
-//! Recognizes the files that writers leave beside their rows.
+//! Recognizes the files without rows that export tools leave next to their data: markers, manifests and temporary
+//! files.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,8 @@ use featuregrid_protocol::schema::SchemaId;
 
 use super::{SourceFile, split_name};
 
-/// Unfinished files lie in folders that begin with `.` or `_`. A column of Hive may begin like that too.
+/// Whether a folder begins with `.` or `_`, as folders of unfinished files do. A Hive partition such as `_day=1` is not
+/// hidden.
 #[must_use]
 pub fn is_hidden_folder(folder: &str) -> bool {
     folder.starts_with(['.', '_']) && !folder.contains('=')
@@ -28,12 +30,14 @@ fn continuations<'n>(names: &'n BTreeSet<&str>, prefix: &'n str) -> impl Iterato
     names.range(prefix..).map_while(move |name| name.strip_prefix(prefix))
 }
 
-/// Buckets have no folders, so some tools write an empty object for each.
+/// Whether the file is a folder placeholder. Buckets have no folders, so some tools write an empty object for each.
 fn stands_for_folder(file: &SourceFile, names: &BTreeSet<&str>) -> bool {
     file.bytes == 0
         && (file.name.ends_with("_$folder$") || continuations(names, &format!("{}/", file.name)).next().is_some())
 }
 
+/// Whether the file is a manifest or the metadata of an export.
+///
 /// Athena names its side files after the id of the query or after its result. Redshift writes `PREFIXmanifest` beside
 /// `PREFIX0000_part_00` or `PREFIX000`. A user's `shipping_manifest` has no such neighbour, and is read.
 fn describes_result(path: &str, names: &BTreeSet<&str>) -> bool {

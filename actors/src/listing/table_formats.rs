@@ -1,11 +1,13 @@
-//! Recognizes the folders of Delta Lake, Hudi and Iceberg. They keep replaced files, and only their logs tell which.
+//! Detects and refuses Delta Lake, Hudi and Iceberg tables. These formats retain replaced files, which only their logs
+//! identify, so reading the folder as plain files would return wrong rows.
 
 use super::{FileTree, ListingError, SourceFile, is_hidden_folder};
 
 const LOG_FOLDERS: [(&str, &str); 2] = [("_delta_log", "a Delta"), (".hoodie", "a Hudi")];
 const ICEBERG: &str = "an Iceberg";
 const ICEBERG_LOG: &str = "metadata";
-/// One page of a bucket. Nearly all files of Iceberg's folder are recognized.
+/// How many names to check in a possible Iceberg metadata folder. One page of a bucket listing is enough, because
+/// nearly all files in such a folder are recognizable.
 const ICEBERG_NAMES: usize = 1000;
 
 pub(super) fn is_log_folder(folder: &str) -> bool {
@@ -22,6 +24,8 @@ pub(super) fn refuse(tree: &impl FileTree, files: &[SourceFile]) -> Result<(), L
     if let Some((format, log)) = files.iter().find_map(|file| format_of_log(&file.name)) {
         return refusal(format, log);
     }
+
+    // The path may be a subfolder of a table, so check each ancestor.
     let mut above = String::new();
     for child in tree.components().into_iter().rev() {
         above.push_str("../");
@@ -57,7 +61,7 @@ fn format_of_log(name: &str) -> Option<(&'static str, &str)> {
     None
 }
 
-/// Its versions, its lists of manifests, and the first manifest of each commit.
+/// Whether the name is Iceberg metadata: a table version, a manifest list, or the first manifest of a commit.
 fn is_of_iceberg(name: &str) -> bool {
     [".metadata.json", ".metadata.json.gz", "-m0.avro"].iter().any(|end| name.ends_with(end))
         || name.contains("/snap-") && name.ends_with(".avro")

@@ -1,4 +1,10 @@
-//! Which reads the lookups of an event need, and what their answers mean (PROTOCOLS L R5, R7 and R8).
+//! Decides which reads the lookups of an event need, and interprets their answers (PROTOCOLS L R5, R7 and R8).
+//!
+//! A *lookup* reads one table or view for an event of a derived source, and each result that it uses is an *input*. The
+//! caller starts an event with `begin`, then alternates `next_read` and `accept` until the event is complete. A miss
+//! may be retried after the lookup's `wait`, and a value that is approximate or was found late gets a *mark*.
+//!
+//! The same code serves the live loader and *fills*, which compute the lookups of past events.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -28,7 +34,7 @@ pub struct LookupEvaluator {
     derived: DerivedPlan,
     /// The plan whose views are read. It may lack those of a running backfill.
     readable: Arc<Plan>,
-    /// False in a fill, which has no present.
+    /// True in the live loader. False in a fill, which cannot read present values.
     is_live: bool,
     lookups: Vec<CompiledLookup>,
     /// The slots of [`EventLookups::fields`].
@@ -38,17 +44,18 @@ pub struct LookupEvaluator {
 struct CompiledLookup {
     /// The indexes of the inputs that its key and its request values use.
     needs: Vec<usize>,
+    /// The indexes of the inputs that this lookup produces.
     inputs: Range<usize>,
-    /// `None` if none of its results can be read yet.
+    /// The view to read, or `None` if none of the lookup's results can be read yet.
     view: Option<LookedUpView>,
 }
 
 struct LookedUpView {
     arguments: LookupArguments,
     selection: ResultSelection,
-    /// Those of the selection.
+    /// One entry for each result in `selection`.
     results: Vec<LookedUpResult>,
-    /// Whether it is an undated table from a topic.
+    /// Whether the view is an undated table from a topic, which is read at the event's arrival time.
     follows_arrival: bool,
     /// Whether a repair may remove `inexact_input` from its results.
     is_repaired: bool,
@@ -56,13 +63,13 @@ struct LookedUpView {
 
 struct LookedUpResult {
     input: usize,
-    /// For an entity that is not found.
+    /// The value to use if the entity is not found.
     without_events: Value,
     /// See [`Plan::input_whole_from`].
     whole_from: Timestamp,
-    /// Whether it began without the past, so that a fill may see more events.
+    /// Whether the feature was added without a backfill, so that a fill may see more events.
     lacks_history: bool,
-    /// The times for which a running backfill changes it.
+    /// The event times for which a running backfill changes this result.
     outdated: Option<Range<Timestamp>>,
 }
 
@@ -70,13 +77,14 @@ struct LookedUpResult {
 #[derive(Clone, Debug)]
 pub struct LookupRead {
     pub key: Vec<u8>,
-    /// `None` is the present, which a fill never reads.
+    /// The evaluation time. `None` means the present, which a fill never reads.
     pub time: Option<Timestamp>,
     pub sent: TypedRequestColumns,
 }
 
 impl LookupEvaluator {
-    /// For the lookups that `definitions` give a source, in the state of `served`. `None` unless it is derived.
+    /// An evaluator that makes the lookups declared in `definitions` against the views of `served`. Returns `None`
+    /// unless the source is derived.
     pub(super) fn live(definitions: Arc<Plan>, source: SourceId, served: Arc<Plan>) -> Option<Self> {
         Self::new(definitions, source, served, true)
     }
@@ -90,11 +98,12 @@ impl LookupEvaluator {
         Some(evaluator)
     }
 
-    /// For past events, whose reads a training set answers as happened. `None` unless the source is derived.
+    /// An evaluator for past events, whose reads the training engine answers by event time ("as happened"). Returns
+    /// `None` unless the source is derived.
     #[must_use]
     pub fn of_past(plan: &Arc<Plan>, source: SourceId) -> Option<Self> {
         let mut readable = Plan::clone(plan);
-        readable.views.retain(|view| plan.looked_up(source).any(|it| it.id == view.id));
+        readable.views.retain(|view| plan.looked_up(source).any(|other| other.id == view.id));
         readable.joined_views.clear();
         readable.services.clear();
         readable.sinks.clear();
@@ -102,7 +111,8 @@ impl LookupEvaluator {
     }
 
     fn compile(&self, lookup: usize) -> CompiledLookup {
-        let [start, end] = [lookup, lookup + 1].map(|of| self.derived.inputs.partition_point(|it| it.lookup < of));
+        let [start, end] =
+            [lookup, lookup + 1].map(|bound| self.derived.inputs.partition_point(|input| input.lookup < bound));
         let plan = &self.derived.lookups[lookup];
         let view = self.readable.view_index(&plan.view).and_then(|index| {
             let view = &self.readable.views[index];
@@ -121,22 +131,24 @@ impl LookupEvaluator {
         CompiledLookup { needs: self.derived.needs(lookup), inputs: start..end, view }
     }
 
-    /// The index of an input among the results of a readable view; `None` if that defines it in another way.
+    /// Finds input `at` among the results of `view`, and returns the result's index and details. Returns `None` if the
+    /// view lacks the result or defines it differently.
     fn find_result(&self, view: &ViewPlan, at: usize) -> Option<(usize, LookedUpResult)> {
         let input = &self.derived.inputs[at];
         let result = view.result_index(&input.result)?;
         let (wanted, wanted_result) = self.definitions.result_of_input(&self.derived, input)?;
         let meaning = result_meaning(self.definitions.source_of(wanted), wanted, wanted_result);
+
         let outdated = self.readable.backfill().and_then(|backfill| match backfill.stages(view) {
             true => Some(Timestamp::MIN..Timestamp::MAX),
             false => backfill.fills.get(&self.source)?.outdated.get(&input.id).cloned(),
         });
         let feature = view.features.get(result);
-        let mut starts = view.features_behind(result).map(|it| view.ladders[it.ladder].columns[it.column].since);
+        let mut starts = view.features_behind(result).map(|used| view.ladders[used.ladder].columns[used.column].since);
         let found = LookedUpResult {
             input: at,
             lacks_history: self.is_live && starts.any(|since| !self.readable.backfills.has_switched(since)),
-            without_events: feature.map_or(Value::Null, |it| AnswerSpec::of(view, it).without_events().value),
+            without_events: feature.map_or(Value::Null, |feature| AnswerSpec::of(view, feature).without_events().value),
             whole_from: self.definitions.input_whole_from(&self.derived, input),
             outdated,
         };
@@ -160,17 +172,17 @@ impl LookupEvaluator {
         self.lookups.iter().all(|lookup| lookup.needs.is_empty())
     }
 
-    /// `None` if the lookup has no reads.
+    /// The view and results that a lookup reads, or `None` if they cannot be read yet.
     #[must_use]
     pub fn selection(&self, lookup: usize) -> Option<&ResultSelection> {
         self.lookups[lookup].view.as_ref().map(|view| &view.selection)
     }
 
-    /// `event` is an accepted one, with the fields of the source or of its parent.
+    /// Starts the lookups of an accepted event, which has the fields of the source or of its parent.
     #[must_use]
     pub fn begin(&self, event: &ParsedRecord<'_>) -> EventLookups {
-        let own = if enabled(Mutation::L7IncludesEvent) { Span::TICK } else { Span(0) };
-        let time = event.event_time.unwrap_or_default() + own;
+        let shift = if enabled(Mutation::L7IncludesEvent) { Span::TICK } else { Span(0) };
+        let time = event.event_time.unwrap_or_default() + shift;
         let logged = Some(event.log_timestamp).filter(|logged| *logged < Timestamp::MAX);
         EventLookups {
             time,
@@ -182,8 +194,8 @@ impl LookupEvaluator {
         }
     }
 
-    /// The read that a lookup needs if its event arrived `age` ago; the same one until its answer is accepted. A lookup
-    /// that needs none is completed, so call this for all of them in their order.
+    /// The next read of a lookup whose event arrived `age` ago. The same read is returned until its answer is accepted.
+    /// A lookup that needs no read is marked as done, so call this for all lookups in order.
     pub fn next_read(&self, event: &mut EventLookups, lookup: usize, age: Span) -> Option<LookupRead> {
         let CompiledLookup { needs, inputs, view } = &self.lookups[lookup];
         let wait = self.derived.lookups[lookup].wait;
@@ -192,20 +204,30 @@ impl LookupEvaluator {
         if step == LookupStep::Done || step == LookupStep::AfterWait && age < wait || !has_key() {
             return None;
         }
+
+        // If the key or a request value has changed, the recorded results no longer apply.
         if needs.iter().any(|input| event.inputs[*input].has_changed) {
             for input in &mut event.inputs[inputs.clone()] {
                 input.is_open = true;
                 input.is_recorded = false;
             }
         }
-        event.steps[lookup] = LookupStep::Done;
-        let view = view.as_ref().filter(|_| event.inputs[inputs.clone()].iter().any(|input| input.is_open))?;
-        let Some((key, sent)) = self.arguments(event, needs, view) else {
-            let mark = flagged_mark(event, needs.iter().copied());
-            event.inputs[inputs.clone()].iter_mut().for_each(|input| input.set(Value::Null, mark));
+
+        let has_open_input = event.inputs[inputs.clone()].iter().any(|input| input.is_open);
+        let Some(view) = view.as_ref().filter(|_| has_open_input) else {
+            event.steps[lookup] = LookupStep::Done;
             return None;
         };
-        event.steps[lookup] = step;
+        let Some((key, sent)) = self.arguments(event, needs, view) else {
+            // Without a usable key, all results are null.
+            let mark = flagged_mark(event, needs.iter().copied());
+            for input in &mut event.inputs[inputs.clone()] {
+                input.set(Value::Null, mark);
+            }
+            event.steps[lookup] = LookupStep::Done;
+            return None;
+        };
+
         let first = if view.follows_arrival { event.arrival } else { event.time };
         let time = match step {
             LookupStep::AtEvent => Some(first),
@@ -223,10 +245,13 @@ impl LookupEvaluator {
     ) -> Option<(Vec<u8>, TypedRequestColumns)> {
         let source = self.definitions.source(self.source)?;
         let mut fields = vec![DecodedField::Missing; source.fields.len()];
-        self.slots.iter().zip(&event.fields).for_each(|(slot, field)| fields[*slot] = field.borrowed());
+        for (slot, field) in self.slots.iter().zip(&event.fields) {
+            fields[*slot] = field.borrowed();
+        }
         for input in needs {
             fields[self.derived.inputs[*input].slot] = DecodedField::of_value(&event.inputs[*input].known.value);
         }
+
         let (key, sent) = view.arguments.of_event(source, &fields, event.time)?;
         let parts = key::parts(&key);
         let key =
@@ -238,10 +263,11 @@ impl LookupEvaluator {
     pub fn accept(&self, event: &mut EventLookups, lookup: usize, edge: EdgePrecision, readings: Vec<FeatureReading>) {
         let CompiledLookup { needs, view: Some(view), .. } = &self.lookups[lookup] else { return };
         let step = event.steps[lookup];
-        let is_miss = readings.iter().all(|it| it.value == Value::Null)
-            || readings.iter().any(|it| it.status == ValueStatus::NotFound);
-        let is_out_of_range = readings.iter().any(|it| it.status == ValueStatus::OutOfRange);
+        let is_miss = readings.iter().all(|reading| reading.value == Value::Null)
+            || readings.iter().any(|reading| reading.status == ValueStatus::NotFound);
+        let is_out_of_range = readings.iter().any(|reading| reading.status == ValueStatus::OutOfRange);
         let is_rounded = edge == EdgePrecision::Rounded;
+
         event.steps[lookup] = match step {
             LookupStep::AtEvent | LookupStep::AfterWait
                 if is_out_of_range && self.is_live && !enabled(Mutation::L10OutOfRangeIsNull) =>
@@ -259,14 +285,16 @@ impl LookupEvaluator {
         if event.steps[lookup] != LookupStep::Done {
             return;
         }
+
         event.missed |= u32::from(is_miss) << lookup;
-        let of_time = match step {
+        let time_mark = match step {
             LookupStep::Later => Some(LookupMark::Later),
             LookupStep::PresentRow if !is_miss => Some(LookupMark::Awaited),
             _ if !self.is_live && (is_rounded || is_out_of_range) => Some(LookupMark::Inexact),
             _ => is_rounded.then_some(LookupMark::Rounded),
         };
-        let shared = of_time.max(flagged_mark(event, needs.iter().copied()));
+        let shared_mark = time_mark.max(flagged_mark(event, needs.iter().copied()));
+
         for (result, reading) in view.results.iter().zip(readings) {
             let input = &mut event.inputs[result.input];
             let lacks_events = reading.partial_coverage && event.time >= result.whole_from;
@@ -274,12 +302,13 @@ impl LookupEvaluator {
             if !input.is_open {
                 continue;
             }
-            // The loader has seen more than this fill (trace L13).
+            // The live loader saw data that this fill lacks, so keep the recorded value (trace L13).
             if input.is_recorded && (lacks_events || is_miss && was_awaited) {
                 input.known.mark = input.known.mark.min(Some(LookupMark::Inexact));
                 continue;
             }
-            let own = if result.outdated.as_ref().is_some_and(|times| times.contains(&event.time)) {
+
+            let result_mark = if result.outdated.as_ref().is_some_and(|times| times.contains(&event.time)) {
                 Some(LookupMark::Unfilled)
             } else if reading.inexact_input && view.is_repaired || lacks_events && result.lacks_history {
                 Some(LookupMark::Inherited)
@@ -289,15 +318,17 @@ impl LookupEvaluator {
             };
             let value =
                 if reading.status == ValueStatus::NotFound { result.without_events.clone() } else { reading.value };
-            input.set(value, shared.max(own));
+            input.set(value, shared_mark.max(result_mark));
         }
     }
 
     /// The number of lookups of a complete event that were not taken from its record.
     #[must_use]
     pub fn count_computed(&self, event: &EventLookups) -> u64 {
-        self.lookups.iter().filter(|it| event.inputs[it.inputs.clone()].iter().any(|input| input.is_open)).count()
-            as u64
+        self.lookups
+            .iter()
+            .filter(|lookup| event.inputs[lookup.inputs.clone()].iter().any(|input| input.is_open))
+            .count() as u64
     }
 
     pub(super) fn count_marks(&self, event: &EventLookups, counts: &mut LoaderCounts) {
@@ -313,7 +344,8 @@ impl LookupEvaluator {
     }
 }
 
-/// The gravest mark of some inputs. A value is no more certain than the key under which it was read.
+/// The most severe mark among these inputs, if it causes a flag. A value is no more certain than the key under which it
+/// was read.
 fn flagged_mark(event: &EventLookups, inputs: impl Iterator<Item = usize>) -> Option<LookupMark> {
     inputs.filter_map(|input| event.inputs[input].known.mark).max().filter(|mark| mark.is_flagged())
 }

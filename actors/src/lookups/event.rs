@@ -1,4 +1,7 @@
-//! How far the lookups of one event are.
+//! The progress of the lookups for one event of a derived source.
+//!
+//! Each lookup reads a table or view, and produces one or more *inputs*. An input that is approximate or was found late
+//! has a *mark*. A *fill*, which recomputes the lookups of past events, starts from the values recorded earlier.
 
 use featuregrid_protocol::lookups::{LookupId, LookupMark, LookupValue};
 use featuregrid_protocol::plan::FillPlan;
@@ -13,9 +16,9 @@ pub struct EventLookups {
     pub(super) time: Timestamp,
     /// The time at which undated tables from topics are read.
     pub(super) arrival: Timestamp,
-    /// Those of its fields that keys and request values use.
+    /// The event's fields that keys and request values use.
     pub(super) fields: Box<[DecodedField<'static>]>,
-    /// By lookup.
+    /// The next step of each lookup.
     pub(super) steps: SmallVec<[LookupStep; 8]>,
     pub(super) inputs: Box<[InputState]>,
     /// A bit for each lookup whose last read has found nothing.
@@ -25,8 +28,9 @@ pub struct EventLookups {
 /// The next read of a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LookupStep {
+    /// The first read, at the event's time.
     AtEvent,
-    /// After a miss.
+    /// A second read after a miss, at a time that is later by `wait`.
     AfterWait,
     /// The present row of a table, after a second miss.
     PresentRow,
@@ -40,9 +44,9 @@ pub(super) struct InputState {
     pub(super) known: LookupValue,
     /// Whether a read replaces the value.
     pub(super) is_open: bool,
-    /// Whether the record had one.
+    /// Whether the record already had a value.
     pub(super) is_recorded: bool,
-    /// Whether views have that one without a mark.
+    /// Whether the recorded value needed no repair, so that views rely on it.
     was_trusted: bool,
     pub(super) has_changed: bool,
 }
@@ -66,25 +70,24 @@ impl InputState {
 }
 
 impl EventLookups {
-    /// Takes the values that its record has. Those stay that need no repair, unless the fill lists them.
+    /// Starts from the values that were `recorded` for the event. A value is recomputed only if it needs a repair or
+    /// `fill` asks for that.
     pub fn recall(&mut self, recorded: &[LookupValue], fill: &FillPlan) {
         for input in &mut self.inputs {
             let Some(known) = recorded.iter().find(|value| value.id == input.known.id) else { continue };
             let [is_recomputed, is_outdated] = [&fill.recomputed, &fill.outdated]
-                .map(|all| all.get(&known.id).is_some_and(|it| it.contains(&self.time)));
+                .map(|all| all.get(&known.id).is_some_and(|times| times.contains(&self.time)));
+            let is_inexact = is_outdated && known.mark != Some(LookupMark::Awaited);
+            let mark = if is_inexact { known.mark.max(Some(LookupMark::Inexact)) } else { known.mark };
             *input = InputState {
-                known: LookupValue {
-                    mark: known
-                        .mark
-                        .max((is_outdated && known.mark != Some(LookupMark::Awaited)).then_some(LookupMark::Inexact)),
-                    ..known.clone()
-                },
+                known: LookupValue { mark, ..known.clone() },
                 is_open: is_recomputed || known.needs_repair(),
                 is_recorded: known.mark != Some(LookupMark::Unfilled) || known.value != Value::Null,
                 was_trusted: !known.needs_repair(),
                 has_changed: false,
             };
         }
+
         if self.inputs.iter().all(|input| !input.is_open) {
             self.steps.fill(LookupStep::Done);
         }
@@ -105,7 +108,7 @@ impl EventLookups {
         self.missed >> lookup & 1 == 1
     }
 
-    /// For values that were read from views whose flags no repair removes.
+    /// Turns `Inherited` marks into the permanent `Inexact`, for values from views whose flags no repair will remove.
     pub fn settle_inherited(&mut self) {
         for input in self.inputs.iter_mut().filter(|input| input.known.mark == Some(LookupMark::Inherited)) {
             input.known.mark = Some(LookupMark::Inexact);
@@ -118,10 +121,10 @@ impl EventLookups {
         self.inputs.iter().any(|input| input.was_trusted && input.has_changed)
     }
 
-    /// Roughly its memory.
+    /// The approximate memory use.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let texts = self.fields.iter().map(|it| if let DecodedField::Text(text) = it { text.len() } else { 0 });
+        let texts = self.fields.iter().map(|field| if let DecodedField::Text(text) = field { text.len() } else { 0 });
         let values = self.inputs.iter().map(|input| size_of_val(input) + input.known.value.bytes());
         size_of::<Self>() + size_of_val(&*self.fields) + texts.chain(values).sum::<usize>()
     }

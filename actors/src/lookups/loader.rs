@@ -1,7 +1,8 @@
 //! The loader of a derived source on one node, under one version of the definitions.
 //!
-//! Its caller passes it the records of the parent, answers [`DerivedLoader::due_reads`] until there are
-//! none, and writes the segments. Nothing counts before its segment exists, so the work can be dropped at any time.
+//! The loader copies the records of the parent source to the derived log, and adds their looked-up values. The caller
+//! passes in the parent's records, answers [`DerivedLoader::due_reads`] until none are left, and writes the resulting
+//! segments. Nothing takes effect before its segment is stored, so the work can be dropped at any time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,13 +26,13 @@ use crate::shard::{ResultSelection, ViewReading};
 
 pub struct DerivedLoader {
     history: Arc<ActivationHistory>,
-    /// For the definitions in force, and for those of a running backfill if they have other lookups.
+    /// An evaluator for the definitions in force, and another for a running backfill if its lookups differ.
     evaluators: Vec<LookupEvaluator>,
-    /// By the partition of the derived source, as in all methods.
+    /// The started partitions. All partition ids in this type refer to the derived source, not to its parent.
     partitions: BTreeMap<PartitionId, PartitionLoader>,
 }
 
-/// Reads of one view. They hold until the next segment is taken.
+/// A batch of reads of one view. The batch is valid only until the next segment is taken.
 #[derive(Clone, Debug)]
 pub struct LookupBatch {
     pub selection: ResultSelection,
@@ -49,25 +50,28 @@ struct PendingEvent {
 }
 
 impl LookupBatch {
-    /// The offsets that the reads need (PROTOCOLS L R6). `ends` are those of all logs, from after the time that was
-    /// passed to [`DerivedLoader::due_reads`].
+    /// The offsets that the looked-up view must have reached (PROTOCOLS L R6). `ends` holds the end offsets of all
+    /// logs, sampled after the time that was passed to [`DerivedLoader::due_reads`].
     #[must_use]
     pub fn at_least(&self, plan: &Plan, ends: &OffsetVector) -> OffsetVector {
-        let mut own = ends.clone();
-        own.0.retain(|it, _| it.source() == plan.views[self.selection.view].source && !enabled(Mutation::L8AnyState));
-        own
+        let mut required = ends.clone();
+        required.0.retain(|partition, _| {
+            partition.source() == plan.views[self.selection.view].source && !enabled(Mutation::L8AnyState)
+        });
+        required
     }
 }
 
 impl DerivedLoader {
-    /// It has no partition yet.
+    /// Creates a loader without any started partition.
     #[must_use]
     pub fn new(history: Arc<ActivationHistory>, source: SourceId) -> Self {
         let served = &history.latest().plan;
         let mut definitions: Vec<&Plan> = served.declaring(source).collect();
         definitions.dedup_by_key(|plan| {
-            Vec::from_iter(plan.derived(source).into_iter().flat_map(|it| &it.inputs).map(|it| it.id))
+            Vec::from_iter(plan.derived(source).into_iter().flat_map(|derived| &derived.inputs).map(|input| input.id))
         });
+
         let evaluator = |plan: &Plan| LookupEvaluator::live(Arc::new(plan.clone()), source, Arc::clone(served));
         Self {
             evaluators: definitions.into_iter().filter_map(evaluator).collect(),
@@ -76,7 +80,7 @@ impl DerivedLoader {
         }
     }
 
-    /// The definitions in force, whose views it reads.
+    /// The definitions in force, whose views the loader reads.
     #[must_use]
     pub fn plan(&self) -> &Arc<Plan> {
         &self.history.latest().plan
@@ -88,7 +92,7 @@ impl DerivedLoader {
         self.partitions.insert(partition, PartitionLoader::new(&self.history, partition, head, begin));
     }
 
-    /// Drops the work on a partition. That must follow a segment which is not known to be written (trace L1).
+    /// Drops the work on a partition. Call this whenever a segment is not known to have been written (trace L1).
     pub fn stop(&mut self, partition: PartitionId) {
         if !enabled(Mutation::L1ContinuesAfterSuccessor) {
             self.partitions.remove(&partition);
@@ -98,7 +102,7 @@ impl DerivedLoader {
     /// The offset of the parent that a partition needs next; `None` unless it is started.
     #[must_use]
     pub fn next_offset(&self, partition: PartitionId) -> Option<Offset> {
-        self.partitions.get(&partition).map(|it| it.parent.position().next)
+        self.partitions.get(&partition).map(|loader| loader.parent.position().next)
     }
 
     /// The memory of the records that are in no segment yet.
@@ -110,7 +114,7 @@ impl DerivedLoader {
     /// Takes the next record of the parent, which was in its log by `arrived`.
     ///
     /// # Errors
-    /// That of `schemas`. The record must then be passed again.
+    /// Returns the error of `schemas`. The record must then be passed again.
     pub fn record<E>(
         &mut self,
         partition: PartitionId,
@@ -118,17 +122,19 @@ impl DerivedLoader {
         arrived: MonotonicTime,
         schemas: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<(), E> {
-        if let Some(own) = self.partitions.get_mut(&partition).filter(|it| it.parent.position().next <= record.offset) {
-            own.prepare(&self.history, &self.evaluators, record, schemas)?;
-            own.record(&self.evaluators, record, arrived);
+        if let Some(loader) = self.partitions.get_mut(&partition)
+            && loader.parent.position().next <= record.offset
+        {
+            loader.prepare(&self.history, &self.evaluators, record, schemas)?;
+            loader.record(&self.evaluators, record, arrived);
         }
         Ok(())
     }
 
     /// Passes offsets of the parent that have no event.
     pub fn skip_to(&mut self, partition: PartitionId, cursor: LogCursor) {
-        if let Some(own) = self.partitions.get_mut(&partition) {
-            own.parent.skip_to(cursor);
+        if let Some(loader) = self.partitions.get_mut(&partition) {
+            loader.parent.skip_to(cursor);
         }
     }
 
@@ -138,14 +144,17 @@ impl DerivedLoader {
         for (at, evaluator) in self.evaluators.iter().enumerate() {
             for lookup in evaluator.lookups() {
                 let mut due = Vec::new();
-                for (&partition, own) in &mut self.partitions {
-                    for (record, pending) in own.pending.iter_mut().enumerate() {
+                for (&partition, loader) in &mut self.partitions {
+                    for (record, pending) in loader.pending.iter_mut().enumerate() {
                         let age = now - pending.arrived;
-                        due.extend(pending.events[at].iter_mut().enumerate().filter_map(|(row, event)| {
-                            Some((evaluator.next_read(event, lookup, age)?, PendingEvent { partition, record, row }))
-                        }));
+                        for (row, event) in pending.events[at].iter_mut().enumerate() {
+                            if let Some(read) = evaluator.next_read(event, lookup, age) {
+                                due.push((read, PendingEvent { partition, record, row }));
+                            }
+                        }
                     }
                 }
+
                 let mut due = due.into_iter();
                 while let Some(selection) = evaluator.selection(lookup).filter(|_| due.len() > 0).cloned() {
                     let (reads, events) = due.by_ref().take(READ_ENTITIES_MAX).unzip();
@@ -159,8 +168,8 @@ impl DerivedLoader {
     /// Takes an answer for each read of a batch.
     pub fn accept(&mut self, batch: &LookupBatch, answers: impl IntoIterator<Item = ViewReading>) {
         for (&PendingEvent { partition, record, row }, answer) in batch.events.iter().zip(answers) {
-            if let Some(own) = self.partitions.get_mut(&partition) {
-                let event = &mut own.pending[record].events[batch.evaluator][row];
+            if let Some(loader) = self.partitions.get_mut(&partition) {
+                let event = &mut loader.pending[record].events[batch.evaluator][row];
                 self.evaluators[batch.evaluator].accept(event, batch.lookup, answer.edge, answer.readings);
             }
         }
@@ -168,8 +177,8 @@ impl DerivedLoader {
 
     /// The next segment of a partition, to be created if absent; `None` if it would cover no offset.
     ///
-    /// It ends at or before `visible`, the offset up to which the node has applied the parent. No activation lies
-    /// before that, so its records were judged by the right plan.
+    /// The segment ends at or before `visible`, the offset up to which the node has applied the parent. No new
+    /// activation can lie before that offset, so the segment's records were decoded under the right plan.
     pub fn take_segment(&mut self, partition: PartitionId, visible: Offset, now: Timestamp) -> Option<TableSegment> {
         self.partitions.get_mut(&partition)?.take_segment(&self.evaluators, visible, now)
     }

@@ -1,4 +1,7 @@
-//! The records of one partition on their way from the parent's log to the derived log (PROTOCOLS L R2 and R3).
+//! Carries the records of one partition from the parent source's log to the derived log (PROTOCOLS L R2 and R3).
+//!
+//! Accepted records wait in a queue until their lookups are complete. The records then leave in order as a *segment*,
+//! with their original offsets and with the looked-up values in a header.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,21 +24,22 @@ use crate::ports::MonotonicTime;
 use crate::schemas::NeededSchema;
 
 pub(super) struct PartitionLoader {
-    /// The end of the derived log, with `cursor`.
+    /// The end offset of the derived log. `cursor` is the loader's state at that offset.
     end: Offset,
     cursor: DerivedCursor,
-    /// Judges the records of the parent, under the plan of their offsets.
+    /// Classifies the parent's records, under the plan in force at their offsets.
     pub(super) parent: RecordDecoder,
     /// The offset from which the decoders need another plan.
     next_switch: Offset,
-    /// For each evaluator, a decoder if its definitions have other fields than that plan.
+    /// For each evaluator, a separate decoder if its definitions have different fields than the plan of `parent`.
     decoders: Vec<Option<RecordDecoder>>,
-    /// Has the keys of the derived source, while an erasure lies ahead.
+    /// Recognizes erased records by the keys of the derived source. Present only while an erasure lies ahead in the
+    /// log.
     eraser: Option<RecordDecoder>,
     source: SourceId,
     pub(super) pending: VecDeque<PendingRecord>,
     pub(super) bytes: usize,
-    /// Up to the position of `parent`.
+    /// The number of records refused up to the position of `parent`.
     refused: u64,
 }
 
@@ -43,7 +47,7 @@ pub(super) struct PendingRecord {
     place: RecordPlace,
     record: TableRecord,
     pub(super) arrived: MonotonicTime,
-    /// By evaluator and row.
+    /// The lookups in progress, indexed by evaluator and then by row.
     pub(super) events: Vec<Vec<EventLookups>>,
     bytes: usize,
     max_before: Timestamp,
@@ -60,6 +64,7 @@ impl PartitionLoader {
         let position = LogCursor { next: head.end.max(begin), max }.into();
         let mut parent = RecordDecoder::without_views(Arc::clone(plan), plan.root_partition(partition), position);
         parent.skip_to(plan.sources[usize::from(partition.source().0)].past.derived.start_of(partition));
+
         Self {
             end: head.end,
             refused: cursor.counts.refused,
@@ -74,7 +79,7 @@ impl PartitionLoader {
         }
     }
 
-    /// Must precede [`Self::record`].
+    /// Switches plans if necessary, and loads the record's schemas. Call this before [`Self::record`].
     pub(super) fn prepare<E>(
         &mut self,
         history: &ActivationHistory,
@@ -88,20 +93,27 @@ impl PartitionLoader {
             self.parent =
                 RecordDecoder::without_views(Arc::clone(plan), partition, self.parent.position().clone()).of_log();
             self.next_switch = history.next_switch(partition, record.offset).map_or(Offset::MAX, |(at, _)| at);
+
             let decoder_of = |definitions: &Plan, partition| {
-                let own = Plan { sources: definitions.sources_as_under(plan), ..definitions.clone() };
-                RecordDecoder::without_views(Arc::new(own), partition, PartitionPosition::start(0))
+                let decoding_plan = Plan { sources: definitions.sources_as_under(plan), ..definitions.clone() };
+                RecordDecoder::without_views(Arc::new(decoding_plan), partition, PartitionPosition::start(0))
             };
-            let erasing = evaluators.last().filter(|it| it.definitions.erasures.last_index() > plan.index);
-            self.eraser = erasing.map(|it| decoder_of(&it.definitions, partition.in_source(self.source)));
+            let erasing =
+                evaluators.last().filter(|evaluator| evaluator.definitions.erasures.last_index() > plan.index);
+            self.eraser = erasing.map(|evaluator| decoder_of(&evaluator.definitions, partition.in_source(self.source)));
             let decoders = evaluators.iter().map(|LookupEvaluator { definitions, .. }| {
-                definitions.source(partition.source()).filter(|it| it.fields != self.parent.source_plan().fields)?;
+                definitions
+                    .source(partition.source())
+                    .filter(|source| source.fields != self.parent.source_plan().fields)?;
                 Some(decoder_of(definitions, partition))
             });
             self.decoders = decoders.collect();
         }
-        let mut all = self.decoders.iter_mut().flatten().chain(&mut self.eraser).chain([&mut self.parent]);
-        all.try_for_each(|decoder| decoder.load_schemas(record, &mut schemas))
+
+        for decoder in self.decoders.iter_mut().flatten().chain(&mut self.eraser).chain([&mut self.parent]) {
+            decoder.load_schemas(record, &mut schemas)?;
+        }
+        Ok(())
     }
 
     pub(super) fn record(&mut self, evaluators: &[LookupEvaluator], record: &RawRecord<'_>, arrived: MonotonicTime) {
@@ -117,21 +129,28 @@ impl PartitionLoader {
             self.refused += 1;
             return;
         }
-        for (at, decoder) in self.decoders.iter_mut().enumerate().filter_map(|(at, it)| Some((at, it.as_mut()?))) {
-            decoder.record_and_inspect(&RawRecord { admit: true, ..*record }, |it| {
-                events[at].push(evaluators[at].begin(it))
+
+        for (at, decoder) in self.decoders.iter_mut().enumerate() {
+            let Some(decoder) = decoder else { continue };
+            decoder.record_and_inspect(&RawRecord { admit: true, ..*record }, |event| {
+                events[at].push(evaluators[at].begin(event))
             });
         }
+
         let RawRecord { offset, log_timestamp, admit, key, payload, .. } = *record;
         let mut headers = record.headers.to_vec();
         headers.retain(|(name, _)| !name.starts_with(RecordLookups::HEADER) && name != RecordHeaders::REWRITTEN);
         let copy = TableRecord { key: key.map(<[u8]>::to_vec), payload: payload.map(<[u8]>::to_vec), headers };
-        // A key that is looked up itself is left to the readers and to the rewriting of the segment.
+        // An erased record is copied only as its remains. If the erased key is itself a looked-up value, it is not
+        // known yet, so the readers and the later rewrite of the segment handle it.
         let remains =
             self.parent.erased().cloned().or_else(|| self.eraser.as_mut()?.remains(&record.with_content(&copy)));
         if remains.is_some() {
-            events.iter_mut().for_each(Vec::clear);
+            for rows in &mut events {
+                rows.clear();
+            }
         }
+
         let record = remains.unwrap_or(copy);
         let bytes = size_of::<PendingRecord>()
             + record.bytes()
@@ -160,9 +179,10 @@ impl PartitionLoader {
         let first = self.end;
         let mut segment = TableSegment::default();
         let mut bytes = 0;
-        let is_ready =
-            |it: &PendingRecord| it.place.offset < until && it.events.iter().flatten().all(EventLookups::is_complete);
-        while let Some(pending) = self.pending.pop_front_if(|it| bytes < SEGMENT_BYTES && is_ready(it)) {
+        let is_ready = |queued: &PendingRecord| {
+            queued.place.offset < until && queued.events.iter().flatten().all(EventLookups::is_complete)
+        };
+        while let Some(pending) = self.pending.pop_front_if(|queued| bytes < SEGMENT_BYTES && is_ready(queued)) {
             let PendingRecord { place, mut record, events, .. } = pending;
             self.bytes -= pending.bytes;
             self.advance(LogCursor { next: place.offset + 1, max: pending.max_after }, pending.refused_before);
@@ -174,13 +194,16 @@ impl PartitionLoader {
             segment.records.push(record);
             segment.places.push(place);
         }
-        let next = self.pending.front();
-        let max = next.map_or(self.parent.position().max, |next| next.max_before);
-        let refused = next.map_or(self.refused, |next| next.refused_before);
-        let next = next.map_or(self.parent.position().next, |next| next.place.offset);
+
+        // Advance past any refused records, up to the next pending one.
+        let (next, max, refused) = match self.pending.front() {
+            Some(pending) => (pending.place.offset, pending.max_before, pending.refused_before),
+            None => (self.parent.position().next, self.parent.position().max, self.refused),
+        };
         if next <= until {
             self.advance(LogCursor { next, max }, refused);
         }
+
         let end = self.end;
         (first < end).then(|| {
             let cursor =
@@ -204,14 +227,18 @@ impl PartitionLoader {
     ) -> RecordLookups {
         self.cursor.counts.copied += 1;
         if let Some((newest, events)) = evaluators.last().zip(events.last()) {
-            events.iter().for_each(|event| newest.count_marks(event, &mut self.cursor.counts));
+            for event in events {
+                newest.count_marks(event, &mut self.cursor.counts);
+            }
         }
+
         let mut rows: Vec<Vec<LookupValue>> = vec![Vec::new(); events.iter().map(Vec::len).max().unwrap_or(0)];
         for (row, event) in events.into_iter().flat_map(|rows| rows.into_iter().enumerate()) {
             let mut values = event.into_values();
             values.retain(|value| rows[row].iter().all(|known| known.id != value.id));
             rows[row].append(&mut values);
         }
+
         for value in rows.iter().flatten().filter(|value| value.needs_repair()) {
             self.cursor.marked_until.insert(value.id, offset + 1);
             if value.mark == Some(LookupMark::Unfilled) {

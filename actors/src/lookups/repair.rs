@@ -1,7 +1,9 @@
-//! Whether a derived source needs a repair, and when that may begin (PROTOCOLS L R11).
+//! Decides whether a derived source needs a repair, and when the repair may begin (PROTOCOLS L R11).
 //!
-//! Every fill replaces the marked values before its entry. So a ladder has a mark only if the derived log has one after
-//! the entry that began the ladder, and nothing about repairs is stored.
+//! A *repair* is an automatic backfill that recomputes looked-up values which are *marked* as approximate. The first
+//! stage of any backfill, the *fill*, replaces all marked values from before the backfill's control entry. So a view
+//! contains a marked value only if the derived log has one after the entry at which the view's state was built. Nothing
+//! else about repairs needs to be stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,21 +17,22 @@ use featuregrid_protocol::time::Span;
 use crate::ownership::control::ActivationHistory;
 use crate::ports::MonotonicTime;
 
-/// Each repair reads the past of its views again.
+/// The longest pause between repairs. Pauses grow because each repair rereads the past of its views.
 const PAUSE_MAX: Span = Span::seconds(6 * 3600);
 /// The pause between two attempts to complete a change, if other repairs are off.
 const RETRY_PAUSE: Span = Span::seconds(60);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueRepair {
-    /// Those that may have marked values. Training sets need the repair even if there is none.
+    /// The views that may contain marked values. Training sets need the repair even if this is empty.
     pub views: BTreeSet<String>,
-    /// Set if events have arrived while a backfill was changing what they look up: the entry of the last fill.
+    /// The control entry of the last fill, if events arrived while its backfill was changing what they look up. The
+    /// repair then completes that change.
     pub completes: Option<ControlIndex>,
 }
 
 impl DueRepair {
-    /// `heads` has the last segment of each partition of the source.
+    /// The repair that `source` needs, if any. `heads` holds the head of the last segment of each partition.
     #[must_use]
     pub fn of(
         history: &ActivationHistory,
@@ -37,36 +40,46 @@ impl DueRepair {
         heads: &BTreeMap<PartitionId, SegmentHead>,
     ) -> Option<Self> {
         let plan = &history.latest().plan;
-        let own = plan.source(source).filter(|source| !source.past.is_pending)?;
-        let derived = own.derived.as_ref()?;
-        let cursors: Vec<_> =
-            heads.iter().map(|(it, head)| (plan.root_partition(*it), cursor_under(history, *it, head))).collect();
+        let source_plan = plan.source(source).filter(|source| !source.past.is_pending)?;
+        let derived = source_plan.derived.as_ref()?;
+        let cursors: Vec<_> = heads
+            .iter()
+            .map(|(partition, head)| (plan.root_partition(*partition), cursor_under(history, *partition, head)))
+            .collect();
+
+        // Whether, in any partition, the record just before the offset that `end` selects falls under `entry` or a
+        // later one.
         let reaches = |entry: ControlIndex, end: &dyn Fn(&DerivedCursor) -> Offset| {
             let last = |(partition, cursor): &(_, _)| Some(history.index_at(*partition, end(cursor).checked_sub(1)?));
             cursors.iter().filter_map(last).any(|index| index >= entry)
         };
-        let is_marked =
-            |input: &LookupInput, entry| reaches(entry, &|it| it.marked_until.get(&input.id).copied().unwrap_or(0));
+        let is_marked = |input: &LookupInput, entry| {
+            reaches(entry, &|cursor| cursor.marked_until.get(&input.id).copied().unwrap_or(0))
+        };
         let has_marks = |view: &&ViewPlan| {
             let since = view.ladders.iter().map(|ladder| ladder.columns[0].since).min().unwrap_or_default();
             view.source == source && derived.inputs_of_view(view).any(|input| is_marked(input, since))
         };
+
         let views: BTreeSet<String> = plan.views.iter().filter(has_marks).map(|view| view.name.clone()).collect();
-        let fill = own.past.derived.fill.unwrap_or_default();
+        let fill = source_plan.past.derived.fill.unwrap_or_default();
         let is_due = !views.is_empty() || derived.inputs.iter().any(|input| is_marked(input, fill));
         is_due.then(|| Self { views, completes: reaches(fill, &|cursor| cursor.unfilled_until).then_some(fill) })
     }
 }
 
-/// The cursor of a segment. A node that has died may have copied records beyond an activation that it never saw, and
-/// those may lack any value (trace L12).
+/// The cursor in a segment's head, adjusted to the current definitions. A node that has died may have copied records
+/// beyond an activation that it never saw, so all their values are treated as unfilled (trace L12).
 pub(super) fn cursor_under(history: &ActivationHistory, partition: PartitionId, head: &SegmentHead) -> DerivedCursor {
     let Some(mut cursor) = head.derived().cloned() else { return DerivedCursor::default() };
     let plan = &history.latest().plan;
-    let inputs =
-        plan.declaring(partition.source()).filter_map(|it| it.derived(partition.source())).flat_map(|it| &it.inputs);
+    let inputs = plan
+        .declaring(partition.source())
+        .filter_map(|definitions| definitions.derived(partition.source()))
+        .flat_map(|derived| &derived.inputs);
     let ids: BTreeSet<_> = inputs.map(|input| input.id).collect();
     cursor.marked_until.retain(|id, _| ids.contains(id));
+
     let in_force = history.index_at(plan.root_partition(partition), head.end.saturating_sub(1));
     if in_force > cursor.index && !enabled(Mutation::L12TrustsOldSegment) {
         cursor.marked_until = ids.into_iter().map(|id| (id, head.end)).collect();
@@ -78,7 +91,7 @@ pub(super) fn cursor_under(history: &ActivationHistory, partition: PartitionId, 
 /// Spaces the repairs of one source.
 #[derive(Clone, Debug)]
 pub struct RepairSchedule {
-    /// `None` allows only the repairs that complete a change.
+    /// The initial pause between repairs. `None` allows only the repairs that complete a change.
     first_pause: Option<Span>,
     last: Option<LastRepair>,
 }
@@ -105,7 +118,8 @@ impl RepairSchedule {
         }
     }
 
-    /// Notes an attempt, whatever its outcome. The pause doubles, unless twice the last one has passed.
+    /// Records an attempt, whatever its outcome. The pause doubles if this repair began within twice the last pause and
+    /// completes no change. Otherwise the pause is reset.
     pub fn note(&mut self, began: MonotonicTime, ended: MonotonicTime, due: &DueRepair) {
         let doubled = self.last.map(|last| (began - last.ended, last.pause + last.pause));
         let pause = match doubled {

@@ -176,9 +176,9 @@ pub enum GetOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedObject {
     pub key: ObjectKey,
-    /// Its length in bytes.
+    /// The size of the object.
     pub bytes: u64,
-    /// The time since it was written, measured by the store's clock alone.
+    /// The time since the object was written, measured by the store's clock alone.
     pub age: Span,
 }
 
@@ -192,13 +192,13 @@ pub enum ListOutcome {
 /// The four distinct outcomes of a conditional write (PROTOCOLS C2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PutOutcome {
-    /// It landed, as this version.
+    /// The write succeeded and created this version.
     Done(ObjectEtag),
     /// 412: the condition did not hold when this request arrived (also 404 where a version was asked for).
     Lost,
     /// 409: a concurrent write is in progress. This request was not applied and may be retried unchanged.
     Retry,
-    /// Timeout, 5xx, broken connection: it landed, did not, or will land later.
+    /// Timeout, 5xx or broken connection: the write may have been applied, or may still be applied later.
     Unknown,
 }
 

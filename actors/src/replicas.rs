@@ -1,4 +1,5 @@
-//! Protocol F: which ranges a node restores, serves and drops, and for which it may have effects.
+//! The lifecycle of replicas (PROTOCOLS F): which ranges a node restores, serves and drops, and for which ranges it may
+//! have external effects, such as sending sink records.
 //!
 //! ```text
 //!         wanted           restored            caught up         unwanted          detached
@@ -6,9 +7,9 @@
 //!                     ^------ shard lost --+-----------------+
 //! ```
 //!
-//! The [`ReplicaTable`] decides. It takes [`ReplicaEvent`]s, returns [`ReplicaCommand`]s, and is published as a
-//! [`ReplicaView`] with its [`EffectRights`]. The [`RangeController`] connects it to ownership and placement; server
-//! and simulator drive that.
+//! The [`ReplicaTable`] makes the decisions. It accepts [`ReplicaEvent`]s, returns [`ReplicaCommand`]s, and is
+//! published as a [`ReplicaView`] with its [`EffectRights`]. The [`RangeController`] connects the table to ownership
+//! and placement. Both the server and the simulator drive the controller.
 
 mod command;
 mod controller;

@@ -31,7 +31,7 @@ pub struct NeededSchema {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LookupRequest {
     Store(StoreRequest),
-    /// To be asked with [`NeededSchema::subject`].
+    /// Fetch this schema from the registry, with [`NeededSchema::subject`].
     Registry(SchemaId),
 }
 

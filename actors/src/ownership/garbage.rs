@@ -3,7 +3,7 @@
 //! Only the owner of a range collects its parts. No referenced part is deleted, because:
 //! - The owner lists the parts before it reads the manifest. A part of a manifest written in between was uploaded after
 //!   the listing, or is in the manifest that is read.
-//! - Its own pending write may land later, so the parts of that write are retained (trace C2). This is checked between
+//! - A pending write of the owner may land later, so its parts are retained (trace C2). This is checked between
 //!   listing and reading: a later check would miss a write that completed after the manifest was read.
 //! - A write by any other node is conditional on a manifest version that the owner's claim has replaced, so it cannot
 //!   land.
@@ -41,7 +41,7 @@ impl GarbageSettings {
     /// Collects nothing.
     pub const NEVER: Self = Self { every: Span(i64::MAX), age: GARBAGE_AGE };
 
-    /// A short age would have little effect without a short interval.
+    /// Sets the minimum age, and limits the interval to it: a short age would have little effect otherwise.
     #[must_use]
     pub fn with_age(age: Span) -> Self {
         Self { every: GARBAGE_EVERY.min(age), age }
@@ -56,7 +56,7 @@ impl Default for GarbageSettings {
 
 /// The local ownership state that garbage collection needs.
 pub trait PartReferences {
-    /// The bits of the cluster's ranges.
+    /// The number of key hash bits that identify a range: the cluster has `1 << bits` ranges.
     fn bits(&self) -> u8 {
         0
     }
@@ -75,6 +75,7 @@ pub struct GarbageCollector {
     phase: CollectorPhase,
 }
 
+/// A collection lists all parts, reads the manifests of the ranges with `old` parts, and deletes what is unreferenced.
 #[derive(Clone, Debug)]
 enum CollectorPhase {
     Idle { until: MonotonicTime },
@@ -95,6 +96,7 @@ impl GarbageCollector {
         if let Some(next) = self.step(now, references, out) {
             self.phase = next;
         }
+
         match &mut self.phase {
             CollectorPhase::Listing { listing: listing @ None, due } if *due <= now => {
                 let id = self.requests.next_id();
@@ -135,6 +137,7 @@ impl GarbageCollector {
                                 old.entry(*range).or_default().push(name.clone());
                             }
                         }
+
                         let gather =
                             BatchGet::keys(old.keys().flat_map(|range| range.split(bits)).map(ObjectKey::Manifest));
                         self.phase = CollectorPhase::Reading { old, bits, gather };
@@ -148,6 +151,7 @@ impl GarbageCollector {
         }
     }
 
+    /// Returns the next phase if the current one is complete.
     fn step(
         &self,
         now: MonotonicTime,
@@ -170,8 +174,11 @@ impl GarbageCollector {
                     if manifests[0].owner != Some(self.me) || !references.owns(manifests[0].range) {
                         continue;
                     }
+
                     let refers = |name: &str| {
-                        manifests.iter().any(|it| it.parts.iter().any(|part| it.location_of(part) == (*range, name)))
+                        manifests.iter().any(|manifest| {
+                            manifest.parts.iter().any(|part| manifest.location_of(part) == (*range, name))
+                        })
                     };
                     let unused = names.iter().filter(|name| !refers(name));
                     garbage.extend(unused.map(|name| ObjectKey::Part(*range, name.clone())));

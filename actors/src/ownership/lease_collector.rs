@@ -1,10 +1,10 @@
 //! Deletes the leases of past starts (PROTOCOLS C R8). The owner of the first range runs the collector.
 //!
-//! A lease is kept while:
-//! - It is the newest of its node, because the next start derives its incarnation number from it.
-//! - Its holder may still write.
-//! - A manifest names its holder, because the lease may contain the newest positions of that range (trace C13).
-//! - It is younger than the garbage age.
+//! A lease is retained while any of these is true:
+//! - The lease is the newest of its node, because the next start derives its incarnation number from it.
+//! - The holder may still write.
+//! - A manifest names the holder, because the lease may contain the newest positions of that range (trace C13).
+//! - The lease is younger than the garbage age.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,8 @@ use super::lease_survey::{EndedLeases, LeaseSurvey, ListedLeases};
 use crate::ports::batch_get::{BatchGet, FetchedObjects};
 use crate::ports::{MonotonicTime, ObjectKey, RequestId, RequestIdAllocator, StoreReply, StoreRequest};
 
-/// The time for a node that has just read a replaced manifest to read the lease that it named.
+/// The delay before a deletion, so that a node that has just read an outdated manifest can still read its owner's
+/// lease.
 const READER_GRACE: Span = Span::seconds(10);
 
 #[derive(Clone, Debug)]
@@ -108,6 +109,7 @@ impl LeaseCollector {
         }
     }
 
+    /// Returns the next phase if the current one is complete.
     fn step(
         &mut self,
         now: MonotonicTime,
@@ -150,7 +152,8 @@ fn superseded(listed: &ListedLeases, age_min: Span) -> BTreeSet<Incarnation> {
     old.map(|(holder, _)| *holder).collect()
 }
 
-/// Returns `None` if a manifest is damaged or missing. After a split, a missing one stands for that of the parent.
+/// The owners and transfer targets that the manifests name. Returns `None` if a manifest is damaged or missing: after a
+/// split, a range without a manifest still depends on its parent's.
 fn named_incarnations(manifests: &FetchedObjects) -> Option<BTreeSet<Incarnation>> {
     let mut named = BTreeSet::new();
     for object in manifests.values() {

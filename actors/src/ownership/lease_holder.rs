@@ -56,12 +56,12 @@ pub struct LeaseHolder {
     lease: Lease,
     /// The node record for all following renewals.
     record: NodeRecord,
-    /// The rules of the next version.
+    /// The renewal method that the next written version declares.
     renewal: LeaseRenewal,
     requests: RequestIdAllocator,
     nonces: NonceGenerator,
     state: HolderState,
-    /// The loops that reported progress since the last renewal was sent.
+    /// For each `ProgressSource`, whether it has reported progress since the last renewal was sent.
     fresh: [bool; 3],
     /// When the last renewal was sent, successful or not.
     last_attempt: MonotonicTime,
@@ -111,6 +111,7 @@ impl LeaseHolder {
         let renewal = LeaseRenewal::Rewrite;
         let lease =
             Lease { holder: me, sequence: 0, state: LeaseState::Active, nonce, record: record.clone(), renewal };
+
         let key = ObjectKey::Lease(me);
         let state = match encode_or_report(&key, &lease, out) {
             Some(body) => HolderState::Creating(ConditionalWrite::new(key, body, PutCondition::Absent)),
@@ -187,7 +188,7 @@ impl LeaseHolder {
         matches!(self.state, HolderState::Held { renewing: None, .. }).then(|| self.last_attempt + LEASE_RENEW_EVERY)
     }
 
-    /// The cluster is at format level 3: the next renewal is the last one that needs a write.
+    /// Switches to renewal by reading, which requires format level 3. The next renewal is the last that needs a write.
     pub fn renew_by_reading(&mut self) {
         self.renewal = LeaseRenewal::Read;
     }
@@ -245,10 +246,12 @@ impl LeaseHolder {
             ) if *id == awaited => self.apply_read(now, sent, outcome, out),
             _ => return false,
         }
+
         self.advance(now, out);
         true
     }
 
+    /// Starts a renewal or the release if one is due, and issues the pending store request.
     pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let HolderState::Held { renewing, .. } = &mut self.state {
             let is_unchanged = self.lease.renewal == LeaseRenewal::Read && self.lease.record == self.record;
@@ -266,6 +269,7 @@ impl LeaseHolder {
                 _ => {}
             }
         }
+
         if let Some(request) = self.poll(now) {
             self.last_attempt = now;
             out.push(OwnershipEffect::Store(request));
@@ -279,7 +283,9 @@ impl LeaseHolder {
                 write.poll(now, &mut self.requests)
             }
             HolderState::Held { renewing, .. } => {
-                renewing.take_if(|renewal| matches!(renewal, PendingRenewal::ReadDue { due } if *due <= now))?;
+                if !matches!(renewing, Some(PendingRenewal::ReadDue { due }) if *due <= now) {
+                    return None;
+                }
                 let id = self.requests.next_id();
                 *renewing = Some(PendingRenewal::Read { id, sent: now });
                 Some(StoreRequest::Get { id, key: ObjectKey::Lease(self.lease.holder), bytes: None })
@@ -294,6 +300,7 @@ impl LeaseHolder {
         let nonce = self.nonces.next_nonce();
         let record = self.record.clone();
         let next = Lease { holder: self.lease.holder, sequence, state, nonce, record, renewal: self.renewal };
+
         let key = ObjectKey::Lease(next.holder);
         if let Some(body) = encode_or_report(&key, &next, out) {
             let write = ConditionalWrite::new(key, body, PutCondition::Matches(etag.clone()));
@@ -323,6 +330,7 @@ impl LeaseHolder {
             WriteVerdict::Done { etag, sent } => (etag, sent),
             WriteVerdict::Lost { found } => return self.on_foreign_version(found.as_ref(), out),
         };
+
         if let HolderState::Held { renewing: Some(PendingRenewal::Write(_, written)), .. } = &self.state {
             self.lease = written.clone();
         }
@@ -332,12 +340,14 @@ impl LeaseHolder {
         };
     }
 
-    /// Another process has written the lease: a question is answered, and anything else ends it.
+    /// Handles a version of the lease that another process wrote. A node that suspects this one writes `Asked`, which
+    /// the holder answers by rewriting the lease. Any other foreign version ends the lease.
     fn on_foreign_version(&mut self, object: Option<&StoredObject>, out: &mut Vec<OwnershipEffect>) {
         let key = ObjectKey::Lease(self.lease.holder);
         let state = object.and_then(|object| decode_or_report::<Lease>(&key, object, out)).map(|lease| lease.state);
         let is_question =
             state == Some(LeaseState::Asked) || state == Some(LeaseState::Fenced) && enabled(Mutation::C10AnswersFence);
+
         match (&mut self.state, object) {
             (HolderState::Held { renewing, .. }, _) if is_question && enabled(Mutation::C11IgnoresQuestion) => {
                 *renewing = None;

@@ -52,7 +52,9 @@ impl EndedLeases {
             match state {
                 Some(Ok(LeaseState::Released)) => self.add_stopped(holder),
                 // The holder may still trust its last renewal.
-                Some(Ok(LeaseState::Fenced)) | None => _ = self.0.entry(holder).or_insert(now + LEASE_SUCCESSOR),
+                Some(Ok(LeaseState::Fenced)) | None => {
+                    self.0.entry(holder).or_insert(now + LEASE_SUCCESSOR);
+                }
                 Some(Ok(LeaseState::Active | LeaseState::Asked)) => {}
                 Some(Err(error)) => out.push(OwnershipEffect::Damaged { key: key.clone(), error }),
             }
@@ -87,7 +89,9 @@ impl LeaseListing {
         if self.listed.is_some() || self.pending.is_some() || now < self.due {
             return None;
         }
-        let id = *self.pending.insert(requests.next_id());
+
+        let id = requests.next_id();
+        self.pending = Some(id);
         let prefix = self.node.map_or(ObjectPrefix::Leases, ObjectPrefix::LeasesOf);
         Some(StoreRequest::List { id, prefix })
     }
@@ -97,6 +101,7 @@ impl LeaseListing {
         if self.pending != Some(reply.id()) {
             return false;
         }
+
         self.pending = None;
         match reply {
             StoreReply::List { outcome: ListOutcome::Objects(objects), .. } => {
@@ -120,7 +125,8 @@ impl LeaseSurvey {
         Self { listing: LeaseListing::all(), reads: None }
     }
 
-    /// Returns the listing once the survey is complete. A listed lease that `ended` then lacks was open.
+    /// Returns the listing once the survey is complete, and updates `ended`. A listed lease that is still not in
+    /// `ended` was open.
     pub(super) fn finish(
         &mut self,
         now: MonotonicTime,

@@ -1,5 +1,5 @@
-//! The messages of protocols B and C. They may be lost, duplicated or delayed: each is either repeated or only a hint,
-//! and none decides ownership (law 5).
+//! The messages between nodes for definitions activation and range ownership (PROTOCOLS B and C). Messages may be lost,
+//! duplicated or delayed: each is either repeated or only a hint, and none decides ownership (law 5).
 
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::{ControlIndex, Epoch};
@@ -14,7 +14,7 @@ pub enum OwnershipMessage {
     /// To the coordinator, repeated until the decision: the offsets at which this node has stopped.
     Report {
         index: ControlIndex,
-        /// Next offsets; partitions not named are held at 0.
+        /// The next offset of each partition. A missing partition has stopped at offset 0.
         frontier: OffsetVector,
     },
     /// From transfer source to target, repeated: become a standby of the range.

@@ -2,7 +2,8 @@
 //! selects the node that attempts a claim.
 //!
 //! ```text
-//! members, claims -> [rendezvous: capped weighted hashing] -> [rebalancer] -> desired ranges, transfers, suspicions -> engine
+//! members, claims -> [rendezvous: capped weighted hashing] -> [rebalancer] -> desired ranges, transfers, suspicions ->
+//! engine
 //! ```
 //! Two nodes with different views may claim the same range; the conditional write of the manifest decides.
 
@@ -50,7 +51,7 @@ pub struct PlacementMember {
     pub liveness: MemberLiveness,
     /// Replicas of a range are placed in different zones if possible. Empty if zones are not used.
     pub zone: Arc<str>,
-    /// Its relative share of the ranges.
+    /// The member's relative share of the ranges.
     pub weight: u32,
     pub intent: MemberIntent,
 }

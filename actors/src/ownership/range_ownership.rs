@@ -1,6 +1,10 @@
 //! The ownership state machine of one range on one incarnation: claims, commits and transfers. The caller applies rows
 //! and supplies snapshots.
 //!
+//! The range's manifest in the object store names its owner. A *claim* writes this incarnation into the manifest, a
+//! *commit* adds a snapshot, and a transfer ends with a final snapshot (the *cut*) and a *release*. An idle range
+//! stores its positions in the *node record*, which is part of the node's lease.
+//!
 //! Invariant: at most one manifest write is pending, and no other starts until its outcome is known. An owner stops its
 //! effects before it sends a release, and then resumes them only after a new claim.
 
@@ -37,17 +41,18 @@ pub enum RangeRole {
 pub struct OwnershipContext<'a> {
     /// The node's clock.
     pub now: MonotonicTime,
-    /// Whether it may begin to write a manifest: its lease is valid, and no split holds it.
+    /// Whether the node may begin to write a manifest: its lease is valid, and it is not waiting for a split.
     pub leased: bool,
     /// Incarnations that are known to have stopped.
     pub fenced: &'a FencedNodes,
     /// The start offsets from genesis.
     pub v0: &'a OffsetVector,
-    /// The index in force.
+    /// The active control index.
     pub index: ControlIndex,
     /// Whether an outgoing transfer may begin its final snapshot now.
     pub may_cut: bool,
-    /// Whether the range may begin a claim, or the write of a new index. Others may have to end theirs first.
+    /// Whether the range may begin a claim, or write a new control index. Only a limited number of ranges do so at a
+    /// time.
     pub may_reconcile: bool,
 }
 
@@ -128,12 +133,14 @@ impl RangeOwnership {
         }
     }
 
-    /// Makes this a range that was split from `parent`. If this node `owned` that, it claims the range at once.
+    /// Marks this range as split from `parent`. `owned` is the parent's manifest if this node was its owner, in which
+    /// case the node claims the range immediately.
     pub fn set_parent(&mut self, parent: RangeId, owned: Option<&Manifest>) {
-        self.origin = owned.map_or(RangeOrigin::Parent(parent), |it| RangeOrigin::OwnedParent(Box::new(it.clone())));
+        self.origin =
+            owned.map_or(RangeOrigin::Parent(parent), |manifest| RangeOrigin::OwnedParent(Box::new(manifest.clone())));
     }
 
-    /// The range from which it was split.
+    /// The range from which this one was split.
     #[must_use]
     pub fn parent(&self) -> Option<RangeId> {
         self.origin.parent()
@@ -145,7 +152,7 @@ impl RangeOwnership {
         matches!(self.origin, RangeOrigin::OwnedParent(_))
     }
 
-    /// Whether it is being claimed, or its manifest is being brought to the `index` in force.
+    /// Whether the range is being claimed, or its manifest is being updated to the active control `index`.
     #[must_use]
     pub fn is_reconciling(&self, index: ControlIndex) -> bool {
         self.pending_write.is_some() && (self.known.is_none() || self.has_index_below(index))
@@ -189,7 +196,7 @@ impl RangeOwnership {
     /// Whether the range's state allows effects. The lease must be checked separately.
     #[must_use]
     pub fn may_act(&self) -> bool {
-        self.known.is_some() && self.outgoing_transfer().is_none_or(|it| it.phase() != TransferPhase::Releasing)
+        self.known.is_some() && self.outgoing_transfer().is_none_or(|source| source.phase() != TransferPhase::Releasing)
     }
 
     /// Whether a write other than the release may begin.
@@ -255,6 +262,7 @@ impl RangeOwnership {
         if self.active_transfer.is_some() {
             return Err(TransferError::InProgress(self.range));
         }
+
         self.applied = None;
         self.active_transfer =
             Some(ActiveTransfer::Outgoing(TransferSource::new(context.now, self.range, known.manifest.epoch, to)));
@@ -363,6 +371,7 @@ impl RangeOwnership {
             }
             _ => {}
         }
+
         self.advance(context, out);
     }
 
@@ -382,6 +391,7 @@ impl RangeOwnership {
     pub fn advance(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
         self.complete_write(context, out);
         self.advance_transfer(context, out);
+
         if context.may_reconcile
             && self.has_index_below(context.index)
             && self.pending_write.is_none()
@@ -391,23 +401,27 @@ impl RangeOwnership {
             // This fails only if the manifest is too large, which the next snapshot commit reports.
             let _ = self.begin(context, ManifestChange::Index(context.index), out);
         }
+
         if self.blocked_by.is_some_and(|incarnation| context.fenced.contains_key(&incarnation)) {
             self.blocked_by = None;
             self.claim_due = context.now;
         }
-        // Otherwise the node would ask for the lease of a healthy owner for ever.
+        // Forget the blocker if no claim is wanted. Otherwise the node would probe the lease of a healthy owner
+        // forever.
         if !self.wants_claim() && self.active_transfer.is_none() {
             self.blocked_by = None;
         }
-        let waits = match &self.active_transfer {
+
+        let is_in_transfer = match &self.active_transfer {
             Some(ActiveTransfer::Outgoing(source)) => source.phase() != TransferPhase::Moved,
             Some(ActiveTransfer::Incoming(_)) => true,
             None => false,
         };
         let is_due = context.may_reconcile && self.claim_due <= context.now;
-        if is_due && self.wants_claim() && !waits {
+        if is_due && self.wants_claim() && !is_in_transfer {
             self.claim(context, None);
         }
+
         match &mut self.pending_write {
             Some(PendingManifestWrite::Claim(claim)) => {
                 claim.advance(context.now, context.leased, &mut self.requests, out)
@@ -419,6 +433,7 @@ impl RangeOwnership {
         }
     }
 
+    /// Starts the commit of `change` to the manifest.
     fn begin(
         &mut self,
         context: OwnershipContext,
@@ -432,12 +447,15 @@ impl RangeOwnership {
         if !context.leased {
             return Err(CommitError::NotLeased(self.range));
         }
+
         let mut commit = ManifestCommit::new(known, change, self.nonces.next_nonce(), self.nonces.next_nonce())?;
         commit.advance(context.now, context.leased, &mut self.requests, out);
         self.pending_write = Some(PendingManifestWrite::Commit(Box::new(commit)));
         Ok(())
     }
 
+    /// Starts a claim, unless the range is owned or a write is pending. `released` is the epoch that this node has
+    /// released, when it reclaims the range after a failed transfer.
     fn claim(&mut self, context: OwnershipContext, released: Option<Epoch>) {
         if self.pending_write.is_none() && self.known.is_none() {
             let me = self.me;
@@ -473,6 +491,7 @@ impl RangeOwnership {
         self.claim_due = context.now + RECONCILE_EVERY;
         self.blocked_by = None;
         self.origin = self.parent().map_or(RangeOrigin::Genesis, RangeOrigin::Parent);
+
         match outcome {
             ClaimOutcome::Acquired(known) => {
                 if let Some(ActiveTransfer::Incoming(target)) = &self.active_transfer {
@@ -533,6 +552,7 @@ impl RangeOwnership {
                     self.resume(out);
                     return;
                 }
+
                 let epoch = self.known.take().map(|known| known.manifest.epoch).unwrap_or_default();
                 self.active_transfer = None;
                 let found = found.map(|known| known.manifest);
@@ -553,6 +573,7 @@ impl RangeOwnership {
         let range = self.range;
         let is_uploaded =
             matches!(&self.pending_write, Some(PendingManifestWrite::Commit(commit)) if commit.is_uploaded());
+
         match &mut self.active_transfer {
             Some(ActiveTransfer::Outgoing(source)) => {
                 source.resend_if_due(now, out);

@@ -1,4 +1,5 @@
-//! Reads the latest durable state of a range: its manifest, its owner's node record, then its parts.
+//! Reads the latest durable state of a range: its manifest, then its owner's lease, which may have later positions, and
+//! then its snapshot parts.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use crate::ports::{MonotonicTime, ObjectKey, RequestIdAllocator, StoreReply};
 #[derive(Clone, Debug)]
 pub struct RangeRestore {
     range: RangeId,
-    /// Its manifest counts while the range has none.
+    /// The range from which this one was split. The parent's manifest is used until this range has its own.
     parent: Option<RangeId>,
     requests: RequestIdAllocator,
     phase: RestorePhase,
@@ -76,6 +77,7 @@ impl RangeRestore {
         while let Some(next) = self.step(now, out) {
             self.phase = next;
         }
+
         if let RestorePhase::Manifest(_, gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) =
             &mut self.phase
         {
@@ -83,25 +85,28 @@ impl RangeRestore {
         }
     }
 
+    /// Returns the next phase if the current one is complete.
     fn step(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) -> Option<RestorePhase> {
         let range = self.range;
         let read_manifest = |range| RestorePhase::Manifest(range, BatchGet::keys([ObjectKey::Manifest(range)]));
         match &self.phase {
             RestorePhase::Due(due) => (*due <= now).then(|| read_manifest(range)),
-            RestorePhase::Manifest(of, gather) => match gather.done()?.get(&ObjectKey::Manifest(*of))? {
-                None if *of != range => Some(RestorePhase::Due(now + RECONCILE_EVERY)),
+            RestorePhase::Manifest(requested, gather) => match gather.done()?.get(&ObjectKey::Manifest(*requested))? {
+                None if *requested != range => Some(RestorePhase::Due(now + RECONCILE_EVERY)),
                 None if self.parent.is_some() => self.parent.map(read_manifest),
                 None => {
                     out.push(OwnershipEffect::Restored { range, manifest: None, parts: Vec::new() });
                     Some(RestorePhase::Ended)
                 }
-                Some(object) => Some(match decode_or_report::<Manifest>(&ObjectKey::Manifest(*of), object, out) {
-                    None => RestorePhase::Due(now + RECONCILE_EVERY),
-                    Some(manifest) => match manifest.owner.map(ObjectKey::Lease) {
-                        None => parts_of(manifest.for_child(range)),
-                        Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
-                    },
-                }),
+                Some(object) => {
+                    Some(match decode_or_report::<Manifest>(&ObjectKey::Manifest(*requested), object, out) {
+                        None => RestorePhase::Due(now + RECONCILE_EVERY),
+                        Some(manifest) => match manifest.owner.map(ObjectKey::Lease) {
+                            None => parts_of(manifest.for_child(range)),
+                            Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
+                        },
+                    })
+                }
             },
             RestorePhase::Lease(manifest, key, gather) => {
                 let mut manifest = manifest.clone();
@@ -125,13 +130,18 @@ impl RangeRestore {
                 let named = manifest.parts.iter().map(|part| {
                     let key = ObjectKey::of_part(manifest, part);
                     let object = read.get(&key).and_then(Option::as_ref);
-                    object.filter(|it| it.bytes.len() as u64 == part.bytes).map(|it| Arc::clone(&it.bytes)).ok_or(key)
+                    object
+                        .filter(|object| object.bytes.len() as u64 == part.bytes)
+                        .map(|object| Arc::clone(&object.bytes))
+                        .ok_or(key)
                 });
                 let parts = match named.collect() {
                     Ok(parts) => parts,
-                    // The manifest may have been replaced, so read it again. If that one names the part too, it is lost.
+                    // The manifest may have been replaced, so read it again. A part that is missing twice in a row is
+                    // lost.
                     Err(key) => {
-                        if self.missing.replace(key.clone()).as_ref() == Some(&key) {
+                        let previously_missing = self.missing.replace(key.clone());
+                        if previously_missing.as_ref() == Some(&key) {
                             out.push(OwnershipEffect::Damaged { key, error: CodecError::Incomplete("snapshot part") });
                         }
                         return Some(RestorePhase::Due(now + RECONCILE_EVERY));

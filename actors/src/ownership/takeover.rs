@@ -1,13 +1,14 @@
-//! Fences the lease of a failed incarnation and waits until it has expired. Its ranges can then be claimed.
+//! Fences the lease of a failed incarnation, the *victim*, and waits until the lease has expired. The victim's ranges
+//! can then be claimed.
 //!
 //! A node that gossip reports as down is not fenced while it renews its lease; otherwise the two sides of a network
 //! partition would fence each other. A node fences only its own earlier incarnations immediately.
 //!
-//! A lease that its holder only reads does not show whether it is renewed. So the successor writes ASKED, and fences the
-//! lease if that is not answered.
+//! A holder that renews its lease by reading leaves no sign of its renewals. So the successor writes the state ASKED as
+//! a *question*, and fences the lease unless the holder answers by writing ACTIVE.
 //!
 //! Invariant: once [`LeaseTakeover::is_complete`], the victim has stopped all effects and can never renew its lease.
-//! Its last renewal was sent before a version that was first observed at least [`LEASE_SUCCESSOR`] ago.
+//! The victim's last renewal was sent before a version that was first observed at least [`LEASE_SUCCESSOR`] ago.
 
 use std::collections::BTreeMap;
 
@@ -90,7 +91,7 @@ impl LeaseTakeover {
         self.suspected = now;
     }
 
-    /// Whether it is only polling and the suspicion has not been renewed for [`LEASE_SUCCESSOR`].
+    /// Whether the takeover is only polling and the suspicion has not been renewed for [`LEASE_SUCCESSOR`].
     #[must_use]
     pub fn is_idle(&self, now: MonotonicTime) -> bool {
         matches!(self.phase, TakeoverPhase::Polling { .. })
@@ -117,7 +118,7 @@ impl LeaseTakeover {
         self.down(now);
     }
 
-    /// Whether its ranges may be claimed.
+    /// Whether the victim has stopped, so that its ranges may be claimed.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         matches!(self.phase, TakeoverPhase::Complete)
@@ -167,6 +168,7 @@ impl LeaseTakeover {
         {
             self.phase = TakeoverPhase::Complete;
         }
+
         match &mut self.phase {
             TakeoverPhase::Polling { reading: reading @ None, due } if *due <= now => {
                 let id = self.requests.next_id();
@@ -188,8 +190,9 @@ impl LeaseTakeover {
     fn on_lease(&mut self, now: MonotonicTime, object: &StoredObject, out: &mut Vec<OwnershipEffect>) {
         let is_first = self.observer.last().is_none();
         let Some(lease) = self.observe(now, object, out) else { return };
+
         let is_unchanged_for = |span| self.observer.is_unchanged_for(now, span);
-        match (lease.state, is_read(&lease)) {
+        match (lease.state, is_renewed_by_reading(&lease)) {
             (LeaseState::Fenced, _) => self.phase = TakeoverPhase::Waiting,
             // A holder stops before it releases its lease.
             (LeaseState::Released, _) => self.phase = TakeoverPhase::Complete,
@@ -205,7 +208,8 @@ impl LeaseTakeover {
         }
     }
 
-    /// Takes a stored version. A fence over the question that was seen last does not restart the wait.
+    /// Decodes and records a stored version of the lease. A fence that replaces the last observed question does not
+    /// restart the wait.
     fn observe(&mut self, now: MonotonicTime, object: &StoredObject, out: &mut Vec<OwnershipEffect>) -> Option<Lease> {
         let lease: Lease = decode_or_report(&ObjectKey::Lease(self.victim), object, out)?;
         if lease.state != LeaseState::Fenced || self.question != Some(lease.nonce) {
@@ -229,11 +233,14 @@ impl LeaseTakeover {
         if !self.is_down(now) {
             return;
         }
+
         let (sequence, renewal, condition) = match &found {
             Some((lease, object)) => (lease.sequence, lease.renewal, PutCondition::Matches(object.etag.clone())),
             None => (0, LeaseRenewal::Rewrite, PutCondition::Absent),
         };
-        let may_renew = found.is_none_or(|(lease, _)| lease.state == LeaseState::Active && is_read(&lease));
+        let may_renew =
+            found.is_none_or(|(lease, _)| lease.state == LeaseState::Active && is_renewed_by_reading(&lease));
+
         let nonce = self.question.unwrap_or_else(|| self.nonces.next_nonce());
         let record = self.record();
         let lease = Lease { holder: self.victim, sequence, state: LeaseState::Fenced, nonce, record, renewal };
@@ -251,7 +258,8 @@ impl LeaseTakeover {
                 self.question = Some(nonce);
                 polling
             }
-            // Otherwise the wait counts from the version before the fence.
+            // The fence is written. The wait restarts if the victim could renew until now, and otherwise counts from
+            // the version before the fence.
             (WriteVerdict::Done { etag, .. }, phase) => {
                 if matches!(phase, TakeoverPhase::Fencing(_, true)) {
                     self.observer.observe(now, &etag);
@@ -279,8 +287,9 @@ impl LeaseTakeover {
     }
 }
 
-/// The version of the lease decides, because a successor may not know the format level yet (trace C12).
-fn is_read(lease: &Lease) -> bool {
+/// Whether the holder renews by reading. The lease itself tells, because a successor may not know the format level yet
+/// (trace C12).
+fn is_renewed_by_reading(lease: &Lease) -> bool {
     lease.renewal == LeaseRenewal::Read && !enabled(Mutation::C12RulesOfOwnLevel)
 }
 

@@ -57,11 +57,13 @@ impl BatchGet {
         if now < self.due {
             return sent;
         }
+
         if let (Some(prefix), None) = (self.prefix.clone(), self.listing) {
             let id = requests.next_id();
             self.listing = Some(id);
             sent.push(StoreRequest::List { id, prefix });
         }
+
         while self.reading.len() < STORE_READS_MAX
             && let Some(key) = self.queued.pop()
         {

@@ -16,7 +16,7 @@
 //! manifest/1f/8                           manifest of the range 0x1f of 2^8
 //! part/1f/8/9c0f8e2a41d3b576              immutable data of a range, with a random name
 //! bookmark/0000000003                     end of the event history of a partition
-//! sink-resend/cache                       the ranges that the latest resend of this sink has left
+//! sink-resend/cache                       the ranges that the latest resend of this sink has yet to send
 //! sink-position/0000000002                positions of sinks, as far as node 2 has written or read them
 //! sink-dead/scores/NAME                   dead letters of a sink
 //! sinks/served/day=2026-12-18/NAME.parquet   records of a sink
@@ -27,8 +27,8 @@
 //! table/00002/00000000000000012345        the segment of the table log of source 2 that begins at this offset
 //! derived/00003/0000001/00000000000000012345   the same for partition 1 of the derived source 3
 //! lookups/enriched/5f1c09a2d4e3b876       lookups that a fill has computed
-//! lookups/enriched/fill-00000000000000000007   lists those that count after the fill of entry 7
-//! erasure/progress                        up to which erasure snapshots and objects are done
+//! lookups/enriched/fill-00000000000000000007   lists the lookup blocks that are valid after the fill of entry 7
+//! erasure/progress                        the last erasure that is complete in snapshots and objects
 //! erasure/node/0000000002                 the same for the replicas and the data folder of node 2
 //! copy/record                             in a copy of a store: whether it is complete
 //! ```
@@ -64,9 +64,9 @@ pub enum ObjectKey {
     HistoryStarts,
     /// Log end offsets at the first start of the cluster.
     FirstBacklog,
-    /// What a schema id means.
+    /// The schema with this id.
     Schema(SchemaId),
-    /// What it means in the topic with this hash of its name.
+    /// The schema with this id in one topic, which is identified by the hash of its name.
     TopicSchema(SchemaId, u64),
     /// Marks the first use of a schema by a source.
     SchemaUse(SourceId, SchemaId),
@@ -83,30 +83,30 @@ pub enum ObjectKey {
     SinkPositions(NodeId),
     /// The latest resend of a sink.
     SinkResend(String),
-    /// The sink, and a name that begins with the time.
+    /// Dead letters of a sink: the sink's name, and an object name that begins with the time.
     SinkDeadLetters(String, String),
-    /// The sink, and the path in its folder.
+    /// An output file of a sink: the sink's name, and the path in its folder.
     SinkFile(String, String),
-    /// Of a source: the file that begins with this row, or the index.
+    /// An object of an import into the named source: the file that begins with this row, or the index for `None`.
     Import(String, ImportId, Option<Offset>),
     /// The segment of a table log that begins at this offset.
     Segment(SourceId, Offset),
-    /// The same for a partition of a derived source.
+    /// The segment that begins at this offset in a partition of a derived source.
     DerivedSegment(PartitionId, Offset),
-    /// Of a derived source: a block of filled lookups.
+    /// A block of lookup results for past events of the named derived source.
     LookupBlock(String, BlockId),
-    /// Of a derived source: the index of the fill that this entry began.
+    /// The index of the named source's lookup blocks, from the fill that this control entry began.
     FillIndex(String, ControlIndex),
     /// The name of a node.
     NodeName(NodeId),
-    /// The profiles of an hour and an incarnation.
+    /// The profiles of the values that an incarnation served in one hour.
     Health(u32, Incarnation),
     HealthReference,
     /// When features were last read.
     Usage,
-    /// How far erasures have got in the store.
+    /// The progress of erasures in the store.
     ErasureProgress,
-    /// How far they have got on a node.
+    /// The progress of erasures on a node.
     NodeErasure(NodeId),
     /// Written by `featuregrid store copy`.
     CopyRecord,
@@ -152,7 +152,7 @@ pub enum ObjectPrefix {
 }
 
 impl ObjectKey {
-    /// That of a part which `manifest` names.
+    /// The key of a snapshot part that `manifest` lists.
     #[must_use]
     pub fn of_part(manifest: &Manifest, part: &SnapshotPart) -> Self {
         let (range, name) = manifest.location_of(part);
@@ -334,6 +334,7 @@ impl ObjectKey {
     }
 }
 
+/// Parses a range that is written as `INDEX/BITS`, with a hexadecimal index.
 fn range(path: &str) -> Option<RangeId> {
     let (index, bits) = path.split_once('/')?;
     let index = u64::from_str_radix(index, 16).ok()?;

@@ -5,7 +5,7 @@ use std::ops::{Add, Sub};
 
 use featuregrid_protocol::time::Span;
 
-/// Microseconds since an arbitrary start, the same for one process only.
+/// Microseconds since an arbitrary start, which differs between processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MonotonicTime(pub i64);
 

@@ -12,6 +12,7 @@ use super::{
 
 #[derive(Clone, Debug, Default)]
 pub struct InMemoryObjects {
+    /// Each object with the time at which it was written.
     all: BTreeMap<ObjectKey, (StoredObject, MonotonicTime)>,
     versions: u64,
 }
@@ -60,6 +61,7 @@ impl InMemoryObjects {
         if !holds {
             return PutOutcome::Lost;
         }
+
         self.versions += 1;
         let etag = ObjectEtag(format!("v{}", self.versions));
         self.all.insert(key.clone(), (StoredObject { bytes, etag: etag.clone() }, now));
@@ -69,6 +71,7 @@ impl InMemoryObjects {
     fn get(&self, key: &ObjectKey, bytes: Option<&Range<u64>>) -> GetOutcome {
         let Some(object) = self.object(key) else { return GetOutcome::Absent };
         let Some(range) = bytes else { return GetOutcome::Found(object.clone()) };
+
         let within = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(object.bytes.len());
         let from = within(range.start);
         let to = within(range.end);

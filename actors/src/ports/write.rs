@@ -97,7 +97,7 @@ impl ConditionalWrite {
         }
     }
 
-    /// Whether it was sent at least once: from then on only a verdict ends it.
+    /// Whether the write has been sent. From then on it must not be abandoned before it has a verdict.
     #[must_use]
     pub fn was_sent(&self) -> bool {
         self.first_sent.is_some()

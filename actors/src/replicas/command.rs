@@ -1,11 +1,11 @@
-//! What the replica table asks of shards and log readers, and what they report.
+//! The commands that the replica table sends to shards and log readers, and the events that they report back.
 
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
 use crate::ownership::EncodedSnapshot;
 
-/// Never reused, so that a late report cannot be taken for one about a newer replica.
+/// Identifies a restore. Ids are never reused, so a late report cannot be mistaken for one about a newer replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RestoreId(pub u64);
 
@@ -52,9 +52,9 @@ pub enum ReplicaEvent {
     Detached(RangeSet),
     /// The shard for these ranges has stopped.
     ShardLost(RangeSet),
-    /// An empty shard has replaced it.
+    /// An empty shard has replaced the lost shard of these ranges.
     ShardBack(RangeSet),
     Offsets(RangeId, OffsetVector),
-    /// `None` if the snapshot could not be taken.
+    /// The final snapshot of a transfer, or `None` if it could not be taken.
     Cut(RangeId, Option<Box<EncodedSnapshot>>),
 }

@@ -1,7 +1,8 @@
-//! All decisions of a node about its ranges: the ownership engine, the rebalancer and the replica table, connected.
+//! Connects the three components that decide about a node's ranges: the ownership engine, the rebalancer and the
+//! replica table.
 //!
 //! After each input, the caller performs [`RangeController::next_effect`] until there is none. A new view precedes the
-//! effects that depend on it. `handover` has the part of the local replica in a transfer.
+//! effects that depend on it. `handover` implements the local replica's part in a transfer.
 
 mod handover;
 
@@ -23,10 +24,12 @@ use crate::ports::MonotonicTime;
 pub enum ControllerEffect {
     /// Replace the view that other threads see.
     Publish(Arc<ReplicaView>),
-    /// The controller has already responded to `Restore`, and has applied changes of role to the table.
+    /// An effect of the engine. The controller has already responded to `Restore`, and has applied role changes to the
+    /// table.
     Ownership(OwnershipEffect),
     Replica(ReplicaCommand),
-    /// A transfer has ended, after the range had no effects for `paused`. Without `to`, it has failed.
+    /// A transfer has ended. `to` is the new owner, or `None` after a failure. `paused` is how long the range had no
+    /// effects.
     TransferEnded {
         range: RangeId,
         to: Option<Incarnation>,
@@ -73,21 +76,23 @@ impl RangeController {
         &self.rebalancer
     }
 
-    /// A node that has not reached the log restores its replicas, but claims no range.
+    /// Enables or disables claims. A node that has not connected to the event log restores its replicas, but claims no
+    /// range.
     pub fn allow_claims(&mut self, is_allowed: bool) {
         self.rebalancer.may_claim = is_allowed;
     }
 
     pub fn next_effect(&mut self) -> Option<ControllerEffect> {
         let leased_until = self.engine.leased_until();
-        if self.table.take_change() || leased_until != self.view.rights.until {
+        let has_changed = self.table.take_change();
+        if has_changed || leased_until != self.view.rights.until {
             self.view = Arc::new(self.table.view(leased_until));
             return Some(ControllerEffect::Publish(Arc::clone(&self.view)));
         }
         self.effects.pop_front().or_else(|| self.table.next_command().map(ControllerEffect::Replica))
     }
 
-    /// Whether every range has a place, and [`Self::start_replicas`] is still to be called.
+    /// Whether placement has assigned an owner to every range, and [`Self::start_replicas`] is still to be called.
     #[must_use]
     pub fn may_start_replicas(&self) -> bool {
         let is_placed = |range| self.rebalancer.placement().owner(range).is_some();
@@ -101,8 +106,11 @@ impl RangeController {
         let is_here = |range: &RangeId| self.rebalancer.placement().replicas(*range).contains(&self.me);
         let placed: RangeSet = ranges.iter().copied().filter(is_here).collect();
         let initial = if placed.is_empty() { ranges.iter().copied().take(1).collect() } else { placed };
+
         self.table = ReplicaTable::new(&ranges, &initial);
-        ranges.into_iter().for_each(|range| self.update_role(now, range));
+        for range in ranges {
+            self.update_role(now, range);
+        }
         self.table.advance(now);
     }
 
@@ -113,14 +121,14 @@ impl RangeController {
         Some(until.min(self.rebalancer.due()))
     }
 
-    /// Call it at least every 50 ms, or at [`Self::rests_until`].
+    /// Advances all timers. Call it at least every 50 ms, or at [`Self::rests_until`].
     pub fn tick(&mut self, now: MonotonicTime) {
         self.drive(now, OwnershipEngine::tick);
         self.table.advance(now);
         self.request_cuts(now);
     }
 
-    /// Gives the engine an input and follows its effects.
+    /// Passes an input to the engine and handles the resulting effects.
     pub fn drive(
         &mut self,
         now: MonotonicTime,
@@ -136,9 +144,17 @@ impl RangeController {
         now: MonotonicTime,
         input: impl FnOnce(&mut OwnershipEngine, MonotonicTime) -> Result<Vec<OwnershipEffect>, E>,
     ) -> Result<(), E> {
-        let result = input(&mut self.engine, now).map(|effects| self.follow(now, effects));
-        // A refused input defers the effects of timers, which may change roles.
-        result.inspect_err(|_| self.drive(now, OwnershipEngine::tick))
+        match input(&mut self.engine, now) {
+            Ok(effects) => {
+                self.follow(now, effects);
+                Ok(())
+            }
+            Err(error) => {
+                // A refused input defers the effects of timers, which may change roles.
+                self.drive(now, OwnershipEngine::tick);
+                Err(error)
+            }
+        }
     }
 
     /// Handles a message from another node.
@@ -149,7 +165,8 @@ impl RangeController {
         }
     }
 
-    /// Call it when the rebalancer is due. `holders` returns the other nodes that advertise a range.
+    /// Recomputes the placement and passes it to the table. Call it when the rebalancer is due. `holders` returns the
+    /// other nodes that advertise a range.
     pub fn rebalance(
         &mut self,
         now: MonotonicTime,
@@ -159,6 +176,7 @@ impl RangeController {
     ) {
         let effects = self.rebalancer.rebalance(now, members, claims, &mut self.engine);
         self.follow(now, effects);
+
         // A leaving node serves as long as it can.
         let stays = members.iter().any(|member| member.node() == self.me && member.intent == MemberIntent::Stay);
         self.table.set_demands(now, |range| {
@@ -211,6 +229,7 @@ impl RangeController {
             }
             self.effects.push_back(ControllerEffect::Ownership(effect));
         }
+
         // A controller has one incarnation, so there is no earlier state to drop.
         if is_booting {
             self.drive(now, OwnershipEngine::on_restored);
@@ -218,7 +237,8 @@ impl RangeController {
     }
 
     fn update_role(&mut self, now: MonotonicTime, range: RangeId) {
-        let acting = self.engine.ownership(range).filter(|it| it.may_act()).and_then(RangeOwnership::manifest);
+        let acting =
+            self.engine.ownership(range).filter(|ownership| ownership.may_act()).and_then(RangeOwnership::manifest);
         let role = match (self.engine.role(range), acting) {
             (RangeRole::Owner, Some(manifest)) => ReplicaRole::Owner(manifest.epoch),
             (RangeRole::Owner, None) => ReplicaRole::Releasing,

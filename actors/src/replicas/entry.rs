@@ -20,10 +20,11 @@ pub enum ReplicaRole {
 /// What placement requires of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaDemand {
+    /// The range is placed on this node.
     Hold,
     /// The range is placed elsewhere, but an existing replica is still useful.
     Retain,
-    /// All nodes on which the range is placed serve it.
+    /// The replica may be dropped, because all nodes on which the range is placed serve it.
     Release,
 }
 
@@ -34,7 +35,7 @@ pub(super) enum ReplicaStage {
     CatchingUp(RestoreId),
     Serving,
     Draining,
-    /// Must be restored again, once the log readers have stopped feeding it.
+    /// The replica must be restored again, once the log readers have stopped feeding it.
     Detaching,
 }
 
@@ -88,7 +89,8 @@ impl ReplicaEntry {
         is_free && self.stage == ReplicaStage::Serving && self.demand == ReplicaDemand::Release
     }
 
-    /// The epoch in which effects are on. Sinks need them while a backlog is applied, before the replica serves.
+    /// The owner's epoch, if external effects are allowed. Sinks need effects while a backlog is applied, before the
+    /// replica serves.
     pub(super) fn effects(&self) -> Option<Epoch> {
         let ReplicaRole::Owner(epoch) = self.role else { return None };
         (self.is_fed() || enabled(Mutation::EffectsBeforeRestore)).then_some(epoch)

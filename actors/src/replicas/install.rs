@@ -15,7 +15,7 @@ use crate::snapshot::{RangeLoader, RebuildError};
 #[derive(Debug)]
 pub struct InstallRequest {
     pub range: RangeId,
-    /// `None` if the range never had an owner.
+    /// The range's manifest, or `None` if the range never had an owner.
     pub manifest: Option<Arc<Manifest>>,
     /// The parts that the manifest names, in its order.
     pub parts: Vec<Arc<[u8]>>,
@@ -26,16 +26,17 @@ pub struct InstallRequest {
 }
 
 impl InstallRequest {
-    /// Reads the heads of the parts. The range will have the newest plan.
+    /// Reads the headers of the parts, and returns a loader that restores the range under the newest plan.
     ///
     /// # Errors
-    /// A head is damaged, or the parts do not fit together or to the definitions.
+    /// A header is damaged, or the parts are inconsistent with each other or with the definitions.
     pub fn loader(&self) -> Result<RangeLoader, RebuildError> {
         let Self { range, manifest, parts, history, starts } = self;
         let mut empty = Shard::new(Arc::clone(&history.latest().plan));
         empty.register_history(history.plans().clone());
         let reached = manifest.as_ref().map(|manifest| all_offsets(&manifest.positions)).unwrap_or_default();
         empty.check_backfills(*range, &reached)?;
+
         let mut positions = starts.clone();
         let loader = match manifest {
             Some(manifest) => {
@@ -50,7 +51,7 @@ impl InstallRequest {
     /// Restores the range in one step.
     ///
     /// # Errors
-    /// Those of [`Self::loader`], and a damaged page.
+    /// The errors of [`Self::loader`], or a damaged page.
     pub fn install(&self, shard: &mut Shard) -> Result<(), RebuildError> {
         self.loader()?.load_into(shard)
     }

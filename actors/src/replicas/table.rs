@@ -17,18 +17,20 @@ use crate::ports::MonotonicTime;
 #[derive(Clone, Copy, Debug)]
 struct RunningRestore {
     cause: RestoreCause,
-    /// One of its shards was lost, so its result does not count.
+    /// Whether the result must be discarded, because a shard was lost or the ranges were split meanwhile.
     is_void: bool,
 }
 
 #[derive(Clone, Debug)]
 pub struct ReplicaTable {
     entries: Vec<ReplicaEntry>,
-    /// At most one per cause, which bounds the memory of restores.
+    /// The running restores. There is at most one per cause, which bounds their memory.
     restores: BTreeMap<RestoreId, RunningRestore>,
     last_restore: RestoreId,
     has_started: bool,
+    /// The time from which placement is considered stable.
     settled_at: MonotonicTime,
+    /// After a failed restore, no other starts before this time.
     retry_at: MonotonicTime,
     commands: VecDeque<ReplicaCommand>,
     has_changed: bool,
@@ -83,7 +85,7 @@ impl ReplicaTable {
             |entry| entry.range == range,
             |entry| {
                 entry.role = role;
-                // Some log readers may have stopped feeding it.
+                // A draining replica cannot resume, because some log readers may have stopped feeding it.
                 if role != ReplicaRole::None && entry.stage == ReplicaStage::Draining {
                     entry.stage = ReplicaStage::Detaching;
                 }
@@ -96,11 +98,15 @@ impl ReplicaTable {
         if self.entries.is_empty() {
             return;
         }
+
         let children = |parent: ReplicaEntry| {
             parent.range.split(bits).map(move |range| ReplicaEntry { range, role: ReplicaRole::None, ..parent })
         };
         self.entries = std::mem::take(&mut self.entries).into_iter().flat_map(children).collect();
-        self.restores.values_mut().for_each(|restore| restore.is_void = true);
+
+        for restore in self.restores.values_mut() {
+            restore.is_void = true;
+        }
         self.settled_at = now + PLACEMENT_SETTLED_AFTER;
         self.has_changed = true;
         self.is_at_rest = false;
@@ -110,7 +116,9 @@ impl ReplicaTable {
     pub fn set_demands(&mut self, now: MonotonicTime, demand: impl Fn(RangeId) -> ReplicaDemand) {
         for entry in &mut self.entries {
             let before = std::mem::replace(&mut entry.demand, demand(entry.range));
-            self.is_at_rest &= before == entry.demand;
+            if before != entry.demand {
+                self.is_at_rest = false;
+            }
             if (before == ReplicaDemand::Hold) != (entry.demand == ReplicaDemand::Hold) {
                 self.settled_at = now + PLACEMENT_SETTLED_AFTER;
             }
@@ -120,12 +128,14 @@ impl ReplicaTable {
     pub fn on_restored(&mut self, now: MonotonicTime, id: RestoreId, positions: RangePositions) {
         let Some(restore) = self.restores.remove(&id) else { return };
         self.is_at_rest = false;
+
         let is_part = |entry: &ReplicaEntry| entry.stage == ReplicaStage::Restoring(id);
         if !restore.is_void && self.ranges_where(is_part).iter().eq(positions.keys().copied()) {
             self.change(is_part, |entry| entry.stage = ReplicaStage::CatchingUp(id));
             self.has_started = true;
             return self.commands.push_back(ReplicaCommand::Attach { id, positions });
         }
+
         if !restore.is_void {
             self.retry_at = now + RESTORE_RETRY_AFTER;
         }
@@ -166,6 +176,7 @@ impl ReplicaTable {
                 ReplicaStage::Draining => entry.stage = ReplicaStage::Detaching,
             }
         }
+
         self.has_changed = true;
         self.is_at_rest = false;
         self.detach(attached);
@@ -189,6 +200,7 @@ impl ReplicaTable {
         }
         let is_settled = now >= self.settled_at;
         self.is_at_rest = is_settled && now >= self.retry_at;
+
         // The first replicas are restored together, so that the log is read once for all of them.
         if now >= self.retry_at && (self.has_started || self.entries.iter().all(|entry| entry.has_shard)) {
             self.restore(RestoreCause::Recovery, |entry| entry.is_recovering);
@@ -199,6 +211,7 @@ impl ReplicaTable {
                 !entry.is_recovering && is_settled && entry.demand == ReplicaDemand::Hold
             });
         }
+
         // At least one range stays: log readers derive their position from the ranges that they feed.
         if is_settled && self.entries.iter().any(|entry| entry.is_fed() && !entry.may_drain()) {
             let ranges = self.change(ReplicaEntry::may_drain, |entry| entry.stage = ReplicaStage::Draining);
@@ -210,6 +223,7 @@ impl ReplicaTable {
         if self.restores.values().any(|restore| restore.cause == cause) {
             return;
         }
+
         let id = RestoreId(self.last_restore.0 + 1);
         let ranges = self
             .change(|entry| entry.may_restore() && is_wanted(entry), |entry| entry.stage = ReplicaStage::Restoring(id));

@@ -25,7 +25,7 @@ pub enum ReplicaState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EffectRights {
     pub(super) until: MonotonicTime,
-    /// By index of the range.
+    /// For each range index, the epoch in which the range may have effects, if any.
     pub(super) epochs: Vec<Option<Epoch>>,
 }
 
@@ -55,7 +55,7 @@ impl EffectRights {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaView {
-    /// By index of the range.
+    /// The state of every range of the cluster, by range index.
     pub(super) states: Vec<(RangeId, ReplicaState)>,
     pub owned: RangeSet,
     /// Ranges that have not served since the start of the node or the loss of their shard.
@@ -86,7 +86,7 @@ impl ReplicaView {
         states.iter().map(|(_, state)| *state).min().unwrap_or(ReplicaState::Absent)
     }
 
-    /// The range of the cluster that has a hash.
+    /// The range that contains a key hash.
     #[must_use]
     pub fn range_of(&self, hash: KeyHash) -> RangeId {
         RangeId::of(hash, RangeId::bits_of(self.states.len()))

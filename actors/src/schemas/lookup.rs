@@ -93,11 +93,13 @@ impl SchemaLookup {
     /// The next request, if one is due. There is no further one until it is answered.
     pub fn poll(&mut self, now: MonotonicTime, requests: &mut RequestIdAllocator) -> Option<LookupRequest> {
         self.due.take_if(|due| *due <= now)?;
+
         let NeededSchema { source, id: schema, .. } = self.needed;
         let id = requests.next_id();
         let topic = &self.needed.subject.topic;
         let get = |schema, place: SchemaPlace| StoreRequest::Get { id, key: place.key(schema, topic), bytes: None };
         let create = |key, body| StoreRequest::Put { id, key, body, condition: PutCondition::Absent };
+
         Some(LookupRequest::Store(match &self.step {
             LookupStep::Ask | LookupStep::AskAgain => return Some(LookupRequest::Registry(schema)),
             LookupStep::AskWitness(witness, _) => return Some(LookupRequest::Registry(*witness)),
@@ -173,7 +175,7 @@ impl SchemaLookup {
         Ok(if enabled(Mutation::AnyRegistryIsTrusted) { LookupStep::AskAgain } else { LookupStep::FindWitness })
     }
 
-    /// `None` if the object belongs to another topic.
+    /// Decodes a stored schema. Returns `None` if the object belongs to another topic.
     fn stored(&self, bytes: &[u8]) -> Result<Option<KnownSchema>, LookupDelay> {
         let stored = StoredSchema::decode(bytes).map_err(|error| LookupDelay::Damaged(error.to_string()))?;
         Ok(stored.for_topic(&self.needed.subject.topic))
@@ -195,10 +197,13 @@ impl SchemaLookup {
 
     fn advance(&mut self, now: MonotonicTime, next: Result<LookupStep, LookupDelay>) {
         self.due = Some(if next.is_ok() { now } else { now + SCHEMA_RETRY_AFTER });
-        self.step = next.unwrap_or_else(|delay| {
-            self.delay = Some(delay);
-            LookupStep::Read
-        });
+        self.step = match next {
+            Ok(step) => step,
+            Err(delay) => {
+                self.delay = Some(delay);
+                LookupStep::Read
+            }
+        };
     }
 }
 
@@ -209,7 +214,7 @@ fn next_place(place: SchemaPlace) -> Result<SchemaPlace, LookupDelay> {
     }
 }
 
-/// Stores report ages in seconds; among equals, the higher id is the later one.
+/// The schema that the source began to use last. Stores report ages in seconds; among equals, the higher id is later.
 fn latest(uses: &[ListedObject]) -> Option<SchemaId> {
     let by_recency = uses.iter().filter_map(|listed| match listed.key {
         ObjectKey::SchemaUse(_, id) => Some((Reverse(listed.age), id)),

@@ -2,7 +2,7 @@
 //!
 //! The contexts of a registry count their ids separately, so two topics may use one number for different schemas. From
 //! format level 3 on, `schema/ID` therefore names the topic that used the number first, and each other topic gets an
-//! object of its own. An object without a topic holds for all.
+//! object of its own. An object that names no topic applies to all topics.
 
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -15,7 +15,9 @@ use crate::ports::ObjectKey;
 /// The objects in which a topic looks for an id, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaPlace {
+    /// `schema/ID`, which belongs to the topic that used the id first.
     First,
+    /// The topic's own object for the id.
     Own,
 }
 
@@ -44,7 +46,7 @@ impl StoredSchema {
         }
     }
 
-    /// `None` if it belongs to another topic.
+    /// Returns the schema, or `None` if it belongs to another topic.
     #[must_use]
     pub fn for_topic(self, topic: &str) -> Option<KnownSchema> {
         self.subject.is_none_or(|subject| subject.topic == topic).then_some(self.known)

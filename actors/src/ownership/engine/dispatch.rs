@@ -1,4 +1,7 @@
-//! Dispatches one input of the engine, then advances all state machines in dependency order.
+//! Dispatches one input of the ownership engine, then advances its state machines in dependency order: boot, lease,
+//! control log, restores, takeovers, proposals, ranges and garbage collection.
+//!
+//! The state machines do no I/O. Each appends effects, such as store requests and messages, to `out`.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +44,8 @@ impl OwnershipEngine {
         self.dispatch_with(now, RangeSweep::Now, input)
     }
 
-    /// With thousands of ranges, advancing all of them after each reply would take quadratic time.
+    /// Decides whether a store reply advances all ranges. With thousands of ranges, doing so after each reply would
+    /// take quadratic time.
     pub(super) fn sweep_after(&mut self, reply: &StoreReply) -> RangeSweep {
         if self.ownerships.len() <= RECONCILING_RANGES_MAX {
             return RangeSweep::Now;
@@ -49,6 +53,7 @@ impl OwnershipEngine {
         if reply.id().machine_id >= OTHER_MACHINE_IDS {
             return RangeSweep::Later;
         }
+
         self.replies_until_sweep = self.replies_until_sweep.saturating_sub(1);
         if self.replies_until_sweep == 0 { RangeSweep::Now } else { RangeSweep::Later }
     }
@@ -63,6 +68,7 @@ impl OwnershipEngine {
         if self.lease_loss.is_some() {
             return out;
         }
+
         input(self, &mut out);
         self.advance(now, sweep, &mut out);
         while let Some(message) = self.take_local_message(&mut out) {
@@ -93,16 +99,18 @@ impl OwnershipEngine {
         NonceGenerator::new(self.nonces.next_nonce().0)
     }
 
+    /// Starts to list the leases of this node, which determine the new incarnation number.
     pub(super) fn find_boot(&mut self) {
         let requests = self.new_request_ids();
         self.previous_leases = Some((BatchGet::prefix(ObjectPrefix::LeasesOf(self.node)), requests));
         self.step = BootStep::FindBoot;
     }
 
+    /// Returns `None` for a range from another layout, such as the parent of a split.
     pub(super) fn ownership_mut(&mut self, range: RangeId) -> Option<&mut RangeOwnership> {
         self.ranges_at_rest = None;
-        let all = self.ownerships.len();
-        self.ownerships.get_mut(range.index()).filter(|_| all == 1 << range.bits)
+        let range_count = self.ownerships.len();
+        self.ownerships.get_mut(range.index()).filter(|_| range_count == 1 << range.bits)
     }
 
     /// Calls `act` with the state of a range and the node-wide context.
@@ -140,6 +148,7 @@ impl OwnershipEngine {
         ))
     }
 
+    /// Dispatches `act`, a step of a snapshot commit of `range`, as an input.
     pub(super) fn commit_by(
         &mut self,
         now: MonotonicTime,
@@ -171,7 +180,8 @@ impl OwnershipEngine {
         }
     }
 
-    /// Returns or starts the takeover of an incarnation; `None` for the own one and for those known to have stopped.
+    /// Returns the takeover of an incarnation, and starts it if necessary. Returns `None` for this process and for
+    /// incarnations that are known to have stopped.
     pub(super) fn takeover(&mut self, now: MonotonicTime, incarnation: Incarnation) -> Option<&mut LeaseTakeover> {
         if Some(incarnation) == self.incarnation() || self.fenced.contains_key(&incarnation) {
             return None;
@@ -185,6 +195,7 @@ impl OwnershipEngine {
         Some(takeover)
     }
 
+    /// The active control index.
     pub(super) fn index(&self) -> ControlIndex {
         let active = self.participant.as_ref().and_then(|participant| participant.active());
         active.map(|(index, _)| *index).unwrap_or_default()
@@ -199,12 +210,17 @@ impl OwnershipEngine {
             }
             return;
         }
-        if self.coordinator.as_mut().is_some_and(|coordinator| coordinator.reply(now, reply, out)) {
+
+        if let Some(coordinator) = &mut self.coordinator
+            && coordinator.reply(now, reply, out)
+        {
             if let Some(proposal) = self.proposal.as_mut().filter(|_| reply.is_completed_read()) {
                 proposal.last_read = now;
             }
             return;
         }
+
+        // Offer the reply to each remaining state machine, until one recognizes its request.
         let _ = self.previous_leases.as_mut().is_some_and(|(previous_leases, _)| previous_leases.accept(now, reply))
             || self.lease.as_mut().is_some_and(|lease| lease.reply(now, reply, out))
             || self.participant.as_mut().is_some_and(|participant| participant.reply(now, reply, out))
@@ -256,19 +272,28 @@ impl OwnershipEngine {
     fn advance(&mut self, now: MonotonicTime, sweep: RangeSweep, out: &mut Vec<OwnershipEffect>) {
         self.advance_boot(now, out);
         if let Some(lease) = &mut self.lease {
-            if self.participant.as_ref().is_some_and(|it| it.active().is_some() && it.level() >= FormatLevel::THREE) {
+            if self
+                .participant
+                .as_ref()
+                .is_some_and(|participant| participant.active().is_some() && participant.level() >= FormatLevel::THREE)
+            {
                 lease.renew_by_reading();
             }
             lease.advance(now, out);
         }
+
         self.confirm_record(out);
         self.check_writes_in_flight();
         if let Some(participant) = &mut self.participant {
             participant.advance(now, out);
         }
         self.follow_layout(out);
-        self.restores.values_mut().for_each(|restore| restore.advance(now, out));
+
+        for restore in self.restores.values_mut() {
+            restore.advance(now, out);
+        }
         self.restores.retain(|_, restore| !restore.has_ended());
+
         if self.step == BootStep::Running {
             self.advance_takeovers(now, out);
             self.coordinate(now, out);
@@ -278,6 +303,7 @@ impl OwnershipEngine {
             self.collect_garbage(now, out);
             self.collect_leases(now, out);
         }
+
         if sweep == RangeSweep::Now
             && !self.are_ranges_at_rest()
             && self.ownerships.iter().any(RangeOwnership::has_duplicate_process)
@@ -300,7 +326,7 @@ impl OwnershipEngine {
         if let Some(leases) = previous_leases {
             self.previous_leases = None;
             let plan = BootPlan::choose(self.node, &leases, out);
-            // The plan has reported the damaged ones.
+            // `BootPlan::choose` has already reported the damaged leases, so these effects are discarded.
             self.ended_leases.add_read(now, &leases, &mut Vec::new());
             let requests = self.new_request_ids();
             let nonces = self.fork_nonces();
@@ -310,11 +336,13 @@ impl OwnershipEngine {
                 None => LeaseHolder::new(plan.me, requests, nonces, out),
             });
         }
+
         self.check_later_leases(now, out);
         self.boot_progress.chosen = self.lease.is_some();
         self.boot_progress.leased = self.lease.as_ref().is_some_and(LeaseHolder::is_held);
         self.boot_progress.caught_up =
             self.later_leases.is_none() && self.participant.as_ref().is_some_and(ControlParticipant::is_caught_up);
+
         while let Some(step) = self.step.next(self.boot_progress) {
             self.step = step;
             match step {
@@ -332,9 +360,11 @@ impl OwnershipEngine {
     fn read_control(&mut self, out: &mut Vec<OwnershipEffect>) {
         let Some(me) = self.incarnation() else { return };
         out.push(OwnershipEffect::Leased(me));
+
         let index = ControlIndex(0);
         let nonce = self.nonces.next_nonce();
         let genesis = self.genesis.take().map(|change| ControlEntry { index, change, coordinator: me, nonce });
+
         let requests = self.new_request_ids();
         self.participant = Some(match self.known_log.take() {
             Some(position) => ControlParticipant::resume(me, requests, position),
@@ -343,6 +373,7 @@ impl OwnershipEngine {
         self.later_leases = Some((LeaseListing::of_node(me.node), self.new_request_ids()));
     }
 
+    /// Ends this process's lease if the node has a newer one.
     /// A delayed start can create the lease of an incarnation that has ended and was deleted (trace C14).
     fn check_later_leases(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let (Some((listing, requests)), Some(lease)) = (&mut self.later_leases, &mut self.lease) else { return };
@@ -359,9 +390,14 @@ impl OwnershipEngine {
         while self.takeovers.len() < TAKEOVERS_MAX
             && let Some(incarnation) = self.predecessors.pop()
         {
-            self.takeover(now, incarnation).into_iter().for_each(|takeover| takeover.replaced(now));
+            if let Some(takeover) = self.takeover(now, incarnation) {
+                takeover.replaced(now);
+            }
         }
-        self.takeovers.values_mut().for_each(|takeover| takeover.advance(now, out));
+
+        for takeover in self.takeovers.values_mut() {
+            takeover.advance(now, out);
+        }
         for (incarnation, takeover) in self.takeovers.iter().filter(|(_, takeover)| takeover.is_complete()) {
             self.fenced.insert(*incarnation, takeover.record());
             self.ended_leases.add_stopped(*incarnation);
@@ -369,6 +405,7 @@ impl OwnershipEngine {
         self.takeovers.retain(|_, takeover| !takeover.is_complete() && !takeover.is_alive() && !takeover.is_idle(now));
     }
 
+    /// Drives this node's pending proposal for the control log: starts an attempt when due, and handles its outcome.
     fn coordinate(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let revision = self.revision();
         if self.coordinator.is_none()
@@ -378,6 +415,7 @@ impl OwnershipEngine {
             let index = ControlIndex(proposed.after.0 + 1);
             out.push(OwnershipEffect::Proposed { index, conclusion: ProposalOutcome::Superseded });
         }
+
         if let (Some(proposed), None) = (&self.proposal, &self.coordinator)
             && proposed.due <= now
         {
@@ -386,6 +424,7 @@ impl OwnershipEngine {
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.advance(now, out);
         }
+
         let Some(conclusion) = self.coordinator.as_ref().and_then(ControlCoordinator::outcome).cloned() else { return };
         let Some(coordinator) = self.coordinator.take() else { return };
         let index = coordinator.index();
@@ -397,9 +436,13 @@ impl OwnershipEngine {
             proposal.progressed = now;
         }
         self.ended_leases.merge(coordinator.into_ended_leases());
-        // Their callers must ask the nodes or the loaders again.
-        let is_single_attempt =
-            self.proposal.as_ref().is_some_and(|it| it.upgrade.is_some() || it.change.erasure().is_some());
+
+        // An aborted upgrade or erasure is not retried, because its caller must first ask the nodes or the loaders
+        // again.
+        let is_single_attempt = self
+            .proposal
+            .as_ref()
+            .is_some_and(|proposal| proposal.upgrade.is_some() || proposal.change.erasure().is_some());
         match &conclusion {
             ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. })
             | ProposalOutcome::Amended
@@ -414,6 +457,7 @@ impl OwnershipEngine {
         out.push(OwnershipEffect::Proposed { index, conclusion });
     }
 
+    /// Creates the coordinator for one attempt to activate a proposal.
     fn prepare(&mut self, proposed: PendingProposal) {
         let Some(participant) = &self.participant else { return };
         let (Some(index), Some(active), Some(coordinator)) =
@@ -421,6 +465,7 @@ impl OwnershipEngine {
         else {
             return;
         };
+
         let entry = ControlEntry { index, change: proposed.change, coordinator, nonce: self.nonces.next_nonce() };
         let ranges = self.ranges();
         let overridden = proposed.overridden;
@@ -428,6 +473,7 @@ impl OwnershipEngine {
         for incarnation in self.fenced.keys() {
             self.ended_leases.add_stopped(*incarnation);
         }
+
         self.coordinator = Some(ControlCoordinator::new(
             ControlProposal {
                 entry,
@@ -444,12 +490,17 @@ impl OwnershipEngine {
         ));
     }
 
+    /// Advances every range, with limits on how many cut over a transfer or reconcile their manifests at the same time.
+    /// Then starts the takeovers of the owners that block claims.
     fn advance_ranges(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let leased = self.may_write(now);
         let index = self.index();
-        let delays = |it: &RangeOwnership| it.outgoing_transfer().is_some_and(|source| source.delays_other_cuts(now));
+        let delays = |ownership: &RangeOwnership| {
+            ownership.outgoing_transfer().is_some_and(|source| source.delays_other_cuts(now))
+        };
         let mut may_cut = !self.ownerships.iter().any(delays);
-        let mut reconciling = self.ownerships.iter().filter(|it| it.is_reconciling(index)).count();
+        let mut reconciling = self.ownerships.iter().filter(|ownership| ownership.is_reconciling(index)).count();
+
         for ownership in &mut self.ownerships {
             reconciling -= usize::from(ownership.is_reconciling(index));
             let may_reconcile = reconciling < RECONCILING_RANGES_MAX;
@@ -457,15 +508,18 @@ impl OwnershipEngine {
                 OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index, may_cut, may_reconcile };
             ownership.advance(context, out);
             reconciling += usize::from(ownership.is_reconciling(index));
-            may_cut &= !delays(ownership);
+            may_cut = may_cut && !delays(ownership);
         }
+
         self.replies_until_sweep = reconciling / 2;
         let Some(me) = self.incarnation() else { return };
-        self.ranges_at_rest = self.ownerships.iter().all(|it| it.is_at_rest(index)).then_some(index);
+        self.ranges_at_rest = self.ownerships.iter().all(|ownership| ownership.is_at_rest(index)).then_some(index);
+
         let blocking: BTreeSet<Incarnation> = self.ownerships.iter().filter_map(RangeOwnership::blocked_by).collect();
         for incarnation in blocking {
             let Some(takeover) = self.takeover(now, incarnation) else { continue };
-            // Another node may have fenced it. This node's own earlier incarnations need no failure report.
+            // Another node may already have fenced the lease. This node's own earlier incarnations need no failure
+            // report.
             if incarnation.node == me.node && incarnation.boot < me.boot {
                 takeover.replaced(now);
             }

@@ -1,5 +1,7 @@
-//! Idle ranges advance their durable offsets in one batch, stored in the node record of the lease (PROTOCOLS C5). The
-//! caller determines which ranges are idle.
+//! Advances the durable offsets of idle ranges, which have received no rows since their last snapshot (PROTOCOLS C5).
+//!
+//! Instead of one manifest write per range, all offsets are stored together in the node record, a field of the lease.
+//! The caller determines which ranges are idle.
 
 use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::node_record::NodeRecord;
@@ -28,8 +30,8 @@ impl OwnershipEngine {
     /// Advances ranges that have no new rows since their last part, with the next lease renewal; confirmed by
     /// [`OwnershipEffect::Recorded`]. `current` lists their current positions.
     ///
-    /// They advance to the positions that all of them have reached, so that one offset vector describes them. A range
-    /// behind the durable offsets of another is still being rebuilt and is skipped, as is a range with a pending
+    /// The ranges advance to the positions that all of them have reached, so that one offset vector describes them. A
+    /// range behind the durable offsets of another is still being rebuilt and is skipped, as is a range with a pending
     /// manifest write.
     pub fn advance_idle(
         &mut self,
@@ -43,17 +45,20 @@ impl OwnershipEngine {
         if self.pending_idle.is_some() || self.ownerships.iter().any(RangeOwnership::is_inheriting) {
             return Err(IdleAdvanceError::Undecided);
         }
+
         let may_advance = |(range, _): &&(RangeId, PartitionPositions)| {
             self.ownership(*range).is_some_and(RangeOwnership::may_advance_idle)
         };
         let mut eligible: Vec<&(RangeId, PartitionPositions)> = current.iter().filter(may_advance).collect();
         let mut durable = OffsetVector::default();
-        let manifests = eligible.iter().filter_map(|(range, _)| self.manifest(*range));
-        manifests.for_each(|manifest| durable.raise(&all_offsets(&manifest.positions)));
+        for manifest in eligible.iter().filter_map(|(range, _)| self.manifest(*range)) {
+            durable.raise(&all_offsets(&manifest.positions));
+        }
         eligible.retain(|(_, current)| all_offsets(current).covers(&durable));
         let positions = common(eligible.iter().map(|(_, current)| current));
         let ranges: Vec<RangeId> = eligible.into_iter().map(|(range, _)| *range).collect();
 
+        // The new record replaces the stored one, so it must repeat the entries of the ranges that do not advance.
         let mut record = NodeRecord::default();
         if !ranges.is_empty() {
             record.add(&positions, ranges.iter().filter_map(|range| self.manifest(*range)));
@@ -62,11 +67,15 @@ impl OwnershipEngine {
         for manifest in others.filter(|manifest| !ranges.contains(&manifest.range)) {
             record.add(&manifest.positions, [manifest]);
         }
-        if !self.lease.as_mut().is_some_and(|lease| lease.set_record(record)) {
+        let is_accepted = self.lease.as_mut().is_some_and(|lease| lease.set_record(record));
+        if !is_accepted {
             return Err(IdleAdvanceError::TooLarge);
         }
+
         for range in &ranges {
-            self.ownership_mut(*range).into_iter().for_each(|ownership| ownership.advance_idle(&positions));
+            if let Some(ownership) = self.ownership_mut(*range) {
+                ownership.advance_idle(&positions);
+            }
         }
         self.committed.raise(&ActivationPoint::furthest(&positions));
         self.pending_idle = Some(ranges);

@@ -5,10 +5,11 @@ use featuregrid_protocol::range::RangeId;
 use crate::ownership::garbage::PartReferences;
 use crate::ownership::{RangeOwnership, RangeRole};
 
-/// Every range, by index.
+/// The ownership state of every range, by range index.
 pub(super) struct RangeOwnerships<'a>(pub(super) &'a [RangeOwnership]);
 
 impl RangeOwnerships<'_> {
+    /// Returns `None` for a range from another layout, such as the parent of a split.
     fn of(&self, range: RangeId) -> Option<&RangeOwnership> {
         self.0.get(range.index()).filter(|_| self.0.len() == 1 << range.bits)
     }

@@ -10,14 +10,15 @@ use crate::ownership::{OwnershipEffect, RangeOwnership};
 use crate::ports::{MonotonicTime, RequestIdAllocator};
 
 impl OwnershipEngine {
-    /// Whether a manifest may be sent for the first time.
+    /// Whether a new manifest write may start, as opposed to the retry of one that was already sent.
     pub(super) fn may_write(&self, now: MonotonicTime) -> bool {
         self.is_leased(now) && !self.participant.as_ref().is_some_and(ControlParticipant::is_held_by_split)
     }
 
-    /// Lets the node report for a split once its manifests cannot change. Commits that are not sent wait for the decision.
+    /// Lets the node report to the coordinator of a split as soon as no manifest write is in flight. Commits that have
+    /// not been sent yet wait for the decision on the split.
     pub(super) fn check_writes_in_flight(&mut self) {
-        if let Some(participant) = self.participant.as_mut().filter(|it| it.is_held_by_split())
+        if let Some(participant) = self.participant.as_mut().filter(|participant| participant.is_held_by_split())
             && (!self.ownerships.iter().any(RangeOwnership::has_write_in_flight)
                 || enabled(Mutation::H1ReportsWithPendingWrite))
         {
@@ -25,10 +26,12 @@ impl OwnershipEngine {
         }
     }
 
+    /// Replaces the state machines if the control log specifies a different number of ranges than the engine has.
     pub(super) fn follow_layout(&mut self, out: &mut Vec<OwnershipEffect>) {
         let layout = self.participant.as_ref().and_then(ControlParticipant::layout);
         let layout = layout.filter(|layout| layout.ranges as usize != self.ownerships.len());
         let (Some(layout), Some(me)) = (layout.cloned(), self.incarnation()) else { return };
+
         self.v0 = layout.v0;
         self.ranges_at_rest = None;
         let parents = std::mem::take(&mut self.ownerships);
@@ -43,6 +46,7 @@ impl OwnershipEngine {
             }
             self.ownerships.push(ownership);
         }
+
         if !parents.is_empty() {
             self.restores.clear();
             out.push(OwnershipEffect::Split { bits: RangeId::bits_of(self.ownerships.len()) });

@@ -22,13 +22,13 @@ use crate::ports::{ObjectEtag, ObjectKey};
 pub enum BootStep {
     /// Lists the leases of the node's earlier incarnations.
     FindBoot,
-    /// Creates the lease of this one.
+    /// Creates the lease of the new incarnation.
     Lease,
-    /// Reads the control log to its end, or to an entry that holds the node.
+    /// Reads the control log to its end, or to an undecided entry that the node must wait for.
     ReadControl,
     /// The caller drops state built without a lease and restores the required ranges.
     RestoreManifests,
-    /// May claim, send and apply.
+    /// The node may claim ranges, and send and apply rows.
     Running,
 }
 
@@ -36,7 +36,7 @@ pub enum BootStep {
 pub struct BootProgress {
     /// The incarnation number is chosen.
     pub chosen: bool,
-    /// Its lease exists.
+    /// The lease of the new incarnation exists.
     pub leased: bool,
     /// The control log was read to its end.
     pub caught_up: bool,
@@ -62,11 +62,11 @@ impl BootStep {
 /// The new incarnation, derived from the leases of the earlier ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootPlan {
-    /// Greater than all earlier incarnations of the node.
+    /// The new incarnation, which is greater than all earlier ones of the node.
     pub me: Incarnation,
     /// Earlier incarnations that still have to be fenced.
     pub predecessors: Vec<Incarnation>,
-    /// An existing lease to continue; only under the mutation of trace C9.
+    /// An existing lease to continue. Set only by the deliberate bug of trace C9.
     pub adopt: Option<(Lease, ObjectEtag)>,
 }
 
@@ -80,7 +80,9 @@ impl BootPlan {
                 object.as_ref().and_then(|object| Some((decode_or_report(key, object, out)?, object.etag.clone())));
             incarnations.insert(*incarnation, lease);
         }
+
         let boot = incarnations.keys().map(|incarnation| incarnation.boot + 1).max().unwrap_or(1);
+        // A lease that could not be read may still be open, so it is fenced too.
         incarnations.retain(|_, lease| lease.as_ref().is_none_or(|(lease, _)| lease.state.is_open()));
         let adopt =
             incarnations.values().next_back().cloned().flatten().filter(|_| enabled(Mutation::C9OldIncarnation));

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::range::{RangeId, split_keys};
 
-/// The announced claim with the highest epoch, for each range. A child has that of its parent until it is announced.
-/// Clones share the claims, so copying and comparing unchanged ones takes no time.
+/// The announced claim with the highest epoch, for each range. After a split, a child range inherits its parent's claim
+/// until the child is announced. Clones share the map, so copying and comparing unchanged claims is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AnnouncedClaims(Arc<BTreeMap<RangeId, AnnouncedClaim>>);
 
@@ -22,15 +22,19 @@ struct AnnouncedClaim {
 impl AnnouncedClaims {
     /// Records the complete set of ranges that `from` owns. Claims with an outdated epoch are ignored.
     pub fn update(&mut self, from: Incarnation, owned: impl IntoIterator<Item = (RangeId, Epoch)>) {
-        Arc::make_mut(&mut self.0)
-            .values_mut()
-            .filter(|claim| claim.incarnation == from)
-            .for_each(|claim| claim.is_current = false);
+        for claim in Arc::make_mut(&mut self.0).values_mut().filter(|claim| claim.incarnation == from) {
+            claim.is_current = false;
+        }
+
         for (range, epoch) in owned {
             if self.bits() < range.bits {
-                Arc::make_mut(&mut self.0).values_mut().for_each(|claim| claim.is_current = false);
+                // The sender has seen a split that is new to this node.
+                for claim in Arc::make_mut(&mut self.0).values_mut() {
+                    claim.is_current = false;
+                }
                 split_keys(Arc::make_mut(&mut self.0), range.bits);
             }
+
             let claim = AnnouncedClaim { epoch, incarnation: from, is_current: self.bits() <= range.bits };
             for range in range.split(self.bits()) {
                 let known = Arc::make_mut(&mut self.0).entry(range).or_insert(claim);
@@ -49,7 +53,7 @@ impl AnnouncedClaims {
         self.0.get(&range.with_bits(self.bits()))
     }
 
-    /// Whether this very range has an owner that announces it.
+    /// Whether an owner announces exactly this range, rather than its parent or a child.
     #[must_use]
     pub fn is_announced(&self, range: RangeId) -> bool {
         self.0.get(&range).is_some_and(|claim| claim.is_current)

@@ -1,4 +1,5 @@
-//! Which nodes a starting node waits for. Without them, it would restore their ranges too, and drop them again.
+//! Determines which peers a starting node waits for. If it did not wait, the node would restore the ranges of these
+//! peers too, only to drop them again.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +17,11 @@ const WAIT_MAX: Span = Span::seconds(15);
 pub struct AwaitedMembers(BTreeSet<NodeId>);
 
 impl AwaitedMembers {
-    /// The nodes that ran shortly before `me` stopped, or later. `leases` are listed before `me` has its new one. A new
-    /// node counts from the last lease of any node. So do those of the `open` leases, whose holders only read them.
+    /// Selects the nodes that ran shortly before `me` stopped, or later, judging by the ages of their leases. `leases`
+    /// must be listed before `me` creates its new lease.
+    ///
+    /// If `me` has never run, the newest lease of any node gives its stop time. The `open` leases are treated as
+    /// equally new, because their holders renew them by reading, which does not reset their age.
     #[must_use]
     pub fn of(me: NodeId, leases: &[ListedObject], open: &BTreeSet<Incarnation>) -> Self {
         let newest = leases.iter().map(|lease| lease.age).min().unwrap_or_default();
@@ -29,17 +33,21 @@ impl AwaitedMembers {
                 _ => None,
             })
         };
-        let (stopped, _) =
-            ages().filter(|(_, node)| *node == me).min().or_else(|| ages().min()).unwrap_or((Span(0), me));
-        Self(ages().filter(|(age, node)| *node != me && age.0 <= stopped.0 + ABSENCE_GRACE.0).map(|it| it.1).collect())
+
+        let own_newest = ages().filter(|(_, node)| *node == me).min();
+        let (stopped_ago, _) = own_newest.or_else(|| ages().min()).unwrap_or((Span(0), me));
+        let recent_peers = ages().filter(|(age, node)| *node != me && age.0 <= stopped_ago.0 + ABSENCE_GRACE.0);
+        Self(recent_peers.map(|(_, node)| node).collect())
     }
 
-    /// Whether the node should still wait, `waited` after it joined. A peer that serves knows all members.
+    /// Whether the node should continue to wait, `waited` after it joined. A serving peer ends the wait, because that
+    /// peer knows all members.
     #[must_use]
     pub fn are_missing(&self, waited: Span, members: &[PlacementMember], has_serving_peer: bool) -> bool {
-        let is_there =
-            |node: &NodeId| members.iter().any(|it| it.node() == *node && it.liveness < MemberLiveness::Down);
-        waited < WAIT_MAX && !has_serving_peer && !self.0.iter().all(is_there)
+        let is_present = |node: &NodeId| {
+            members.iter().any(|member| member.node() == *node && member.liveness < MemberLiveness::Down)
+        };
+        waited < WAIT_MAX && !has_serving_peer && !self.0.iter().all(is_present)
     }
 }
 

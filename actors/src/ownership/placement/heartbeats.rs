@@ -1,11 +1,12 @@
-//! Chooses the recipients of a node's heartbeats. News go to all peers, and otherwise one peer after the other gets a
-//! heartbeat, which repairs losses. So the messages of an idle cluster do not grow with the square of its size.
+//! Chooses the recipients of a node's heartbeats. Changes are broadcast to all peers. Otherwise each round sends to one
+//! peer in rotation, which makes up for lost messages. So the traffic of an idle cluster does not grow quadratically.
 
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 
 use super::MemberLiveness;
 
-/// The rounds in which all peers get a change, because messages can be lost and connections may have to be opened.
+/// The number of rounds for which a change is broadcast, because messages can be lost and connections may have to be
+/// opened.
 const BROADCASTS: u8 = 5;
 
 /// How a heartbeat differs from the one before.
@@ -24,6 +25,7 @@ pub struct PeerRotation(Option<NodeId>);
 impl PeerRotation {
     pub fn next_peer(&mut self, me: NodeId, peers: impl Iterator<Item = NodeId>) -> Option<NodeId> {
         let last = self.0.unwrap_or(me);
+        // The smallest id after `last`, wrapping to the smallest of all.
         self.0 = peers.min_by_key(|peer| (*peer <= last, *peer));
         self.0
     }
@@ -37,16 +39,18 @@ pub struct HeartbeatSchedule {
 }
 
 impl HeartbeatSchedule {
-    /// Starts a round. A change of the peers counts as news, because one of them may have missed earlier ones.
+    /// Starts a round and returns its recipients. A membership change also causes a broadcast, because a peer may have
+    /// missed earlier heartbeats.
     pub fn recipients(
         &mut self,
         me: NodeId,
         peers: Vec<(Incarnation, MemberLiveness)>,
         change: HeartbeatChange,
     ) -> Vec<NodeId> {
-        let has_news = change == HeartbeatChange::Role || peers != self.peers;
-        self.broadcasts_left = if has_news { BROADCASTS } else { self.broadcasts_left.saturating_sub(1) };
+        let has_changed = change == HeartbeatChange::Role || peers != self.peers;
+        self.broadcasts_left = if has_changed { BROADCASTS } else { self.broadcasts_left.saturating_sub(1) };
         self.peers = peers;
+
         let living = self.peers.iter().filter(|(peer, liveness)| peer.node != me && *liveness < MemberLiveness::Down);
         let living = living.map(|(peer, _)| peer.node);
         if self.broadcasts_left > 0 || change == HeartbeatChange::Offsets {

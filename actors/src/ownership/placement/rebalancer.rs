@@ -22,9 +22,11 @@ use crate::ports::MonotonicTime;
 pub struct Rebalancer {
     me: NodeId,
     replicas: usize,
+    /// The time of the next run.
     due: MonotonicTime,
     /// The members as of the last membership change.
     members: Vec<PlacementMember>,
+    /// When the membership last changed.
     changed: MonotonicTime,
     /// Departed members that may return, with their last state and departure time.
     absent: BTreeMap<NodeId, (PlacementMember, MonotonicTime)>,
@@ -33,9 +35,10 @@ pub struct Rebalancer {
     /// Ranges without a known live owner, and since when.
     orphans: BTreeMap<RangeId, MonotonicTime>,
     placement: Placement,
-    /// The claims of the last run, if it found every range in its place and nothing to wait for.
+    /// The claims of the last run, if that run found every range in its place and nothing to wait for. Runs are then
+    /// skipped until something changes.
     settled: Option<AnnouncedClaims>,
-    /// False while the node has not reached the log, without which an owner can do nothing.
+    /// False until the node has connected to the event log, without which an owner can do nothing.
     pub may_claim: bool,
 }
 
@@ -67,10 +70,12 @@ impl Rebalancer {
     /// The nodes that may hold replicas, as of the last run.
     #[must_use]
     pub fn candidates(&self) -> Vec<PlacementCandidate> {
-        let there =
-            self.members.iter().filter(|it| it.liveness < MemberLiveness::Down && it.intent != MemberIntent::Leave);
+        let present = self
+            .members
+            .iter()
+            .filter(|member| member.liveness < MemberLiveness::Down && member.intent != MemberIntent::Leave);
         let absent = self.absent.values().map(|(member, _)| member.candidate(true));
-        there.map(|member| member.candidate(member.intent == MemberIntent::Pause)).chain(absent).collect()
+        present.map(|member| member.candidate(member.intent == MemberIntent::Pause)).chain(absent).collect()
     }
 
     #[must_use]
@@ -84,7 +89,8 @@ impl Rebalancer {
         now >= self.due
     }
 
-    /// Call it often; it runs once per [`REBALANCE_EVERY`]. `members` are all known members, including this node.
+    /// Runs at most once per [`REBALANCE_EVERY`], so it can be called often. `members` are all known members, including
+    /// this node.
     pub fn rebalance(
         &mut self,
         now: MonotonicTime,
@@ -96,6 +102,7 @@ impl Rebalancer {
             return Vec::new();
         }
         self.due = now + REBALANCE_EVERY;
+
         let is_at_rest = engine.are_ranges_at_rest() && engine.abandoned_leases().next().is_none();
         if self.settled.as_ref() == Some(claims)
             && self.members == members
@@ -104,12 +111,14 @@ impl Rebalancer {
         {
             return Vec::new();
         }
+
         self.update_members(now, members);
         let mut effects = self.report_failures(now, engine);
         let ranges = engine.ranges();
         let desired = self.desired_ranges(now, &ranges, claims, |range| engine.manifest(range).is_some());
         effects.extend(engine.set_desired(now, &if self.may_claim { desired } else { RangeSet::default() }));
         effects.extend(self.start_transfers(now, &ranges, engine));
+
         let is_in_place =
             |range: &RangeId| engine.manifest(*range).is_some() == (self.placement.owner(*range) == Some(self.me));
         let is_settled = self.may_claim
@@ -143,6 +152,7 @@ impl Rebalancer {
             }
         };
         let placement = Placement::of(ranges, self.replicas, &candidates, owner);
+
         // A range with a live owner arrives by transfer; claiming it would only waste requests.
         let is_free = |range: &RangeId| {
             claims.owner(*range).is_none_or(|incarnation| !self.is_alive(incarnation) || incarnation.node == self.me)
@@ -151,13 +161,16 @@ impl Rebalancer {
         // A transfer target may have crashed before announcing its claim, so a released range counts as ownerless.
         let is_orphan = |range: &RangeId| !owns(*range) && (is_free(range) || claims.is_released(*range));
         let orphans: BTreeMap<RangeId, MonotonicTime> = ranges.iter().copied().filter(is_orphan).map(since).collect();
+
         let inherits = |range: RangeId| {
             let is_due = orphans.get(&range).is_some_and(|since| now - *since >= ORPHANED_AFTER);
             is_due && fallback_owner(range, &candidates) == Some(self.me)
         };
         let is_mine = |range: &RangeId| is_free(range) && placement.owner(*range) == Some(self.me) || inherits(*range);
         let desired = ranges.iter().copied().filter(is_mine).collect();
-        (self.orphans, self.placement) = (orphans, placement);
+
+        self.orphans = orphans;
+        self.placement = placement;
         desired
     }
 
@@ -174,19 +187,21 @@ impl Rebalancer {
     fn update_members(&mut self, now: MonotonicTime, members: &[PlacementMember]) {
         if self.members != members {
             for member in &self.members {
-                let is_there =
-                    members.iter().any(|it| it.node() == member.node() && it.liveness < MemberLiveness::Down);
-                if member.liveness < MemberLiveness::Down && member.intent != MemberIntent::Leave && !is_there {
+                let is_present = members
+                    .iter()
+                    .any(|current| current.node() == member.node() && current.liveness < MemberLiveness::Down);
+                if member.liveness < MemberLiveness::Down && member.intent != MemberIntent::Leave && !is_present {
                     self.absent.insert(member.node(), (member.clone(), now));
                 }
             }
             self.members = members.to_vec();
             self.changed = now;
         }
+
         // A node's intent to leave may arrive with or after the report that it is down.
         let may_return =
             |member: &PlacementMember| member.liveness == MemberLiveness::Down && member.intent != MemberIntent::Leave;
-        let is_awaited = |node: NodeId| members.iter().find(|it| it.node() == node).is_none_or(may_return);
+        let is_awaited = |node: NodeId| members.iter().find(|member| member.node() == node).is_none_or(may_return);
         self.absent.retain(|node, (_, since)| now - *since < ABSENCE_GRACE && is_awaited(*node));
     }
 
@@ -201,6 +216,7 @@ impl Rebalancer {
                 MemberLiveness::Down => effects.extend(engine.report_down(now, member.incarnation)),
             }
         }
+
         let blocking = engine.ranges().into_iter().filter_map(|range| engine.ownership(range)?.blocked_by());
         // A process that ended during its start has an active lease, although it never became a member.
         let blocking = blocking.chain(engine.abandoned_leases());
@@ -228,11 +244,13 @@ impl Rebalancer {
         if !is_leaving && now - self.changed < MEMBERSHIP_STABLE_AFTER {
             return Vec::new();
         }
+
         let is_moving = |ownership: &&RangeOwnership| {
             ownership.outgoing_transfer().is_some_and(|source| source.phase() != TransferPhase::Moved)
         };
         let moving = ranges.iter().filter_map(|range| engine.ownership(*range)).filter(is_moving).count();
         let mut room = if is_leaving { LEAVE_MOVES_MAX } else { MOVES_MAX }.saturating_sub(moving);
+
         let mut effects = Vec::new();
         for range in ranges {
             let is_free = engine.manifest(*range).is_some()

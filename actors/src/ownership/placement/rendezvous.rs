@@ -2,7 +2,8 @@
 //! nodes with the same view compute the same placement.
 //!
 //! Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998); weights after Schindelhauer and
-//! Schomaker (2005): the largest `-w / ln(u)` wins, `u` a hash of (node, thing) in (0, 1).
+//! Schomaker (2005): the node with the largest `-w / ln(u)` wins, where `w` is its weight, and `u` is a hash in (0, 1)
+//! of the node and the range or partition.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,9 +26,10 @@ pub struct PlacementCandidate {
     pub node: NodeId,
     /// Replicas of a range are placed in different zones if possible. Empty if zones are not used.
     pub zone: Arc<str>,
-    /// Its relative share of the ranges.
+    /// The node's relative share of the ranges.
     pub weight: u32,
-    /// Temporarily absent: its placement is reserved, other nodes own its ranges meanwhile, and no other range moves.
+    /// Whether the node is temporarily absent: its placement is reserved, other nodes own its ranges meanwhile, and no
+    /// other range moves.
     pub is_absent: bool,
 }
 
@@ -51,6 +53,7 @@ impl Placement {
         if candidates.iter().all(|candidate| candidate.is_absent) {
             return Self(vec![Vec::new(); ranges.len()]);
         }
+
         let orders: Vec<Vec<usize>> = ranges.iter().map(|range| order(&candidates, range_seed(*range))).collect();
         let owned = ranges.iter().zip(&orders).map(|(range, order)| {
             let owner = owner(*range)?;
@@ -59,7 +62,9 @@ impl Placement {
             replicas_of(&candidates, order, at, replicas).into_iter().find(|at| !candidates[*at].is_absent)
         });
         let owners = Shares::new(&candidates, ranges.len()).owners(&orders, owned.collect());
-        let present = |at: usize| Some(candidates[at]).filter(|it| !it.is_absent).map(|it| it.node);
+
+        let present =
+            |at: usize| Some(candidates[at]).filter(|candidate| !candidate.is_absent).map(|candidate| candidate.node);
         let placed = |(order, owner): (&Vec<usize>, usize)| {
             replicas_of(&candidates, order, owner, replicas).into_iter().filter_map(present).collect()
         };
@@ -94,9 +99,11 @@ pub fn fallback_owner(range: RangeId, candidates: &[PlacementCandidate]) -> Opti
     first(range_seed(range), candidates)
 }
 
-fn first(thing: u64, candidates: &[PlacementCandidate]) -> Option<NodeId> {
-    let present: Vec<&PlacementCandidate> = candidates.iter().filter(|it| it.weight > 0 && !it.is_absent).collect();
-    order(&present, thing).first().map(|first| present[*first].node)
+/// The present candidate with the highest score for `seed`.
+fn first(seed: u64, candidates: &[PlacementCandidate]) -> Option<NodeId> {
+    let present: Vec<&PlacementCandidate> =
+        candidates.iter().filter(|candidate| candidate.weight > 0 && !candidate.is_absent).collect();
+    order(&present, seed).first().map(|first| present[*first].node)
 }
 
 fn range_seed(range: RangeId) -> u64 {
@@ -104,13 +111,15 @@ fn range_seed(range: RangeId) -> u64 {
 }
 
 /// The indexes of the candidates, highest score first.
-fn order(candidates: &[&PlacementCandidate], thing: u64) -> Vec<usize> {
+fn order(candidates: &[&PlacementCandidate], seed: u64) -> Vec<usize> {
     let score = |candidate: &PlacementCandidate| {
-        let hash = xxh3_64_with_seed(&candidate.node.0.to_le_bytes(), thing);
+        let hash = xxh3_64_with_seed(&candidate.node.0.to_le_bytes(), seed);
+        // The top 53 bits fit the mantissa of an `f64`. Adding a half avoids zero.
         let uniform = ((hash >> 11) as f64 + 0.5) / (1u64 << 53) as f64;
         -f64::from(candidate.weight) / libm::log(uniform)
     };
-    let mut scored: Vec<(f64, usize)> = candidates.iter().map(|it| score(it)).zip(0..).collect();
+
+    let mut scored: Vec<(f64, usize)> = candidates.iter().map(|candidate| score(candidate)).zip(0..).collect();
     scored.sort_by(|(one, a), (other, b)| other.total_cmp(one).then(a.cmp(b)));
     scored.into_iter().map(|(_, at)| at).collect()
 }
@@ -126,7 +135,11 @@ struct Shares<'c> {
 
 impl<'c> Shares<'c> {
     fn new(candidates: &'c [&'c PlacementCandidate], ranges: usize) -> Self {
-        let weight = candidates.iter().filter(|it| !it.is_absent).map(|it| u64::from(it.weight)).sum();
+        let weight = candidates
+            .iter()
+            .filter(|candidate| !candidate.is_absent)
+            .map(|candidate| u64::from(candidate.weight))
+            .sum();
         Self { candidates, ranges: ranges as u64, weight, counts: vec![0; candidates.len()] }
     }
 
@@ -135,37 +148,49 @@ impl<'c> Shares<'c> {
         (self.ranges * u64::from(self.candidates[at].weight) * percent).div_ceil(self.weight * 100)
     }
 
+    /// Assigns an owner to every range. For each range, `orders` has the ranking of the candidates, and `owners` the
+    /// current owner. All values are candidate indexes.
     fn owners(mut self, orders: &[Vec<usize>], mut owners: Vec<Option<usize>>) -> Vec<usize> {
-        owners.iter().flatten().for_each(|owner| self.counts[*owner] += 1);
+        for owner in owners.iter().flatten() {
+            self.counts[*owner] += 1;
+        }
         let is_settled = !self.candidates.iter().any(|candidate| candidate.is_absent);
         if is_settled {
             self.shed(orders, &mut owners);
         }
-        let place = |(owner, order): (Option<usize>, &Vec<usize>)| {
-            owner.unwrap_or_else(|| {
-                let there = || order.iter().copied().filter(|at| !self.candidates[*at].is_absent);
-                let has_room = |at: &usize| !is_settled || self.counts[*at] < self.share(*at, 100);
-                let owner = there().find(has_room).or_else(|| there().next()).unwrap_or_default();
-                self.counts[owner] += 1;
-                owner
-            })
-        };
-        owners.into_iter().zip(orders).map(place).collect()
+
+        let mut assigned = Vec::with_capacity(owners.len());
+        for (owner, order) in owners.into_iter().zip(orders) {
+            if let Some(owner) = owner {
+                assigned.push(owner);
+                continue;
+            }
+            let present = || order.iter().copied().filter(|at| !self.candidates[*at].is_absent);
+            let has_room = |at: &usize| !is_settled || self.counts[*at] < self.share(*at, 100);
+            let owner = present().find(has_room).or_else(|| present().next()).unwrap_or_default();
+            self.counts[owner] += 1;
+            assigned.push(owner);
+        }
+        assigned
     }
 
     /// Unassigns the surplus ranges of overloaded owners, starting with those for which they rank lowest.
     fn shed(&mut self, orders: &[Vec<usize>], owners: &mut [Option<usize>]) {
         let is_underloaded = |at: usize| self.counts[at] * 100 < self.share(at, 100) * UNDERLOAD_PERCENT;
         let limit_percent = if (0..self.counts.len()).any(is_underloaded) { 100 } else { OVERLOAD_PERCENT };
+
         for at in 0..self.counts.len() {
             let surplus = self.counts[at].saturating_sub(self.share(at, limit_percent)) as usize;
             if surplus == 0 {
                 continue;
             }
+
             let rank = |range: usize| orders[range].iter().position(|other| *other == at);
             let mut owned: Vec<usize> = (0..owners.len()).filter(|range| owners[*range] == Some(at)).collect();
             owned.sort_by_key(|range| Reverse(rank(*range)));
-            owned[..surplus].iter().for_each(|range| owners[*range] = None);
+            for range in &owned[..surplus] {
+                owners[*range] = None;
+            }
             self.counts[at] -= surplus as u64;
         }
     }

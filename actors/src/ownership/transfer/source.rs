@@ -1,4 +1,4 @@
-//! The source side of a transfer: its phases, deadlines and messages.
+//! The source side of a range transfer, on the node that hands the range over: its phases, deadlines and messages.
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::limits::{
@@ -34,9 +34,11 @@ pub struct TransferSource {
     epoch: Epoch,
     to: Incarnation,
     phase: TransferPhase,
+    /// When the current phase began.
     since: MonotonicTime,
+    /// When the message of the current phase is next sent.
     resend: MonotonicTime,
-    /// From when other transfers need not wait for this one.
+    /// The time from which other transfers may take their final snapshots without waiting for this one.
     next_cut: MonotonicTime,
     /// The next offsets of the target's replica.
     target_offsets: Option<OffsetVector>,
@@ -67,14 +69,16 @@ impl TransferSource {
         self.to
     }
 
-    /// The epoch that ends or ended here.
+    /// The source's epoch as owner, which the transfer ends.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
     pub fn enter(&mut self, now: MonotonicTime, phase: TransferPhase) {
-        (self.phase, self.since, self.resend) = (phase, now, now);
+        self.phase = phase;
+        self.since = now;
+        self.resend = now;
         if phase == TransferPhase::Cutting {
             self.next_cut = now + CUT_SPACING;
         }

@@ -56,7 +56,9 @@ impl TransferTarget {
 
     /// Replies to the last message of the source, once the offsets of the local replica are known.
     pub fn report(&mut self, applied: &mut Option<OffsetVector>, out: &mut Vec<OwnershipEffect>) {
-        if let Some(v) = applied.take_if(|_| self.is_report_due) {
+        if self.is_report_due
+            && let Some(v) = applied.take()
+        {
             self.is_report_due = false;
             let message = OwnershipMessage::CatchingUp { range: self.range, epoch: self.epoch, v };
             out.push(OwnershipEffect::Send { to: self.from, message });

@@ -1,4 +1,5 @@
-//! The part of the local replica in a transfer (PROTOCOLS C7): its offsets and its final snapshot.
+//! The local replica's part in a range transfer (PROTOCOLS C7): reporting its offsets, and taking the final snapshot,
+//! which is called the cut.
 
 use featuregrid_protocol::limits::CUT_RETRY_AFTER;
 use featuregrid_protocol::range::RangeId;
@@ -16,12 +17,13 @@ pub(super) enum RangeHandover {
     /// When to request the final snapshot.
     CutDue(MonotonicTime),
     Cutting,
-    /// Since when the range has no effects.
+    /// The effects of the range were stopped at this time.
     Stopped(MonotonicTime),
 }
 
 impl RangeController {
-    /// Both sides ask their shard once per `Prepare`, the source when it sends and the target when it receives one.
+    /// Asks the shard for its offsets if `message` is a `Prepare` and the replica has reached the state `least`. The
+    /// source does so when it sends the message, and the target when it receives it.
     pub(super) fn request_offsets(&mut self, message: &OwnershipMessage, least: ReplicaState) {
         if let OwnershipMessage::Prepare { range, .. } = *message
             && (least..=ReplicaState::Serving).contains(&self.view.state(range))
@@ -37,7 +39,9 @@ impl RangeController {
                 self.handovers.entry(range).or_insert(RangeHandover::CutDue(now));
                 self.request_cuts(now);
             }
-            Some(TransferPhase::Releasing) => _ = self.handovers.insert(range, RangeHandover::Stopped(now)),
+            Some(TransferPhase::Releasing) => {
+                self.handovers.insert(range, RangeHandover::Stopped(now));
+            }
             Some(TransferPhase::Released | TransferPhase::Reclaiming) => {}
             Some(TransferPhase::Moved | TransferPhase::Preparing) | None => {
                 if let Some(RangeHandover::Stopped(since)) = self.handovers.remove(&range) {
@@ -61,13 +65,16 @@ impl RangeController {
         }
     }
 
-    /// The engine cancels the transfer if no attempt succeeds in time.
+    /// Commits the final snapshot, or schedules another attempt. The engine cancels the transfer if none succeeds in
+    /// time.
     pub(super) fn on_cut(&mut self, now: MonotonicTime, range: RangeId, snapshot: Option<Box<EncodedSnapshot>>) {
-        let commit =
-            |snapshot: Box<_>| self.try_drive(now, |engine, now| engine.commit_and_release(now, range, *snapshot));
-        if snapshot.map(commit) != Some(Ok(()))
-            && let Some(handover @ RangeHandover::Cutting) = self.handovers.get_mut(&range)
-        {
+        let is_accepted = match snapshot {
+            Some(snapshot) => {
+                self.try_drive(now, |engine, now| engine.commit_and_release(now, range, *snapshot)).is_ok()
+            }
+            None => false,
+        };
+        if !is_accepted && let Some(handover @ RangeHandover::Cutting) = self.handovers.get_mut(&range) {
             *handover = RangeHandover::CutDue(now + CUT_RETRY_AFTER);
         }
     }
